@@ -100,8 +100,12 @@ spec:
             - { name: QUORATE_SENTINEL_PORT, value: "26379" }
             # For the probes and Prometheus, without a login. No page shows a key or a value.
             - { name: QUORATE_HTTP, value: "0.0.0.0:9121" }
-            # Change it together with the memory and the storage below.
+            # Change these together with the memory and the storage below.
             - { name: QUORATE_MAX_MEMORY, value: 512mb }
+            - { name: QUORATE_MAX_MEMORY_CLIENTS, value: 512mb }
+            - { name: QUORATE_PROTO_MAX_BULK_LEN, value: 64mb }
+            - { name: QUORATE_CLIENT_QUERY_BUFFER_LIMIT, value: 128mb }
+            - { name: QUORATE_MAX_REPLY_SIZE, value: 128mb }
           resources:
             requests: { cpu: 250m, memory: 2Gi }
             limits: { memory: 2Gi }

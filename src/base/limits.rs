@@ -6,10 +6,6 @@ use crate::{
     time::Millis,
 };
 
-/// Bytes of one reply. The rest of [`Limits::buffers_total`] is left to other clients, so that a client that asks for
-/// too much gets an error and is not disconnected.
-pub const REPLY_SIZE_MAX: usize = 500 * 1024 * 1024;
-
 /// What others can make a node hold or do at most. Simulations use small limits, so that each is
 /// reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -231,9 +227,9 @@ pub struct Timing {
     /// The most by which clocks may differ. A node whose clock is further from those of a majority
     /// uses theirs.
     pub skew_max: Millis,
-    /// The longest time for an operation outside database 2. Then it is answered NOREPLICAS if
-    /// nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds and know
-    /// neither; electing a leader takes less than one.
+    /// How long a request waits without a leader or a majority, and the longest time for an operation in database 1.
+    /// Then it is answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds
+    /// and know neither; electing a leader takes less than one.
     pub request: Millis,
     /// How long a request of the strong databases waits while there is a leader with a majority, but nothing is
     /// replicated or committed: the setting `progress-timeout`.

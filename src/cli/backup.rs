@@ -106,31 +106,19 @@ impl Backup {
             contents.note(entry)?;
             writer.push(entry)
         };
-        let (origin, complete, frame, part) = if let Some((dir, (copy, read))) =
-            self.dir.as_ref().zip(copied)
-        {
-            write_copy(dir, (copy, &read), &output, push)?;
-            let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
-            let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
-            (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
-        } else {
-            let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-            let wanted = DbFlag::wanted(&self.db);
-            let push = |entry: Entry<'_>| push(entry).map_err(failed);
-            let moments = match backup_from::gather(&from, &self.login.access()?, &wanted, push)? {
-                1 => String::new(),
-                shards => format!("; of {shards} shards, each slot as of its own moment"),
+        let (origin, complete, frame, part) =
+            if let Some((dir, (copy, read))) = self.dir.as_ref().zip(copied) {
+                write_copy(dir, (copy, &read), &output, push)?;
+                let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
+                let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
+                (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
+            } else {
+                let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+                let wanted = DbFlag::wanted(&self.db);
+                let push = |entry: Entry<'_>| push(entry).map_err(failed);
+                let shards = backup_from::gather(&from, &self.login.access()?, &wanted, push)?;
+                (completeness_of_cluster(&from, shards), true, None, None)
             };
-            let cluster = format!("the cluster of {from}");
-            (
-                format!(
-                    "complete: all writes that {cluster} had acknowledged at the start{moments}"
-                ),
-                true,
-                None,
-                None,
-            )
-        };
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
         if contents.has_pieces() && output.path.is_some() {
@@ -164,6 +152,16 @@ impl Backup {
         }
         Ok(())
     }
+}
+
+fn completeness_of_cluster(from: &Targets, shards: usize) -> String {
+    let moments = match shards {
+        1 => String::new(),
+        _ => format!("; of {shards} shards, each slot as of its own moment"),
+    };
+    format!(
+        "complete: all writes that the cluster of {from} had acknowledged at the start{moments}"
+    )
 }
 
 fn read_copy<'a>(

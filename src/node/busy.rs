@@ -4,7 +4,11 @@
 //! driver sends [`Busy`] frames for it, on connections of their own. They delay elections and deadlines at the nodes
 //! that receive them. They confirm no read and commit nothing, so safety never depends on them.
 
-use crate::{Node, shards::shard_of_route, strong::Engine};
+use crate::{
+    Node,
+    shards::shard_of_route,
+    strong::{Engine, RequestId, RequestWatcher},
+};
 use base::{
     members::Votes,
     record::NodeId,
@@ -23,20 +27,6 @@ pub struct Busy {
     /// The request of another node that the sender has been running for at least a heartbeat.
     pub request: Option<RequestId>,
 }
-
-/// Names a batch of requests that one node has sent to a leader.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct RequestId {
-    /// The member that has forwarded the batch, or `NodeId(u16::MAX)` for a node of another shard.
-    pub member: NodeId,
-    /// The incarnation of that member, or the name of the node of another shard.
-    pub origin: u64,
-    /// Never 0.
-    pub number: u64,
-}
-
-/// Is called before a leader runs requests of another node, and with `None` afterwards.
-pub type RequestWatcher = fn(Option<RequestId>);
 
 impl Node {
     /// The frame that the driver is to send if the next turn is long, without its request.

@@ -196,6 +196,7 @@ impl Node {
     fn supersede(&mut self) {
         let tables = &self.replica.store.strong;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
+        self.peers.need_keepalive |= has_pieces;
         let format = Some(match (tables.has_had_layout(), tables.has_had_collections()) {
             (has_shards, _) if has_pieces => Format::Pieces { has_shards },
             (true, _) => Format::Shards,

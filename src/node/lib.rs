@@ -1,6 +1,6 @@
 //! One member of a cluster. It owns the connections of clients, the links to peers, databases 0, 1 and 2,
-//! the members, and what operators ask. It knows nothing of the operating system: it has no socket, file,
-//! clock or thread.
+//! the members, and what operators ask. It knows nothing of the operating system: it has no socket, file
+//! or thread, and reads the time only through its driver.
 //!
 //! A driver replays the log (`recover`, `recovered`), then reports what happens (`handle_*`) in turns.
 //! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
@@ -47,7 +47,7 @@ pub use crate::{
         histogram::Histogram,
         load::Measured,
     },
-    busy::{Busy, RequestId, RequestWatcher},
+    busy::Busy,
     capacity::disk::{Fullness, Space},
     claims::Claims,
     client::state::Connected,
@@ -57,6 +57,7 @@ pub use crate::{
     },
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
+    strong::{RequestId, RequestWatcher},
 };
 
 pub mod backup;

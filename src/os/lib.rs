@@ -4,7 +4,8 @@
 //!
 //! One thread runs one [`Reactor`]. It hands the node what arrived, carries out the node's output
 //! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages,
-//! and a third tells other nodes that it is alive during a long turn (`keepalive`).
+//! a third tells other nodes that it is alive during a long turn (`keepalive`), and a fourth returns free memory to
+//! the system (`memory`).
 //! There is no async runtime, no thread pool, and no lock around the node's data.
 
 pub mod config;

@@ -10,6 +10,7 @@ use std::{
 };
 
 use super::cgroup;
+use base::limits::Limits;
 
 /// How often free memory is returned to the system. It must be well below mimalloc's own delay of one second.
 const PURGE_EVERY: Duration = Duration::from_millis(500);
@@ -93,6 +94,13 @@ pub(super) fn limits() -> (Option<u64>, Option<u64>) {
     (machine, cgroup::memory_limit().into_iter().chain(machine).min())
 }
 
+/// The default limit on the buffers of all clients: half of the memory that this process may use, within bounds.
+pub(super) fn for_clients(allowed: Option<u64>) -> usize {
+    const LEAST: usize = 512 * 1024 * 1024;
+    let half = allowed.and_then(|bytes| usize::try_from(bytes / 2).ok());
+    half.unwrap_or(usize::MAX).clamp(LEAST, Limits::DEFAULT.buffers_total)
+}
+
 /// The bytes of a line like `Name:   123 kB`.
 fn figure(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
@@ -126,6 +134,13 @@ mod tests {
         assert!(bytes <= peak && Some(peak) < allowed && allowed <= machine, "{peak} {allowed:?}");
         assert!(processor_us().is_some());
         assert!((100_000..100_000_000_000).contains(&bytes), "{bytes}");
+    }
+
+    #[test]
+    fn clients_get_half_of_a_small_machine() {
+        let gib = [Some(0), Some(2), Some(64), None]
+            .map(|gib: Option<u64>| for_clients(gib.map(|gib| gib << 30)));
+        assert_eq!(gib, [512 << 20, 1 << 30, 3 << 30, 3 << 30]);
     }
 
     #[test]

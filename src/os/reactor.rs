@@ -2,8 +2,8 @@
 //!
 //! A turn: sleep until something is ready, read the clocks once, hand the node what the disk has done,
 //! failures and events, accept, read ready links once, run timers, [`finish_turn`], free closed links.
-//! Every step is bounded, so no client can starve others; the rest is done next turn without sleeping.
-//! One request may still take long. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is alive.
+//! Each client gets a bounded share of a turn; the rest is done next turn without sleeping. A single request may
+//! still take long. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is alive.
 //!
 //! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
 //! node has sent what its clients and peers wait for; then the log is closed. A second SIGTERM or SIGINT stops
@@ -121,18 +121,8 @@ impl Reactor {
         let tls = Encryption::of(access.tls.as_ref(), &members)?;
         let mut sockets = Sockets::new(poll.registry().try_clone()?, &members, &stopper, tls);
         sockets.http_port = access.access.http_port;
-        let clients_max = clients_max(links_max, &members);
-        let limits = Limits { clients_max, held_max: HELD_MAX, ..Limits::DEFAULT };
-        let config = NodeConfig {
-            members: members.clone(),
-            incarnation: 0,
-            slots: SLOTS,
-            limits,
-            timing,
-            access: access.of_node(),
-            synced: options.fsync == Fsync::Always,
-            seed: clock::seed()?,
-        };
+        let config = node_config(&members, links_max, timing, &access, options.fsync)?;
+        let limits = config.limits;
         let (mut node, loading) = (Node::new(config, now), Loading::begin(clock));
         access.prepare(&mut node, clock::password_seed()?);
         let early_clients = EarlyClients {
@@ -480,6 +470,27 @@ impl Reactor {
         // The system sleeps in whole milliseconds; rounded down, the loop would spin through the last one.
         Duration::from_millis(left.div_ceil(1000))
     }
+}
+
+fn node_config(
+    members: &Members,
+    links_max: usize,
+    timing: Timing,
+    access: &AccessOptions,
+    fsync: Fsync,
+) -> Result<NodeConfig, NodeError> {
+    let (clients_max, buffers_total) =
+        (clients_max(links_max, members), memory::for_clients(memory::limits().1));
+    Ok(NodeConfig {
+        members: members.clone(),
+        incarnation: 0,
+        slots: SLOTS,
+        limits: Limits { clients_max, buffers_total, held_max: HELD_MAX, ..Limits::DEFAULT },
+        timing,
+        access: access.of_node(),
+        synced: fsync == Fsync::Always,
+        seed: clock::seed()?,
+    })
 }
 
 #[cfg(test)]

@@ -10,8 +10,6 @@ use std::{
     sync::Arc,
 };
 
-use crate::entry::{Entry, Payload};
-
 /// One entry's part of a proposal. Entries are compared, sent and stored by that part alone.
 #[derive(Clone, Debug)]
 pub struct Bytes {
@@ -63,30 +61,9 @@ impl Hash for Bytes {
     }
 }
 
-impl Entry {
-    /// If this entry ends a proposal that began in pieces, moves all its parts into one allocation. `before` are the
-    /// entries before this one, the newest first.
-    #[inline]
-    pub fn join_pieces<'a>(&mut self, before: impl Iterator<Item = &'a mut Self>) {
-        let term = self.term;
-        let Payload::Data(last) = &mut self.payload else { return };
-        let pieces = before.map_while(|entry| match &mut entry.payload {
-            Payload::Piece(bytes) if entry.term == term => Some(bytes),
-            _ => None,
-        });
-        let mut parts: Vec<&mut Bytes> = pieces.collect();
-        // At the leader the parts were never apart.
-        if parts.iter().all(|piece| Arc::ptr_eq(&piece.whole, &last.whole)) {
-            return;
-        }
-        parts.reverse();
-        parts.push(last);
-        join(&mut parts);
-    }
-}
-
+/// Moves the parts of a proposal into one allocation.
 #[cold]
-fn join(parts: &mut [&mut Bytes]) {
+pub(crate) fn join(parts: &mut [&mut Bytes]) {
     let mut whole = Vec::with_capacity(parts.iter().map(|part| part.own.len()).sum());
     let released = Arc::default();
     for part in parts.iter_mut() {

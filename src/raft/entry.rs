@@ -2,8 +2,7 @@
 
 use std::{fmt, sync::Arc};
 
-use crate::bytes::Bytes;
-
+use crate::bytes::{Bytes, join};
 use base::{members::Map, record::NodeId};
 
 /// A term has at most one leader.
@@ -125,4 +124,26 @@ pub enum Record {
     Promise(Promise),
     /// Replaces the whole log.
     Snapshot(Snapshot),
+}
+
+impl Entry {
+    /// If this entry ends a proposal that began in pieces, moves all its parts into one allocation. `before` are the
+    /// entries before this one, the newest first.
+    #[inline]
+    pub fn join_pieces<'a>(&mut self, before: impl Iterator<Item = &'a mut Self>) {
+        let term = self.term;
+        let Payload::Data(last) = &mut self.payload else { return };
+        let pieces = before.map_while(|entry| match &mut entry.payload {
+            Payload::Piece(bytes) if entry.term == term => Some(bytes),
+            _ => None,
+        });
+        let mut parts: Vec<&mut Bytes> = pieces.collect();
+        // At the leader the parts were never apart.
+        if parts.iter().all(|piece| Arc::ptr_eq(piece.whole(), last.whole())) {
+            return;
+        }
+        parts.reverse();
+        parts.push(last);
+        join(&mut parts);
+    }
 }

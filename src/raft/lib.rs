@@ -16,7 +16,7 @@
 //!
 //! From the thesis it also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint consensus,
 //! and the leader writes its own disk while it sends. Beyond the thesis, a member may lose its disk: see [`Mark`].
-//! Comments cite the rules L1 to L12 of `docs/protocol.md`.
+//! Comments cite the rules L1 to L13 of `docs/protocol.md`.
 //!
 //! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the owner
 //! copies; and any change of the members that the owner did not propose.
@@ -29,7 +29,8 @@
 //! | `local` | what a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `questions` | the read indexes that a follower waits for |
-//! | `raft`, `election`, `writing` | the interface, the changes between the roles, and what goes to the disk |
+//! | `bytes` | the bytes of a proposal, which all its pieces share |
+//! | `raft`, `queries`, `election`, `writing` | the interface, what can be asked, the changes between the roles, and what goes to the disk |
 //!
 //! `sim/raft` has its scripted tests, a random simulation and an exhaustive search.
 
@@ -44,6 +45,7 @@ mod local;
 mod log;
 mod message;
 mod progress;
+mod queries;
 mod questions;
 mod raft;
 mod voters;

@@ -5,8 +5,12 @@
 //! `redis-cli < all_changes.txt`, and `fuzz/seeds/backup/format-3` is its backup. The folder `shard-directory`
 //! is that of a node alone, after a second shard was added and removed again. Its checkpoint is from the time between.
 //! `fuzz/seeds/backup/format-5` is the backup of the second of two shards, after `MSET a 1 b 2`.
+//!
+//! `pieces-directory.tar.gz` is the directory of a node alone that was killed after `SETRANGE saved 16777216 end`,
+//! `SET small 1`, `SAVE` and an RPUSH of 4,500,000 zero bytes to `logged`. `format-6` is its backup, and `format-7` is
+//! that of the second of two shards after `SETRANGE a 16777216 end`.
 
-use std::{collections::BTreeMap, fs, io, path::Path};
+use std::{collections::BTreeMap, fs, io, path::Path, process::Command};
 
 use base::{
     record::{Db, KEY_SIZE_MAX, NodeId, Record, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX, Version},
@@ -378,4 +382,37 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
     assert_eq!(nodes.client(0).ask("LINDEX list 2"), "z");
     let told = json_of(&["shards", &address(&nodes)]);
     assert_eq!(json!([told["next_id"], told["shards"][0]["slots"]]), json!([2, 16384]));
+}
+
+/// This fixture stays as it is too. It is packed, because its files are mostly zeros.
+#[test]
+fn a_directory_and_backups_with_pieces_are_verified_and_opened() {
+    let requests = [
+        "GETRANGE saved 16777216 -1",
+        "GET small",
+        "EVAL \"return #redis.call('lindex', KEYS[1], 0)\" 1 logged",
+    ];
+    let check = |nodes: &Nodes| {
+        assert_eq!(requests.map(|request| nodes.client(0).ask(request)), ["end", "1", "4500000"]);
+    };
+    let mut nodes = Nodes::prepare(1, &[]);
+    let data = nodes.directory(0);
+    fs::create_dir(&data).unwrap();
+    let packed = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/cluster/pieces-directory.tar.gz");
+    assert!(
+        Command::new("tar").args(["-xzf", packed]).current_dir(&data).status().unwrap().success()
+    );
+    assert!(fs::read_to_string(data.join("identity")).unwrap().starts_with("quorate identity 7\n"));
+    run(&["verify", data.to_str().unwrap()]);
+    nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
+    nodes.start_all();
+    check(&nodes);
+
+    let other = Nodes::start(1);
+    for file in ["backup/format-6", "backup/format-7"].map(fixture) {
+        run(&["verify", &file]);
+        run(&["restore", &file, "--to", &address(&other)]);
+    }
+    check(&other);
+    assert_eq!(other.client(0).ask("GETRANGE a 16777216 -1"), "end");
 }

@@ -142,7 +142,8 @@ const BUFFERS_MAX: u64 = 512 << 20;
 /// Ten clients request terabytes and read nothing.
 #[test]
 fn clients_that_do_not_read_stay_within_the_memory_limit() {
-    let mut nodes = Nodes::start(1);
+    let mut nodes = Nodes::prepare(1, &["--max-memory-clients", "512mb"]);
+    nodes.start_all();
     let value = "v".repeat(100 * 1024);
     let mut other = nodes.client(0);
     let head = format!("*3\r\n$3\r\nSET\r\n$3\r\nbig\r\n${}\r\n", value.len());
@@ -218,7 +219,8 @@ fn urgent_data_does_not_stop_requests() {
 /// A reset would destroy the error message on its way.
 #[test]
 fn a_client_that_is_still_sending_can_read_the_error() {
-    let nodes = Nodes::start(1);
+    let mut nodes = Nodes::prepare(1, &["--client-query-buffer-limit", "8mb"]);
+    nodes.start_all();
     let many = b"$3\r\nkey\r\n".repeat(2_000_000);
     let large = vec![b'x'; 40 << 20];
     let requests: [(&[u8], &[u8], bool); 4] = [

@@ -4,30 +4,23 @@ use std::cell::Cell;
 
 use base::{
     limits::{Limits, Timing},
-    probe::{Flaw, plant_flaw},
+    probe::Flaw,
     time::Millis,
 };
 use harness::cluster::Setup;
 use node::{Busy, RequestId};
 
-use crate::three::Three;
+use crate::three::{Three, holds_but_not_with};
 
 /// A script that sets 200 keys, and so logs some twenty pieces.
-const FILL: &str = "EVAL \"for n = 1, 200 do redis.call('set', n, ('x'):rep(60)) end return redis.call('incr', KEYS[1])\" 1 runs";
+const FILL: &str = "EVAL \"for n = 1, 200 do redis.call('set', n, ('x'):rep(60)) end \
+    return redis.call('incr', KEYS[1])\" 1 runs";
 
 /// Three nodes with small pieces, of which a follower is sent four ahead of its disk.
 fn with_small_pieces() -> Three {
     let limits =
         Limits { entry_piece: 1000, entries_window: 4000, entries_kept: 2000, ..Limits::DEFAULT };
     Three::on(Setup { limits, ..Setup::default() })
-}
-
-fn holds_but_not_with(bug: Flaw, is_kept: impl Fn() -> bool) {
-    assert!(is_kept());
-    plant_flaw(Some(bug));
-    let is_kept = is_kept();
-    plant_flaw(None);
-    assert!(!is_kept, "{bug:?} was not noticed");
 }
 
 impl Three {
@@ -99,7 +92,7 @@ fn a_failover_between_two_pieces_leaves_no_part_of_the_request() {
         three.cluster.crash(three.nodes[0]);
         three.stall_disks(&[1, 2], false);
         three.cluster.advance(Millis(1000));
-        three.ask(1, "DBSIZE") == ":0"
+        [1, 2].map(|node| three.ask(node, "DBSIZE")) == [":0"; 2]
     });
 }
 

@@ -80,7 +80,7 @@ fn no_work_is_endless() {
 #[test]
 fn memory_is_limited_but_garbage_is_collected() {
     all_fail_with(
-        "2097152 bytes of memory; nothing written",
+        "2097152 bytes of memory (four times proto-max-bulk-len); nothing written",
         "local s = 'a' while true do s = s .. s end
         return pcall(function() local s = 'a' while true do s = s .. s end end)
         return pcall(string.rep, 'ab', 2^62)
@@ -120,7 +120,8 @@ fn stacks_do_not_overflow() {
 #[test]
 fn the_compiler_takes_only_text_of_a_limited_size() {
     all_fail_with("the limit is 131072", &" ".repeat(131_073));
-    all_fail_with("more than 4096", &format!("local a return a{}", " or a".repeat(4097)));
+    let branches = format!("local a return a{}", " or a".repeat(131_073));
+    assert!(eval(&mut Engine::new(&Limits::DEFAULT), &branches).contains("more than 131072 of"));
     all_fail_with("binary chunk", "\x1bLua\nassert(loadstring('\\27Lua'))");
 }
 

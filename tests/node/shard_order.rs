@@ -17,7 +17,7 @@ fn a_request_for_several_shards_does_not_overtake_a_write_in_doubt() {
     {
         let with_slow_link = |link: usize| {
             let mut setup = Setup { clusters: 2, ..Setup::default() };
-            setup.timing = Timing { request: Millis(200), ..setup.timing };
+            setup.timing = Timing { request: Millis(200), progress: Millis(200), ..setup.timing };
             let mut stage = Stage::of(setup);
             stage.add(1);
             stage.run(500);

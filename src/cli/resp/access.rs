@@ -18,7 +18,7 @@ pub(in crate::cli) struct Access {
     tls: Option<Tls>,
     /// From `--timeout`. It replaces the default of each command.
     timeout: Option<Duration>,
-    /// No other server can take this one's place. So if it accepts the connection and is silent, it is taken to be busy.
+    /// No other server can take this one's place. If it accepts the connection and is silent, it is taken to be busy.
     is_needed: bool,
 }
 

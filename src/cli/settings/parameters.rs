@@ -34,7 +34,7 @@ pub(super) const PARAMETERS: [[&str; 4]; 15] = [
         "max-memory-clients",
         "maxmemory-clients",
         "SIZE",
-        "Close the largest client when the buffers of all take more, like 1gb, or 10% of max-memory; 0 is 3gb",
+        "Close the largest client when the buffers of all take more, like 1gb, or 10% of max-memory; 0 is up to 3gb",
     ],
     [
         "proto-max-bulk-len",

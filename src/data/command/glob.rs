@@ -3,8 +3,6 @@
 //! `*` matches any bytes, `?` one byte, `[abc]`, `[a-z]` and `[^a]` one of a set, and `\\` escapes the next byte. The
 //! time is at most proportional to the size of the pattern times that of the text.
 
-use super::time_limit::TimeLimit;
-
 const SET_BYTES_PER_STEP: usize = 16;
 
 /// Whether `pattern` matches all of `text`.
@@ -19,14 +17,9 @@ pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<
     matches_while(pattern, text, |cost| steps.checked_sub(cost).map(|left| *steps = left).is_some())
 }
 
-/// Whether `pattern` matches all of `text`. Once the time limit has passed, nothing matches.
-pub(crate) fn matches_in_time(pattern: &[u8], text: &[u8], limit: &mut TimeLimit) -> bool {
-    matches_while(pattern, text, |cost| limit.allows(cost)) == Some(true)
-}
-
 /// Asks `allows` before each step, with the cost of that step. Returns None if it refuses.
 #[inline(always)]
-fn matches_while(
+pub(super) fn matches_while(
     pattern: &[u8],
     text: &[u8],
     mut allows: impl FnMut(usize) -> bool,

@@ -5,7 +5,6 @@
 
 use super::{
     error::CommandError::{self, Fixed},
-    glob,
     parse::{of_subcommand, word},
     request::{Command, Fact, Subscribe},
     run::words::Done,
@@ -132,9 +131,7 @@ fn channels<'a>(
     let (mut found, mut seen) = (Vec::new(), 0);
     for name in all {
         seen += 1;
-        found.extend(
-            (pattern == b"*" || glob::matches_in_time(pattern, name, &mut limit)).then_some(name),
-        );
+        found.extend((pattern == b"*" || limit.matches(pattern, name)).then_some(name));
     }
     if !limit.has_passed() {
         reply.array(found.len());

@@ -1,8 +1,8 @@
 //! Refuses a reply or a result that would pass its limit, before any memory is allocated for it.
 //!
 //! A short request can ask for gigabytes: it can name one large value many times, or a collection that is larger than a
-//! reply may be. Such a command first takes the size of each value from a [`Room`]. The sizes need not be exact, because
-//! the reply and the changes of every request are measured again after it has run.
+//! reply may be. Such a command first takes the size of each value from a [`Room`]. The sizes need not be exact,
+//! because the reply and the changes of every request are measured again after it has run.
 
 use super::error::CommandError;
 use crate::tx::Tx;

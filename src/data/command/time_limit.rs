@@ -3,7 +3,7 @@
 //! Matching a pattern is such work, and so is combining a key with itself many times. All other commands take time in
 //! proportion to the data that they read, and run to their end.
 
-use super::error::CommandError;
+use super::{error::CommandError, glob};
 use crate::tx::Tx;
 use base::time::Deadline;
 
@@ -42,6 +42,11 @@ impl TimeLimit {
         self.has_passed = self.has_passed || self.deadline.has_passed();
         self.steps_left = if self.has_passed { 0 } else { STEPS_PER_READING };
         !self.has_passed
+    }
+
+    /// Whether a glob pattern matches all of `text`. Once the deadline has passed, nothing matches.
+    pub(crate) fn matches(&mut self, pattern: &[u8], text: &[u8]) -> bool {
+        glob::matches_while(pattern, text, |cost| self.allows(cost)) == Some(true)
     }
 
     /// Whether some work was refused, so that its result is incomplete.

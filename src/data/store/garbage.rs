@@ -1,4 +1,4 @@
-//! The memory of flushed records, which is freed in parts. Setting it aside takes the same time for any number of records.
+//! The memory of flushed records, which is freed in parts. Setting it aside takes constant time.
 
 use std::hash::{Hash, Hasher};
 

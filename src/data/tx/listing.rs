@@ -6,7 +6,7 @@ use xxhash_rust::xxh3::xxh3_128;
 use super::{replies::Replies, requests::Requests};
 use crate::{
     command::{
-        CommandError, glob,
+        CommandError,
         time_limit::{OVERDUE, TimeLimit},
     },
     store::strong::{ImageId, Tables},
@@ -52,7 +52,7 @@ impl Listing {
         let is_done = tables.list_image(self.image, SLICE_SIZE, |db, record| {
             let is_shown = db == context.db
                 && record.visible(self.wall_ms).is_some()
-                && glob::matches_in_time(pattern, record.key, &mut limit)
+                && limit.matches(pattern, record.key)
                 && context.user.as_ref().is_none_or(|user| user.sees(db.number(), record.key));
             let Some(hash) = is_shown.then(|| xxh3_128(record.key)) else { return };
             if self.seen.find(hash as u64, |seen| *seen == hash).is_none() {

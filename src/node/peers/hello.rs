@@ -8,7 +8,9 @@ use crate::{
     membership::Membership,
     peers::{clock, hangup::Hangup},
     voting::Voting,
-    wire::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_WITH_TYPES, Welcome},
+    wire::{
+        Frame, Greeting, Hello, PROTOCOL, PROTOCOL_WITH_KEEPALIVE, PROTOCOL_WITH_TYPES, Welcome,
+    },
 };
 use base::{members::MemberAddress, record::NodeId};
 
@@ -148,6 +150,11 @@ impl<'a> Caller<'a> {
         if greeting.newest < PROTOCOL_WITH_TYPES && ctx.replica.store.strong.has_had_collections() {
             return Some(format!(
                 "{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"
+            ));
+        }
+        if greeting.newest < PROTOCOL_WITH_KEEPALIVE && ctx.peers.need_keepalive {
+            return Some(format!(
+                "{caller} runs a release that can't take the large requests in this cluster's log; upgrade it"
             ));
         }
         let theirs = greeting.provenance.describe(ctx.now.wall_ms);

@@ -440,6 +440,8 @@ pub(crate) struct Peers {
     pub(crate) all_know_shards: bool,
     /// The same for [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
     pub(crate) all_have_keepalive: bool,
+    /// The log has had pieces or large values, which a member without that protocol can't take.
+    pub(crate) need_keepalive: bool,
     /// Until then some peer counts as busy, by its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
     all: Vec<Peer>,
@@ -476,6 +478,7 @@ impl Peers {
             all_are_newest: true,
             all_know_shards: true,
             all_have_keepalive: true,
+            need_keepalive: false,
             busy_until: Instant::ZERO,
             all_are_upgraded: true,
             refuses_writes: false,

@@ -22,8 +22,8 @@ const LACKS_USERS: &str =
 const FULL: &str = "it has no room; raise its max-memory, or free its disk";
 const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both are up and have their data; \
     start or remove the missing ones";
-const MISFIT: &str = "their logs contradict each other; one of them may have been set back to earlier data. Or the slots have a \
-    value above 16 MiB, which moves only when all nodes are upgraded";
+const MISFIT: &str = "their logs contradict each other; one of them may have been set back to earlier data. Or the \
+    slots have a value above 16 MiB, which moves only when all nodes are upgraded";
 
 /// When this node first saw the present moves, and when it last saw one end; each with the slots that were left then.
 #[derive(Clone, Copy, Debug, Hash)]

@@ -304,14 +304,7 @@ impl Shards {
                 self.watch_moves(now);
             }
             Answer::Holding(..) => {}
-            Answer::Listening(Word::Fed(portion)) => self.feeds.on_fed(shard, &portion),
-            Answer::Listening(Word::Notices(serial, all)) => {
-                self.caches.on_notices(shard, serial, all)
-            }
-            Answer::Listening(Word::Reached(other)) => {
-                self.feeds.on_reached((now, &self.timing), other)
-            }
-            Answer::Listening(Word::Tracks) => self.caches.on_able(shard),
+            Answer::Listening(word) => self.on_listening(now, shard, word),
             Answer::Levels(answer) => {
                 if matches!(answer, levels::Answer::Part(_)) {
                     relay.on_part_back(now);
@@ -323,6 +316,15 @@ impl Shards {
                 strong.on_progress(now, (shard, attempt), progress)
             }
             Answer::Said(number, said) => relay.on_said(number, said),
+        }
+    }
+
+    fn on_listening(&mut self, now: Instant, shard: ShardId, word: Word) {
+        match word {
+            Word::Fed(portion) => self.feeds.on_fed(shard, &portion),
+            Word::Notices(serial, all) => self.caches.on_notices(shard, serial, all),
+            Word::Reached(other) => self.feeds.on_reached((now, &self.timing), other),
+            Word::Tracks => self.caches.on_able(shard),
         }
     }
 

@@ -7,11 +7,11 @@ use super::{
     copies::{Content, Copies},
     deadlines::Deadlines,
     digests::Digests,
-    founding::{BASES, Founding, Place},
+    founding::Place,
+    hooks::Hooks,
     inbox::{Inbox, Owner},
     message::Message,
     news::News,
-    notes::Note,
     pieces::{Joiner, Slices},
     post::Post,
     session::{Batch, Outcome, Session},
@@ -19,7 +19,7 @@ use super::{
     shard::{Guests, Moves},
     stored::{Head, ImageWriter},
     subscriptions::Subscriptions,
-    upgrade::Notice,
+    upgrade::notice::Notice,
     waits::Waits,
 };
 use crate::{LinkId, admin::count::Count, conn::Submission};
@@ -34,7 +34,7 @@ use base::{
 use data::{
     lua,
     messages::Events,
-    store::{Store, strong::Tables},
+    store::strong::Tables,
     tx::{Excerpt, Replies},
 };
 use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
@@ -108,17 +108,6 @@ pub(crate) struct Engine {
     pub(super) joiner: Joiner,
 }
 
-/// What a driver provides for long requests. It is no part of the node's state.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Hooks {
-    pub(crate) clock: Option<Clock>,
-    pub(crate) watcher: Option<crate::RequestWatcher>,
-}
-
-impl std::hash::Hash for Hooks {
-    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
-}
-
 /// What a checkpoint has yet to get.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Checkpoint {
@@ -171,7 +160,7 @@ pub(super) struct Work {
     /// The term in which the waits of this node's clients began.
     pub(super) parked_in: Term,
     /// Where a leader goes on with the founding.
-    founding: Option<Place>,
+    pub(super) founding: Option<Place>,
     /// Bytes of the next entry that the last one suggests.
     pub(super) size_hint: usize,
 }
@@ -320,54 +309,6 @@ impl Engine {
     pub(crate) fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
         self.drop_backup(turn.tables);
         self.raft.set_mark(turn.now.mono, mark, turn.rng);
-    }
-}
-
-/// The founding.
-impl Engine {
-    /// As far as it is committed.
-    pub(crate) const fn founding(&self) -> Founding {
-        self.applied.founding
-    }
-
-    /// Whether this node leads, and has entries of the founding to append.
-    pub(crate) fn founds(&self) -> bool {
-        let is_left = self.work.founding.is_none_or(|place| place.slot < u32::MAX);
-        !self.applied.founding.is_done()
-            && self.raft.leads().is_some()
-            && self.raft.is_serving()
-            && self.is_whole()
-            && is_left
-    }
-
-    /// The followers that have answered this leader. They can't go back to a release before Raft.
-    pub(crate) fn followers_heard(&self) -> Votes {
-        self.raft
-            .followers()
-            .filter(|(_, matched, _)| matched.0 > 0)
-            .map(|(member, ..)| member)
-            .collect()
-    }
-
-    /// Appends the next of them, if there is room. `highest` is a version above all that this node has promised.
-    pub(crate) fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
-        if self.raft.size_after(self.raft.commit().min(self.raft.durable()))
-            > self.limits.entries_window
-        {
-            return;
-        }
-        let (next_slot, highest) =
-            (self.applied.founding.next_slot, highest.max(store.strong.version()));
-        let (place, mut changes) =
-            (self.work.founding.get_or_insert_with(|| Place::new(next_slot, highest)), Vec::new());
-        place.take(store, &mut changes);
-        let mut founding = Founding { next_slot: place.slot, version_base: 0 };
-        if place.slot >= store.slots() {
-            (founding.version_base, place.slot) =
-                (place.version_base(self.raft.term().0, rng.below(BASES)), u32::MAX);
-        }
-        Note::Founding(founding).encode(&mut changes);
-        self.raft.propose(changes, usize::MAX);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{
     engine::{Engine, Turn},
+    hooks::RequestId,
     inbox::{Forwarded, Job},
     message::{Message, encode_replies},
     notes::{Note, READ_REPLY_SIZE_MAX, Tag},
@@ -9,7 +10,7 @@ use super::{
     settle::Spent,
     shard::GUEST,
 };
-use crate::{LinkId, RequestId};
+use crate::LinkId;
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::Version,
@@ -242,12 +243,16 @@ impl Engine {
         Note::End(replies.lookups).encode(&mut self.work.changes);
         self.work.awaiting.add(tag.member);
         if *is_behind {
-            let mut message = Vec::new();
-            Message::Replies { incarnation: tag.incarnation, number: tag.number, replies: &[] }
-                .encode(&mut message);
-            encode_replies(replies, &mut message);
-            self.inbox.reply_after(at.index, tag.member, message);
+            self.inbox.reply_after(at.index, tag.member, replies_message(*tag, replies));
         }
         Ran::Done
     }
+}
+
+/// The message that carries the replies to a follower that can't take them from its log.
+fn replies_message(Tag { incarnation, number, .. }: Tag, replies: &Replies) -> Vec<u8> {
+    let mut message = Vec::new();
+    Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
+    encode_replies(replies, &mut message);
+    message
 }

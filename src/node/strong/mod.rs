@@ -19,7 +19,9 @@
 //! | `news` | committed entries on their way to subscribers, and to clients that cache keys |
 //! | `copies` | snapshots for followers that are far behind |
 //! | `digests` | the check that all members have the same keys |
-//! | `founding` | the first entries, which bring the keys of a release before Raft |
+//! | `founding`, `founder` | the first entries, which bring the keys of a release before Raft |
+//! | `hooks` | the clock and the callback that a driver provides for long requests |
+//! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
 //! | `stored` | what is in the log and in checkpoints |
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
 //! | `report` | what operators are told of the log |
@@ -38,8 +40,10 @@ mod digests;
 mod disk;
 mod engine;
 mod export;
+mod founder;
 mod founding;
 
+mod hooks;
 mod inbox;
 mod lead;
 
@@ -66,6 +70,7 @@ mod waking;
 
 pub(crate) use deadlines::{Deadlines, suspect_replies};
 pub(crate) use engine::{Engine, Turn};
+pub use hooks::{RequestId, RequestWatcher};
 pub use message::name_of_message;
 pub(crate) use message::{Waited, decode_replies, encode_replies};
 pub(crate) use news::{Address, Item};

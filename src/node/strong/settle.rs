@@ -6,11 +6,12 @@ use super::{
     applied::Unreadable,
     deadlines::suspect_replies,
     engine::{Engine, Turn},
+    hooks::RequestId,
     notes::Note,
-    session::{Attempt, Class, Confirmation, Outcome, Session},
+    session::{Attempt, Batch, Class, Confirmation, Outcome, Session},
     upgrade::OLD_NOTICE,
 };
-use crate::{LinkId, RequestId};
+use crate::LinkId;
 use base::probe::{Hook, reached};
 use base::{
     limits::Limits,
@@ -146,12 +147,7 @@ impl Engine {
                         session.restart();
                     }
                 }
-                Attempt::Asked(_)
-                    if session
-                        .batches
-                        .front()
-                        .is_some_and(|batch| batch.class == Class::Export) =>
-                {
+                Attempt::Asked(_) if session.batches.front().is_some_and(is_export) => {
                     session.on_confirmed()
                 }
                 Attempt::Asked(_) if spent.is_enough(lua) => work.is_left = true,
@@ -409,4 +405,8 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
     };
     reached(if is_in_doubt { Hook::InDoubt } else { Hook::NotWritten });
     session.attempt = Attempt::Over(Outcome::Failed { end, is_in_doubt });
+}
+
+fn is_export(batch: &Batch) -> bool {
+    batch.class == Class::Export
 }

@@ -1,10 +1,11 @@
 //! What a node does for members and shards that still run protocol 18. The next release can delete this module.
 //!
-//! Such a node knows no [`Busy`](crate::Busy) frames and no entries in pieces. It takes a silent leader for dead, unless
-//! the leader has sent a notice first. So while one is in the cluster, requests have the limits of protocol 18, and a
-//! leader sends a notice before every request that could be long. It renews the notice while more such requests come,
-//! and withdraws it when they stop. The notices of a leader of protocol 18 are honoured.
+//! Such a node knows no [`Busy`](crate::Busy) frames and no entries in pieces. It takes a silent leader for dead,
+//! unless the leader has sent a notice first. So while one is in the cluster, requests have the limits of protocol 18,
+//! and a leader sends a notice before every request that could be long. It renews the notice while more such requests
+//! come, and withdraws it when they stop. The notices of a leader of protocol 18 are honoured.
 
+pub(super) mod notice;
 pub(crate) mod requests;
 
 use super::{
@@ -17,6 +18,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::tx::Requests;
+use notice::Notice;
 use raft::Term;
 
 /// How long [`Message::Busy`] says that a leader may be silent. Followers may need as long to apply what it did.
@@ -53,16 +55,6 @@ pub(crate) fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
     }
 }
 
-/// The notice that a leader has sent and not withdrawn.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(super) struct Notice {
-    term: Term,
-    span: Millis,
-    sent_at: Instant,
-    /// By this time the turn that sent the first notice is over, so the notice has left.
-    holds_from: Instant,
-}
-
 impl Engine {
     /// Sends, renews or withdraws the notice for the requests that wait. Returns false if they must wait for it to
     /// leave.
@@ -83,7 +75,7 @@ impl Engine {
             .filter(|notice| notice.term == term && now < notice.sent_at + heartbeat);
         let Some(span) = needed else {
             if fresh.is_none() && self.work.notice.take().is_some() {
-                self.announce(term, Millis(0));
+                self.announce(turn, term, Millis(0));
             }
             return true;
         };
@@ -91,7 +83,7 @@ impl Engine {
         let holds_from = enough.map_or(now + Millis(1), |notice| notice.holds_from);
         if enough.is_none_or(|notice| notice.sent_at + Millis(heartbeat.0 / 2) <= now) {
             self.work.notice = Some(Notice { term, span, sent_at: now, holds_from });
-            self.announce(term, span);
+            self.announce(turn, term, span);
         }
         holds_from <= now
     }
@@ -120,9 +112,15 @@ impl Engine {
         span
     }
 
-    fn announce(&mut self, term: Term, span: Millis) {
-        for (member, ..) in self.raft.followers() {
-            self.post.send(member, &Message::Holds { term, span });
+    fn announce(&mut self, turn: &Turn<'_>, term: Term, span: Millis) {
+        // Before protocol 15 a notice had a fixed span, and could not be withdrawn.
+        let notice = if turn.all_are_upgraded {
+            Some(Message::Holds { term, span })
+        } else {
+            (span.0 > 0).then_some(Message::Busy { term })
+        };
+        if let Some(notice) = &notice {
+            self.raft.followers().for_each(|(member, ..)| self.post.send(member, notice));
         }
         self.work.announced = Some(span);
     }

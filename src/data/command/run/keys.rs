@@ -7,7 +7,6 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        glob,
         op::{Action, Op},
         parse::{self, admin, number, server, word},
         time_limit::TimeLimit,
@@ -175,7 +174,7 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let (has_slot, tables, mut found, mut count) = (shown_slots(tx), tx.tables(), OutBuf::new(), 0);
     for slot in (0..tables.slots()).filter(|slot| has_slot(*slot)) {
         tables.page(db, slot, PageCursor::default(), |record| {
-            if is_shown(&record) && glob::matches_in_time(pattern, record.key, &mut limit) {
+            if is_shown(&record) && limit.matches(pattern, record.key) {
                 ReplyWriter::new(&mut found, reply.style()).key(record.key);
                 count += 1;
             }
@@ -210,9 +209,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                 if kind.is_none_or(|kind| {
                     kind.eq_ignore_ascii_case(Kind::name(Kind::of(&record)).as_bytes())
                 }) && is_shown(&record)
-                    && pattern.is_none_or(|pattern| {
-                        glob::matches_in_time(pattern, record.key, &mut limit)
-                    })
+                    && pattern.is_none_or(|pattern| limit.matches(pattern, record.key))
                 {
                     found.push(record.key.to_vec());
                 }

@@ -9,7 +9,6 @@ use super::words::{Checked, is, number, word};
 use crate::{
     command::{
         error::CommandError,
-        glob,
         parse::server::cursor,
         room::{FRAMING_SIZE, Room},
         time_limit::TimeLimit,
@@ -63,7 +62,7 @@ impl<'a> Scan<'a> {
     }
 
     pub(super) fn matches(&self, member: &[u8], limit: &mut TimeLimit) -> bool {
-        self.pattern.is_none_or(|pattern| glob::matches_in_time(pattern, member, limit))
+        self.pattern.is_none_or(|pattern| limit.matches(pattern, member))
     }
 
     /// The hash at which it goes on.

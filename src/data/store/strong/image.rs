@@ -113,18 +113,8 @@ impl Image {
         }
     }
 
-    /// Shows records until `budget` is used up. Each costs its size, and so does a little of each slot. Returns
-    /// whether all were shown. Without `has_edits` a large collection is shown as an empty one.
-    pub(super) fn read(
-        &mut self,
-        (databases, pruned): (&Slab<Database>, &mut Pruned),
-        (mut budget, has_edits): (usize, bool),
-        mut show: impl FnMut(Change<'_>),
-    ) -> bool {
-        const SLOT_COST: usize = 16;
-        if let Some((version, layout)) = self.layout.take() {
-            show(Change::Layout { version, bytes: &layout.encode() });
-        }
+    /// Shows records that writers have replaced since the image began, of about `budget` bytes. Returns their size.
+    fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
         let mut taken = 0;
         for change in Change::all(self.handed.pending()) {
             let Some(Change::Put { db, record }) = change.filter(|_| taken < budget) else { break };
@@ -143,6 +133,22 @@ impl Image {
                 show(Change::Put { db, record: large.record() });
             }
         }
+        taken
+    }
+
+    /// Shows records until `budget` is used up. Each costs its size, and so does a little of each slot. Returns
+    /// whether all were shown. Without `has_edits` a large collection is shown as an empty one.
+    pub(super) fn read(
+        &mut self,
+        (databases, pruned): (&Slab<Database>, &mut Pruned),
+        (mut budget, has_edits): (usize, bool),
+        mut show: impl FnMut(Change<'_>),
+    ) -> bool {
+        const SLOT_COST: usize = 16;
+        if let Some((version, layout)) = self.layout.take() {
+            show(Change::Layout { version, bytes: &layout.encode() });
+        }
+        let mut taken = self.read_replaced(budget, &mut show);
         while taken < budget
             && let Some(first) = self.trees.front_mut()
         {

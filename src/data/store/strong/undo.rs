@@ -221,8 +221,8 @@ impl Undo {
         }
     }
 
-    /// Frees the room that a large request has left. A busy leader always has some steps, so it is not enough to do that
-    /// when none is left.
+    /// Frees the room that a large request has left. A busy leader always has some steps, so it is not enough to do
+    /// that when none is left.
     #[cold]
     fn shrink(&mut self) {
         self.steps.tail().shrink_to_fit();

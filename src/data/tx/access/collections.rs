@@ -199,7 +199,7 @@ impl Tx<'_> {
         }
     }
 
-    /// [`Tx::edit_at`] that frees a large edit before the collection grows, so that memory holds its elements once less.
+    /// [`Tx::edit_at`] that frees a large edit before the collection grows, which saves one copy of its elements.
     #[inline]
     fn use_up(&mut self, target: (Key<'_>, Edited), end: Option<u64>, edit: &mut Edit) {
         if let Some(logged) = self.log_edit(target, end, edit.steps()) {

@@ -18,7 +18,7 @@ use crate::{
     strong::Setback,
 };
 use base::{
-    limits::{RequestLimits, Timing},
+    limits::Timing,
     probe::{Flaw, flawed},
     record::{Db, Version},
     shards::ShardId,
@@ -33,7 +33,8 @@ const RETRY: Millis = Millis(5);
 /// How long a reading of a host's clock is used. Two clocks drift apart by about a millisecond in this time.
 const READING_AGE_MAX: Millis = Millis(10_000);
 const NO_LAYOUT: &str = "this node does not know yet which shard has the key, use another one";
-const TOO_LARGE: &str = "ERR the reply would be too large; ask for fewer values at a time";
+const TOO_LARGE: &str =
+    "ERR the reply would be too large for max-reply-size; ask for fewer values at a time";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Errands {
@@ -365,7 +366,8 @@ impl Errands {
                 }
                 (Some(Outcome::Answer(error @ Answer::Error(_))), _) => self.fail(&item, error),
                 (Some(Outcome::Answer(answer)), Job::Op(_)) => {
-                    self.answer(&item, errand.admit(item.origin, answer));
+                    let size_max = bench.settings.requests.reply_size_max;
+                    self.answer(&item, errand.admit(item.origin, answer, size_max));
                 }
                 (Some(outcome @ (Outcome::Covered(..) | Outcome::Page(..))), Job::Whole(whole)) => {
                     match whole.take(outcome, bench.ctx.rng) {
@@ -417,11 +419,16 @@ impl Errands {
 
 impl Errand {
     /// The values for one reply are kept until all have come, so they have a limit.
-    fn admit(&mut self, origin: ReplyTo, answer: Answer<'static>) -> Answer<'static> {
+    fn admit(
+        &mut self,
+        origin: ReplyTo,
+        answer: Answer<'static>,
+        size_max: usize,
+    ) -> Answer<'static> {
         let ReplyTo::Part { fan_out, .. } = origin else { return answer };
         let before = if self.gathered.0 == fan_out { self.gathered.1 } else { 0 };
         self.gathered = (fan_out, before + answer.size());
-        let is_over = answer.size() > 0 && self.gathered.1 > RequestLimits::DEFAULT.reply_size_max;
+        let is_over = answer.size() > 0 && self.gathered.1 > size_max;
         if is_over { Answer::Error(TOO_LARGE.into()) } else { answer }
     }
 }
