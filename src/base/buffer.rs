@@ -64,14 +64,27 @@ impl Shared {
     }
 }
 
-/// Moves bytes to the end of a vector. Many bytes for an empty one are not copied: the two exchange their memory.
+/// Moves bytes to the end of a vector. If they are many and have room for the few that are there, no second buffer is
+/// filled with them: the two vectors exchange their memory.
 #[inline]
 pub fn move_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
     if to.is_empty() && from.len() >= MOVED_SIZE_MIN {
         std::mem::swap(from, to);
+    } else if from.len() >= PLANNED_SIZE_MIN {
+        move_many_bytes(from, to);
     } else {
         to.append(from);
     }
+}
+
+#[cold]
+fn move_many_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
+    if to.len() > from.capacity() - from.len() {
+        make_room(to, from.len());
+        return to.append(from);
+    }
+    from.splice(..0, to.drain(..));
+    std::mem::swap(from, to);
 }
 
 /// Like [`Vec::reserve`], for a vector that may grow to the size of the largest request.
@@ -212,6 +225,18 @@ impl OutBuf {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn many_bytes_are_moved_behind_a_few_with_or_without_room() {
+        for room in [0, 3] {
+            let (mut from, mut to) = (Vec::with_capacity(PLANNED_SIZE_MIN + room), b"few".to_vec());
+            from.resize(PLANNED_SIZE_MIN, 7);
+            let (expected, memory) = ([&to[..], &from].concat(), from.as_ptr());
+            move_bytes(&mut from, &mut to);
+            assert!(from.is_empty() && to == expected);
+            assert_eq!(to.as_ptr() == memory, room > 0);
+        }
+    }
 
     #[test]
     fn keeps_order_through_partial_consumption() {

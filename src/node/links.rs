@@ -16,6 +16,9 @@ use std::collections::VecDeque;
 const NO_NODE: &[u8] =
     b"-ERR Protocol error: a link that begins with a zero byte is one between nodes\r\n";
 
+/// No frame goes ahead of more held bytes. The node then falls silent, so the link closes and frees them.
+const OVERTAKEN_MAX: usize = 1024 * 1024;
+
 /// A link between nodes.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct PeerLink {
@@ -95,6 +98,7 @@ impl PeerLink {
         let (bytes, mut at) = (self.out.pending_mut(), self.cleared + self.held);
         while let FrameStep::Complete { frame, consumed } =
             Frame::next(&bytes[at..], FRAME_SIZE_MAX)
+            && self.held <= OVERTAKEN_MAX
         {
             match frame {
                 // The other side needs these frames to understand the later ones.

@@ -30,7 +30,7 @@
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `questions` | the read indexes that a follower waits for |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
-//! | `raft`, `queries`, `election`, `writing` | the interface, what can be asked, the changes between the roles, and what goes to the disk |
+//! | `raft`, `queries`, `election`, `writing` | the interface, the changes of role, and what goes to the disk |
 //!
 //! `sim/raft` has its scripted tests, a random simulation and an exhaustive search.
 

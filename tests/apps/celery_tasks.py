@@ -25,6 +25,11 @@ def join(numbers: list[int]) -> str:
     return " ".join(map(str, numbers))
 
 
+@app.task(name="reverse")
+def reverse(text: str) -> str:
+    return text[::-1]
+
+
 def result_and_error() -> None:
     same(divide.delay(42, 6).get(PATIENCE_SECONDS), 7)
     raises(ZeroDivisionError, lambda: divide.delay(1, 0).get(PATIENCE_SECONDS))
@@ -35,9 +40,14 @@ def chain_and_chord() -> None:
     same(chord([divide.s(60, by) for by in range(1, 7)], join.s())().get(PATIENCE_SECONDS), "60 30 20 15 12 10")
 
 
+def large_job() -> None:
+    """The worker records the job, encoded in Base64, in a transaction."""
+    same(reverse.delay("ab" * 3_500_000).get(PATIENCE_SECONDS) == "ba" * 3_500_000, True)
+
+
 def remote_control() -> None:
     tasks = app.control.inspect(["worker@test"], timeout=PATIENCE_SECONDS).registered()
-    same(tasks, {"worker@test": ["divide", "join"]})
+    same(tasks, {"worker@test": ["divide", "join", "reverse"]})
 
 
 if IS_CALLER:
@@ -45,5 +55,6 @@ if IS_CALLER:
     worker = subprocess.Popen([sys.executable, *words], cwd=Path(__file__).parent)
     check("Celery returns a result and an error", result_and_error)
     check("Celery runs a chain and a chord", chain_and_chord)
+    check("Celery runs a job of 7 MB", large_job)
     check("Celery asks its worker by a broadcast", remote_control)
     worker.terminate()

@@ -38,9 +38,17 @@ def dependency() -> None:
     same((earlier[0], later[0], earlier < later), ("SUCCESSFUL", "SUCCESSFUL", True))
 
 
+def many_jobs() -> None:
+    """redis-py sends them as one transaction."""
+    idle = Queue("idle", connection=observer)
+    idle.enqueue_many([Queue.prepare_data("math.factorial", (number,)) for number in range(6000)])
+    same(Queue("idle", connection=queue.connection).count, 6000)
+
+
 words = ["-m", "rq.cli", "worker", "jobs", "--name", "one", "--url", f"redis://127.0.0.1:{PORTS[1]}"]
 worker = subprocess.Popen([sys.executable, *words])
 check("RQ returns a result and an error", result_and_error)
 check("RQ holds a job back until another has run", dependency)
+check("RQ enqueues 6,000 jobs at once", many_jobs)
 check("RQ lists its worker", lambda: same([one.name for one in Worker.all(observer)], ["one"]))
 worker.terminate()

@@ -87,6 +87,12 @@ def patterns(cache):
     same((cache.delete_pattern("pattern:*"), cache.keys("pattern:*")), (30, []))
 
 
+def many_by_pattern(cache):
+    """django-redis deletes the keys in one transaction."""
+    cache.set_many({f"many:{n}": n for n in range(20_000)})
+    same((cache.delete_pattern("many:*", itersize=1000), cache.get("many:7")), (20_000, None))
+
+
 def lock(cache):
     with cache.lock("lock", timeout=10):
         same(cache.lock("lock", timeout=10).acquire(blocking=False), False)
@@ -122,6 +128,7 @@ for alias, body, needs in (
     ("default", many, "MULTI"), ("default", clear, None),
     ("django-redis", single, None), ("django-redis", ending, None), ("django-redis", script_numbers, "EVAL"),
     ("django-redis", many, "MULTI"), ("django-redis", patterns, "MULTI"),
+    ("django-redis", many_by_pattern, "MULTI"),
     ("django-redis", lock, "EVALSHA"), ("django-redis", clear, None),
     ("eventual", clear, None),
 ):

@@ -36,17 +36,18 @@ fn scripts_are_answered_like_in_redis() {
     }
 }
 
-/// Its instructions are within their limit, but would take minutes.
+/// The script has few instructions, but they would take minutes.
 #[test]
 fn a_script_of_slow_instructions_ends_by_the_clock() {
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
     client.wait_for("SET k before", "OK");
+    assert_eq!(client.ask("CONFIG SET script-timeout 900"), "OK");
     let script =
         "redis.call('del', 'k') local s = ('1'):rep(1e6) for i = 1, 1e5 do local n = s + 1 end";
     assert_eq!(
         client.ask(&format!("EVAL \"{script}\" 1 k")),
-        "ERR the script exceeded the limit of 900 ms of processor time; nothing written"
+        "ERR the script exceeded the limit of 900 ms (script-timeout); nothing written"
     );
     assert_eq!(client.ask("GET k"), "before");
 }

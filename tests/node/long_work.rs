@@ -88,7 +88,7 @@ fn a_failover_between_two_pieces_leaves_no_part_of_the_request() {
     holds_but_not_with(Flaw::AppliesPiece, || {
         let mut three = with_small_pieces();
         three.stall_disks(&[1, 2], true);
-        three.wait(0, FILL);
+        three.wait(0, "EVAL \"for n = 1, 2000 do redis.call('set', n, 1) end\" 1 runs");
         three.cluster.crash(three.nodes[0]);
         three.stall_disks(&[1, 2], false);
         three.cluster.advance(Millis(1000));
@@ -210,4 +210,21 @@ fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
         three.heard(suspect, 0).starts_with("-ERR the leader stopped while")
             && three.ask(2, "EXISTS suspect") == ":0"
     });
+}
+
+/// A node stores a new script like a write to database 2, whose version no other node may see before a sync.
+#[test]
+fn a_slow_disk_does_not_silence_a_node_that_has_written_to_other_databases() {
+    for (node, request) in [(0, "EVAL \"return 1\" 0"), (1, "SELECT 2\r\nSET k v")] {
+        let mut three = Three::new();
+        let term = three.raft(0).term();
+        three.stall_disks(&[0, 1, 2], true);
+        let client = three.cluster.connect(three.nodes[node]);
+        three.say(client, request);
+        let writer = three.wait(1, "INCR n");
+        assert_eq!(three.heard(writer, 1900), "");
+        three.stall_disks(&[0, 1, 2], false);
+        assert_eq!(three.heard(writer, 10), ":1");
+        assert_eq!(three.raft(2).term(), term);
+    }
 }

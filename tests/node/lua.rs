@@ -62,6 +62,7 @@ fn no_work_is_endless() {
         for _ in ('a'):rep(1e5):gmatch('.-b') do end
         ('a'):gsub('a', function() while true do end end)
         table.insert({}, -2e9, 1)
+        local t = {} for i = 1, 7000 do t[i] = 1 end for i = 1, 30 do math.max(unpack(t)) end
         local t = {} for i = 1, 3e4 do t[i] = -i end table.sort(t)
         load(math.random)
         local t = {} for i = 1, 99 do t = {t, t} end return t

@@ -483,9 +483,7 @@ impl fmt::Display for FaultKind {
             Self::HalfOpen { node, other } => {
                 write!(f, "links of n{node} and n{other} end without n{other} being told")
             }
-            Self::Isolation { node, way: Way::Both } => {
-                write!(f, "n{node} and all other nodes are cut off from each other")
-            }
+            Self::Isolation { node, way: Way::Both } => write!(f, "n{node} is cut off both ways"),
             Self::Isolation { node, way: Way::In } => write!(f, "no node can reach n{node}"),
             Self::Isolation { node, way: Way::Out } => write!(f, "n{node} can reach no node"),
             Self::Kill { node } => write!(f, "n{node} is killed"),

@@ -6,12 +6,16 @@
 use std::cell::RefCell;
 
 use data::store::strong::StrongDb;
-use node::{Busy, Node, RequestId};
-use raft::Term;
+use node::{Node, RequestId};
 
-use super::{World, net::Event, stop::Phase};
+use super::{
+    World,
+    fatal_state::{Fatal, Strike},
+    net::Event,
+    stop::Phase,
+};
 use crate::{
-    case::{Case, FATAL_KEY, FaultClass, FaultKind},
+    case::{FATAL_KEY, FaultClass, FaultKind},
     oracle::{Failure, Kind},
 };
 
@@ -22,48 +26,6 @@ const HEARTBEATS: u64 = 3;
 thread_local! {
     /// The forwarded requests that a leader has run in its current turn.
     static RUN: RefCell<Vec<RequestId>> = const { RefCell::new(Vec::new()) };
-}
-
-/// What has become of the request.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Fatal {
-    /// Its fault has not begun, or has ended before any leader ran it.
-    Harmless,
-    /// The fault with this index has begun.
-    Armed(usize),
-    Struck(Strike),
-    /// A leader has completed a turn with it, or the case has no such request.
-    Over,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Strike {
-    fault: usize,
-    leader: usize,
-    term: Term,
-    /// The node that got the request has received a frame that names it, while it was still in that term.
-    is_known: bool,
-}
-
-impl Fatal {
-    pub(super) fn new(case: &Case) -> Self {
-        if case.classes().contains(&FaultClass::FatalRequest) { Self::Harmless } else { Self::Over }
-    }
-
-    pub(super) fn on_frame(&mut self, receiver: &Node, frame: &Busy) {
-        if let (Self::Struck(strike), Some(request)) = (self, frame.request) {
-            let origin = (receiver.members().me(), receiver.incarnation());
-            strike.is_known |=
-                (request.member, request.origin) == origin && receiver.raft().term() == strike.term;
-        }
-    }
-
-    /// The long turn of this fault has ended, so its leader goes on with what it has run.
-    pub(super) const fn on_turn_completed(&mut self, fault: usize) {
-        if matches!(self, Self::Struck(strike) if strike.fault == fault) {
-            *self = Self::Over;
-        }
-    }
 }
 
 fn has_key(node: &Node) -> bool {

@@ -4,7 +4,6 @@ use super::{
     World,
     busy::Work,
     disk::Drive,
-    long_turns::LongTurn,
     net::{Call, Caller, EndId, Event, Net, Owner},
     stop::Phase,
 };
@@ -533,4 +532,16 @@ impl Transport for Wires<'_> {
             self.net.close(end);
         }
     }
+}
+
+/// A turn that lasts longer than a heartbeat.
+#[derive(Debug)]
+pub(super) struct LongTurn {
+    /// The index of the fault that causes it.
+    pub(super) fault: usize,
+    pub(super) frame: node::Busy,
+    /// The process is paused too, so no frames are sent.
+    pub(super) is_paused: bool,
+    /// The fault has ended during that pause.
+    pub(super) is_over: bool,
 }

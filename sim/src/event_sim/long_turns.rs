@@ -7,21 +7,11 @@ use node::{Busy, RequestId};
 
 use super::{
     World,
+    host::LongTurn,
     net::{EndId, Event, Owner},
     stop::Phase,
 };
 use crate::trace::EventKind;
-
-#[derive(Debug)]
-pub(super) struct LongTurn {
-    /// The index of the fault that causes it.
-    fault: usize,
-    frame: Busy,
-    /// The process is paused too, so no frames are sent.
-    is_paused: bool,
-    /// The fault has ended during that pause.
-    is_over: bool,
-}
 
 impl World<'_> {
     /// Returns false if the node can't begin a turn now.

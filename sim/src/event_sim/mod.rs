@@ -46,6 +46,7 @@ mod damage;
 mod disk;
 mod ending;
 mod fatal;
+mod fatal_state;
 mod host;
 mod impostor;
 mod long_turns;
@@ -92,7 +93,7 @@ struct World<'c> {
     /// Claims of nodes about majorities.
     majority_evidence: MajorityEvidence,
     absences: absences::Absences,
-    fatal: fatal::Fatal,
+    fatal: fatal_state::Fatal,
     /// The terms in which nodes have been since the first fault began.
     terms: BTreeSet<raft::Term>,
     /// [`Case::slowed_by_ms`].
@@ -180,7 +181,7 @@ impl<'c> World<'c> {
             version_monotonicity: VersionMonotonicity::new(config.nodes),
             raft_log: RaftLog::default(),
             absences: absences::Absences::default(),
-            fatal: fatal::Fatal::new(case),
+            fatal: fatal_state::Fatal::new(case),
             terms: BTreeSet::new(),
             slowed_by_ms: case.slowed_by_ms(),
             majority_evidence: MajorityEvidence::default(),

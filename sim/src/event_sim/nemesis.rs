@@ -83,14 +83,8 @@ impl World<'_> {
             FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::block),
             FaultKind::BitRot { node } => self.rot(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
-            FaultKind::Busy { node } => {
-                let has_begun = self.begin_long_turn(node, index, None);
-                self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
-            }
-            FaultKind::ClockJump { node, by_ms } => {
-                let host = &mut self.hosts[node];
-                host.offset_ms = host.base_offset_ms + by_ms;
-            }
+            FaultKind::Busy { node } => self.be_busy(node, index),
+            FaultKind::ClockJump { node, by_ms } => self.let_clock_jump(node, by_ms),
             FaultKind::ClocksSet { by_ms } => self.set_clocks(by_ms),
             FaultKind::Clone { node, elsewhere } => self.start_clone(index, node, elsewhere),
             FaultKind::ColdRestart { node } => {
@@ -151,6 +145,17 @@ impl World<'_> {
             FaultKind::Wipe { node } => self.wipe(node),
         }
         fault.kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, fault.kind));
+    }
+
+    /// The fault counts only if the node can begin a turn.
+    fn be_busy(&mut self, node: usize, fault: usize) {
+        let has_begun = self.begin_long_turn(node, fault, None);
+        self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
+    }
+
+    fn let_clock_jump(&mut self, node: usize, by_ms: i64) {
+        let host = &mut self.hosts[node];
+        host.offset_ms = host.base_offset_ms + by_ms;
     }
 
     fn pause(&mut self, node: usize) {

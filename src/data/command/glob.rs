@@ -27,16 +27,21 @@ pub(super) fn matches_while(
     let (mut pattern, mut text) = (pattern, text);
     // The pattern after the last star, and the text that the star does not cover yet.
     let mut star: Option<(&[u8], &[u8])> = None;
+    // A star tries the same set on many bytes, so the last set is kept.
+    let mut last_set: Option<Set<'_>> = None;
     loop {
-        // A set may be as long as the pattern.
-        let cost =
-            if pattern.first() == Some(&b'[') { 1 + pattern.len() / SET_BYTES_PER_STEP } else { 1 };
-        allows(cost).then_some(())?;
+        let is_new_set =
+            pattern.first() == Some(&b'[') && last_set.is_none_or(|set| set.at != pattern.len());
+        if is_new_set {
+            last_set = Some(Set::parse(pattern));
+        }
+        let read = last_set.filter(|_| is_new_set).map_or(0, |set| set.at - set.rest.len());
+        allows(1 + read / SET_BYTES_PER_STEP).then_some(())?;
         if let Some((b'*', rest)) = pattern.split_first() {
             star = Some((rest, text));
             pattern = rest;
         } else if let Some((byte, after)) = text.split_first()
-            && let Some(rest) = one(pattern, *byte)
+            && let Some(rest) = one(pattern, last_set.as_ref(), *byte)
         {
             (pattern, text) = (rest, after);
         } else if pattern.is_empty() && text.is_empty() {
@@ -50,45 +55,54 @@ pub(super) fn matches_while(
     }
 }
 
-/// Matches one byte, and returns the rest of the pattern.
-fn one(pattern: &[u8], byte: u8) -> Option<&[u8]> {
+/// Matches one byte, and returns the rest of the pattern. If the pattern begins with a set, that is `set`.
+#[inline]
+fn one<'a>(pattern: &'a [u8], set: Option<&Set<'a>>, byte: u8) -> Option<&'a [u8]> {
     match pattern {
         [] => None,
         [b'?', rest @ ..] => Some(rest),
-        [b'[', rest @ ..] => set(rest, byte),
+        [b'[', ..] => set.filter(|set| set.contains(byte)).map(|set| set.rest),
         [b'\\', literal, rest @ ..] | [literal, rest @ ..] => (*literal == byte).then_some(rest),
     }
 }
 
-/// The same for a set, after its opening bracket. Without a closing bracket it ends with the pattern.
-fn set(mut pattern: &[u8], byte: u8) -> Option<&[u8]> {
-    let negative = pattern.first() == Some(&b'^');
-    if negative {
-        pattern = pattern.get(1..).unwrap_or_default();
-    }
-    let mut found = false;
-    loop {
-        match pattern {
-            [] => break,
-            [b']', rest @ ..] => {
-                pattern = rest;
-                break;
-            }
-            [b'\\', literal, rest @ ..] => {
-                found |= *literal == byte;
-                pattern = rest;
-            }
-            [low, b'-', high, rest @ ..] => {
-                found |= (*low.min(high)..=*low.max(high)).contains(&byte);
-                pattern = rest;
-            }
-            [literal, rest @ ..] => {
-                found |= *literal == byte;
-                pattern = rest;
-            }
+/// A set in brackets.
+#[derive(Clone, Copy)]
+struct Set<'a> {
+    /// The length of the pattern from the opening bracket on.
+    at: usize,
+    /// One bit for each byte that matches.
+    members: [u64; 4],
+    /// The pattern after the set.
+    rest: &'a [u8],
+}
+
+impl<'a> Set<'a> {
+    /// Reads the set at the start of a pattern. Without a closing bracket it ends with the pattern.
+    fn parse(pattern: &'a [u8]) -> Self {
+        let is_negated = pattern.get(1) == Some(&b'^');
+        let (mut rest, mut members) = (&pattern[1 + usize::from(is_negated)..], [0; 4]);
+        loop {
+            let (low, high, after) = match rest {
+                [] => break,
+                [b']', after @ ..] => {
+                    rest = after;
+                    break;
+                }
+                [b'\\', literal, after @ ..] => (literal, literal, after),
+                [low, b'-', high, after @ ..] => (low.min(high), low.max(high), after),
+                [literal, after @ ..] => (literal, literal, after),
+            };
+            (*low..=*high).for_each(|byte| members[usize::from(byte / 64)] |= 1 << (byte % 64));
+            rest = after;
         }
+        let members = members.map(|bits: u64| if is_negated { !bits } else { bits });
+        Self { at: pattern.len(), members, rest }
     }
-    (found != negative).then_some(pattern)
+
+    const fn contains(&self, byte: u8) -> bool {
+        self.members[byte as usize / 64] >> (byte % 64) & 1 == 1
+    }
 }
 
 #[cfg(test)]
@@ -97,7 +111,7 @@ mod tests {
 
     #[test]
     fn patterns_match_as_in_redis() {
-        let cases: [(&str, &str, bool); 26] = [
+        let cases: [(&str, &str, bool); 28] = [
             ("", "", true),
             ("", "a", false),
             ("*", "", true),
@@ -124,6 +138,8 @@ mod tests {
             ("a\\", "a\\", true),
             ("[]", "a", false),
             ("[^]", "a", true),
+            ("*[ab][cd]", "aabd", true),
+            ("*[ab][cd]", "cdab", false),
         ];
         for (pattern, text, wanted) in cases {
             assert_eq!(matches(pattern.as_bytes(), text.as_bytes()), wanted, "{pattern} {text}");

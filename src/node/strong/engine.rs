@@ -39,6 +39,9 @@ use data::{
 };
 use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
 
+/// Requests of more bytes get room for all their changes in advance.
+const LARGE_REQUEST: usize = 4 * 1024 * 1024;
+
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
 
@@ -550,5 +553,15 @@ impl Engine {
         };
         let image = self.applied.begin_image(&self.raft, tables);
         ImageWriter::new(head, Slices::new(image, self.limits.whole_value_max, tables))
+    }
+}
+
+impl Work {
+    /// Makes room for the changes of requests of `size` bytes. A large buffer that had to grow would be in memory
+    /// twice, whereas unused room is never resident.
+    #[inline]
+    pub(super) fn make_room(&mut self, size: usize) {
+        let usual = self.size_hint.saturating_sub(self.changes.len());
+        self.changes.reserve(if size > LARGE_REQUEST { 2 * size } else { usual });
     }
 }

@@ -33,7 +33,8 @@ impl Engine {
             .collect()
     }
 
-    /// Appends the next entry of the founding, if there is room. `highest` is a version above all that this node has promised.
+    /// Appends the next entry of the founding, if there is room. `highest` is a version above all
+    /// that this node has promised.
     pub(crate) fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
         if self.raft.size_after(self.raft.commit().min(self.raft.durable()))
             > self.limits.entries_window

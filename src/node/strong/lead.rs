@@ -122,7 +122,8 @@ impl Engine {
     ) -> Ran {
         let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
         let mut saw = Version::NONE;
-        self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+        let batch = self.sessions.get(link).and_then(|session| session.batches.front());
+        self.work.make_room(batch.map_or(0, |batch| batch.requests.size()));
         loop {
             let Some(Session {
                 attempt: Attempt::Parked | Attempt::Waiting,
@@ -190,7 +191,7 @@ impl Engine {
         let (Forwarded { tag, is_behind, requests, patience, .. }, replies) =
             (forwarded, &mut Replies::default());
         let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
-        self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+        self.work.make_room(requests.size());
         Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
         let note = before..self.work.changes.len();
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::message::Message;
 use crate::wire::{FRAME_HEAD, Frame};
-use base::{limits::RequestLimits, record::NodeId};
+use base::{buffer::make_room, limits::RequestLimits, record::NodeId};
 
 /// Bytes of a message in one frame: what a slow link carries well within a heartbeat.
 const PART_SIZE_MAX: usize = 64 * 1024;
@@ -51,7 +51,7 @@ impl Post {
         encode(&mut self.encoded);
         let (frames, mut parts) =
             (self.frames.entry((to, is_answer)).or_default(), self.encoded.chunks(PART_SIZE_MAX));
-        frames.reserve(self.encoded.len() + parts.len() * (FRAME_HEAD + 1));
+        make_room(frames, self.encoded.len() + parts.len() * (FRAME_HEAD + 1));
         while let Some(part) = parts.next() {
             Frame::Strong { is_last: parts.len() == 0, part }.encode(frames);
         }

@@ -7,6 +7,7 @@ local error, type, select, tonumber = error, type, select, tonumber
 local next, pairs, pcall, unpack, tostring = next, pairs, pcall, unpack, tostring
 local rawget, rawset, setmetatable = rawget, rawset, setmetatable
 local insert, remove, sort, concat = table.insert, table.remove, table.sort, table.concat
+local modf, max, min, char, format = math.modf, math.max, math.min, string.char, string.format
 local create, resume, wrap = coroutine.create, coroutine.resume, coroutine.wrap
 local caught, charge, next_match = internal.caught, internal.charge, internal.gmatch
 
@@ -112,23 +113,34 @@ function globals.unpack(t, ...)
   return unpack(t, ...)
 end
 
--- A table of thirty entries can have a length of a billion.
+-- The most entries that one of Lua's own functions may move. A table of thirty entries can have a length of a billion.
+local MOVES_MAX = 2 ^ 24
+
+-- Charges for moving the entries behind a position. If they are too many, it returns the position as an integer, and
+-- the caller moves them in a loop that can be interrupted.
 local function charge_moves(t, position)
   position = type(t) == 'table' and tonumber(position)
   if not position then return end
   if not (position >= -INDEX_MAX and position <= INDEX_MAX) then error('position out of bounds', 3) end
+  if #t - position > MOVES_MAX then return (modf(position)) end
   if #t - position > 32 then charge(#t - position) end
 end
 
 function table.insert(t, ...)
   if shown[t] then error(READ_ONLY, 0) end
-  if select('#', ...) > 1 then charge_moves(t, (...)) end
-  return insert(t, ...)
+  local far = select('#', ...) == 2 and charge_moves(t, (...))
+  if not far then return insert(t, ...) end
+  for at = #t, far, -1 do rawset(t, at + 1, rawget(t, at)) end
+  rawset(t, far, (select(2, ...)))
 end
 
 function table.remove(t, position)
-  if position then charge_moves(t, position) end
-  return remove(t, position)
+  local far = position and charge_moves(t, position)
+  if not far or far < 1 then return remove(t, position) end
+  local last, removed = #t, rawget(t, far)
+  for at = far, last - 1 do rawset(t, at, rawget(t, at + 1)) end
+  rawset(t, last, nil)
+  return removed
 end
 
 local function less(a, b)
@@ -153,9 +165,30 @@ function string.gmatch(text, pattern)
   return function() return advance(next_match(text, pattern, position)) end
 end
 
-local format = string.format
+-- Lua's own functions can't be interrupted while they convert thousands of long strings to numbers. So the arguments
+-- are converted here first: if that ends in time, the function takes no longer.
+local function convert(...)
+  local all = {...}
+  for at = 1, select('#', ...) do tonumber(all[at]) end
+end
+
+function math.max(...)
+  if select('#', ...) > 8 then convert(...) end
+  return max(...)
+end
+
+function math.min(...)
+  if select('#', ...) > 8 then convert(...) end
+  return min(...)
+end
+
+function string.char(...)
+  if select('#', ...) > 8 then convert(...) end
+  return char(...)
+end
 
 function string.format(...)
+  if select('#', ...) > 8 then convert(...) end
   local text = format(...)
   if #text > 1024 then charge(#text / 32) end
   return text

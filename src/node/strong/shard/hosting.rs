@@ -160,7 +160,7 @@ impl Engine {
         let last_write = (0..requests.len()).rev().find(|at| requests.may_write(*at));
         let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
         if last_write.is_some() {
-            self.work.changes.reserve(self.work.size_hint.saturating_sub(before));
+            self.work.make_room(requests.size());
             Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
         }
         let note = before..self.work.changes.len();

@@ -14,6 +14,9 @@ use super::{
 };
 use crate::store::sequence::Edit;
 
+/// For at most this many changes, each key is simply looked up.
+const FEW: usize = 16;
+
 type Bytes = SmallVec<[u8; 24]>;
 
 #[derive(Debug, Default)]
@@ -90,8 +93,15 @@ impl Changes {
     pub(super) fn edit(self, stream: Stream<'_>) -> Edit {
         // `shift` is how far the steps so far have moved the elements behind them. Neighbours go in one step.
         let (mut edit, mut shift, mut removed) = (Edit::new(), 0, 0..0);
+        // Many new elements often go to one place. This is that rank, and the element that is there now.
+        let (mut gap, is_large): (Option<(usize, Option<&[u8]>)>, _) = (None, self.0.len() > FEW);
         for (key, change) in self.0 {
-            let (rank, old) = stream.all.find(&key);
+            let is_before = |next: &[u8]| *key < *next && !next.starts_with(&key);
+            gap = gap.filter(|(_, next)| next.is_none_or(is_before));
+            let (rank, old) = gap.map_or_else(|| stream.all.find(&key), |(rank, _)| (rank, None));
+            if is_large && gap.is_none() && old.is_none() {
+                gap = Some((rank, stream.all.get(rank)));
+            }
             let at = rank.wrapping_add_signed(shift);
             if at != removed.start || matches!(change, Change::Put(_)) {
                 edit.remove(std::mem::replace(&mut removed, at..at));

@@ -177,12 +177,19 @@ impl<'a> Delivery<'a> {
             let some = stream.entries_behind(group.last_id, self.most);
             (!some.is_empty()).then(|| {
                 let (summary, first) = (stream.summary(), stream.entries().start);
+                // New entries are pending only after XGROUP SETID or XCLAIM FORCE.
+                let later = group.last_id..=Id::MAX;
+                let may_be_pending = some.len() == 1
+                    || stream
+                        .pending_in(group, None, later)
+                        .any(|pending| pending.id > group.last_id);
                 for id in stream.all.range(some.clone()).map(|entry| Reader(entry).id()) {
                     group = summary.advance(group, id);
                     if self.needs_ack {
                         let new =
                             Pending { id, owner: consumer.number, delivered_ms, deliveries: 1 };
-                        changes.put_pending(group, stream.pending(group, id), new);
+                        let old = may_be_pending.then(|| stream.pending(group, id)).flatten();
+                        changes.put_pending(group, old, new);
                         consumer.active_ms = Some(delivered_ms);
                     }
                 }
