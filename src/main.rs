@@ -36,7 +36,7 @@
 //!    majority has it on disk. Followers then apply its changes (`node/strong/applied.rs`). A large entry is split
 //!    into pieces, which are committed together.
 //! 6. `node/strong/settle.rs` releases the reply. A follower finds the reply to what it forwarded in the entry.
-//!    If the cluster makes no progress, `node/strong/deadlines.rs` decides when the request fails.
+//!    If the cluster makes no progress, `node/deadlines.rs` decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2
 //!

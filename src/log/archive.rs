@@ -195,7 +195,7 @@ impl<R: Read> Reader<R> {
             return Err(invalid(0, format_args!("in format {format}; {known}")));
         }
         let written = if has_pieces(format) { format - RAISE_FOR_PIECES } else { format };
-        reader.block[MAGIC.len()..][..size_of::<u16>()].copy_from_slice(&written.to_le_bytes());
+        reader.block.splice(MAGIC.len()..MAGIC.len() + size_of::<u16>(), written.to_le_bytes());
         let part = (written == FORMAT_OF_PART).then(|| reader.read_part()).transpose()?;
         let (offset, checksum) = (reader.block.len() as u64, xxh3_64(&reader.block));
         Ok(Self { offset, format, begun_ms, part, checksum, ..reader })

@@ -30,6 +30,7 @@
 //! | `replica` | this node's copy of the data, and its way to the log |
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
+//! | `deadlines` | how long the requests of both wait for a majority and for progress |
 //! | `voting`, `recovery` | whether this node votes, and the way there |
 //! | `membership` | changes of the members |
 //! | `shards` | the links to the leaders of all shards, and the requests that go there |
@@ -73,6 +74,7 @@ mod claims;
 mod client;
 mod cluster;
 mod ctx;
+mod deadlines;
 mod directory;
 mod discovery;
 mod dispatch;

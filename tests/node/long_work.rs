@@ -200,7 +200,7 @@ fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
     holds_but_not_with(Flaw::RetriesSuspect, || {
         let mut three = Three::new();
         let (leader, _) = three.cluster.drive(three.nodes[0]).expect("it runs");
-        leader.set_request_watcher(|request| RUNNING.set(request.or(RUNNING.get())));
+        leader.set_request_watcher(|request| RUNNING.set(request.or_else(|| RUNNING.get())));
         let busy = leader.busy_frame();
         [1, 2].iter().for_each(|node| three.cluster.stall(three.nodes[0], three.nodes[*node]));
         let [other, suspect] = ["INCR other", "INCR suspect"].map(|request| three.wait(1, request));
@@ -226,5 +226,19 @@ fn a_slow_disk_does_not_silence_a_node_that_has_written_to_other_databases() {
         three.stall_disks(&[0, 1, 2], false);
         assert_eq!(three.heard(writer, 10), ":1");
         assert_eq!(three.raft(2).term(), term);
+    }
+}
+
+#[test]
+fn a_write_to_database_1_waits_for_slow_disks_until_the_progress_timeout() {
+    for (stall_ms, reply) in [(9900, "+OK"), (10_100, "-INDOUBT")] {
+        let mut three = Three::new();
+        let client = three.client(1, "SELECT 1\r\nSET first v", "+OK +OK");
+        three.stall_disks(&[0, 1, 2], true);
+        three.cluster.send(client, b"SET k v\r\n");
+        let early = three.heard(client, stall_ms);
+        three.stall_disks(&[0, 1, 2], false);
+        let heard = early + &three.heard(client, 10);
+        assert!(heard.starts_with(reply), "{heard}");
     }
 }

@@ -26,14 +26,10 @@ pub fn check(case: &Case, history: &[Entry], terms: &BTreeSet<Term>) -> Result<(
     if terms.len() > 1 && !classes.contains(&FaultClass::SlowDisk) {
         return fail(&format!("there was an election, though nodes were only slow: {terms:?}"));
     }
-    // Database 1 has a fixed deadline, toward which only the time of busy nodes does not count.
-    let is_overloaded =
-        classes.contains(&FaultClass::NarrowLinks) || classes.contains(&FaultClass::SlowDisk);
     let must_succeed = |entry: &&Entry| {
         let uses_all_databases =
             matches!(entry.op, Op::Backup { .. } | Op::FlushAll | Op::Save | Op::SetUser { .. });
-        (entry.db == 0 || !is_overloaded)
-            && !uses_all_databases
+        !uses_all_databases
             && entry.client < case.config.clients
             && entry.start_us >= from_ms * 1000
     };

@@ -365,7 +365,7 @@ impl<'a> Faults<'a> {
         let highest = net.cluster.fellows(node).filter_map(term_of).max();
         if self.case.mood == Mood::Leaders && highest > term_of(node) {
             let detail = format!("there was an election while n{node} was busy");
-            self.failure.get_or_insert(Failure::new(Kind::Liveness, "slowness", &detail));
+            self.failure.get_or_insert_with(|| Failure::new(Kind::Liveness, "slowness", &detail));
         }
         if let Some((at, now)) = net.cluster.drive(node) {
             at.handle_long_turn(now);

@@ -23,6 +23,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::{
     chains::Chains,
     ctx::Ctx,
+    deadlines::Deadlines,
     inflight::{Inflight, Number},
     quorum::{
         questions::Questions,
@@ -94,8 +95,9 @@ pub(crate) struct Quorum {
     /// Bytes of all tasks.
     size: usize,
     outcomes: Vec<(ReplyTo, Answer<'static>)>,
-    /// No task fails before this time, because a member has been busy.
-    postponed_to: Instant,
+    deadlines: Deadlines,
+    /// How many tasks have been given up. Their end is no progress.
+    given_up: u64,
 }
 
 impl Quorum {
@@ -121,7 +123,8 @@ impl Quorum {
             charged: 0,
             size: 0,
             outcomes: Vec::new(),
-            postponed_to: Instant::ZERO,
+            deadlines: Deadlines::default(),
+            given_up: 0,
         }
     }
 
@@ -148,7 +151,7 @@ impl Quorum {
     /// An operation that does not depend on a condition: nothing here can read and write a key in
     /// one step.
     pub(crate) fn submit(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo, op: &Op<'_>) {
-        let number = self.open(Task::new(origin, Some(op), ctx.now.mono + self.timing.request));
+        let number = self.open(Task::new(origin, Some(op), ctx.now.mono));
         if let Some(before) = self.chains.begin(xxh3_64(op.key), number) {
             self.link(before, number);
         }
@@ -159,7 +162,7 @@ impl Quorum {
     /// which are above all that these members have, and so above every write acknowledged before.
     /// The flush gets a version above them, and is acknowledged when a majority has it.
     pub(crate) fn flush(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo) {
-        let number = self.open(Task::new(origin, None, ctx.now.mono + self.timing.request));
+        let number = self.open(Task::new(origin, None, ctx.now.mono));
         self.flushes.push_back(number);
         self.ask(ctx, number);
     }
@@ -277,11 +280,15 @@ impl Quorum {
         self.run_queue(ctx);
         self.try_flush(ctx);
         self.copied.clear();
-        if self.gathering.is_empty() && self.again.is_empty() {
+        if self.tasks.span() == 0 && self.gathering.is_empty() && self.again.is_empty() {
             return;
         }
         let voters = ctx.peers.iter().filter(|peer| peer.votes_in_reach());
         let voters: Votes = voters.map(|peer| peer.id).collect();
+        self.observe(ctx.now.mono, voters);
+        if self.gathering.is_empty() && self.again.is_empty() {
+            return;
+        }
         let gathered = std::mem::take(&mut self.gathering);
         self.put(ctx, voters, gathered);
         for (peer, numbers) in std::mem::take(&mut self.again) {
@@ -294,33 +301,54 @@ impl Quorum {
     }
 
     pub(crate) fn next_deadline(&self) -> Option<Instant> {
-        self.tasks.iter().next().map(|task| task.deadline.max(self.postponed_to))
+        self.tasks.iter().next().map(|task| self.deadlines.of(task.since, &self.timing))
     }
 
     /// A member has been busy until now, so all tasks get their full time again.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        self.postponed_to = now + self.timing.request;
+        self.deadlines.postpone(now);
     }
 
-    /// Answers tasks whose time is over: nothing was written, or the write is in doubt if it has a
-    /// version. All may wait equally long, so the oldest is the first to end.
+    /// Gives up the tasks whose time is over. All may wait equally long, so the oldest is the first to end.
     pub(crate) fn expire(&mut self, ctx: &mut Ctx<'_>, refusal: &Refusal) {
-        while self.next_deadline().is_some_and(|deadline| deadline <= ctx.now.mono)
-            && let Some(number) = self.tasks.oldest()
-            && let Some(task) = self.tasks.get(number)
-        {
-            let flush = task.is_flush() && task.is_querying();
-            let assigned =
-                matches!(&task.stage, Stage::Replicating(replicating) if replicating.assigned);
-            reached(if assigned { Hook::InDoubt } else { Hook::NotWritten });
-            let is_read = task.op().is_some_and(|op| op.is_read());
-            let answer = if assigned { IN_DOUBT } else { refusal.reply(is_read) };
-            let next = self.finish(number, answer);
-            self.decide_from(ctx, next);
-            if flush {
-                self.decide_all(ctx);
-            }
+        while self.next_deadline().is_some_and(|deadline| deadline <= ctx.now.mono) {
+            self.give_up_oldest(ctx, refusal);
         }
+    }
+
+    pub(crate) fn give_up_all(&mut self, ctx: &mut Ctx<'_>, refusal: &Refusal) {
+        while self.tasks.oldest().is_some() {
+            self.give_up_oldest(ctx, refusal);
+        }
+    }
+
+    /// Answers that nothing was written, or that the write is in doubt if it has a version.
+    fn give_up_oldest(&mut self, ctx: &mut Ctx<'_>, refusal: &Refusal) {
+        let Some(number) = self.tasks.oldest() else { return };
+        let Some(task) = self.tasks.get(number) else { return };
+        let flush = task.is_flush() && task.is_querying();
+        let assigned =
+            matches!(&task.stage, Stage::Replicating(replicating) if replicating.assigned);
+        reached(if assigned { Hook::InDoubt } else { Hook::NotWritten });
+        let is_read = task.op().is_some_and(|op| op.is_read());
+        let answer = if assigned { IN_DOUBT } else { refusal.reply(is_read) };
+        self.given_up += 1;
+        let next = self.finish(number, answer);
+        self.decide_from(ctx, next);
+        if flush {
+            self.decide_all(ctx);
+        }
+    }
+
+    /// Updates the deadlines. Only the success of the oldest task is progress, so that newer tasks can't keep one
+    /// waiting forever.
+    fn observe(&mut self, now: Instant, mut voters: Votes) {
+        if self.votes {
+            voters.add(self.me);
+        }
+        let has_majority = self.serves() && self.quorums.is_met(voters);
+        let succeeded = self.tasks.oldest().unwrap_or_else(|| self.next_number()) - self.given_up;
+        self.deadlines.observe(now, has_majority, succeeded);
     }
 
     /// Whether this node asks and decides for its clients.

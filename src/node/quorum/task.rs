@@ -20,7 +20,7 @@ const TASK_SIZE: usize = 256;
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Task {
     pub(crate) origin: ReplyTo,
-    pub(crate) deadline: Instant,
+    pub(crate) since: Instant,
     /// None for a flush.
     op: Option<KeptOp>,
     /// It depends on what the key holds.
@@ -81,11 +81,11 @@ impl Replicated for Task {
 }
 
 impl Task {
-    pub(crate) fn new(origin: ReplyTo, op: Option<&Op<'_>>, deadline: Instant) -> Self {
+    pub(crate) fn new(origin: ReplyTo, op: Option<&Op<'_>>, since: Instant) -> Self {
         let looks = op.is_some_and(|op| op.is_read() || matches!(op.action, Action::Delete));
         let op = op.map(Op::kept);
         let stage = Stage::Querying(Querying::default());
-        Self { origin, deadline, op, looks, stage, sent: Votes::default(), charge: 0 }
+        Self { origin, since, op, looks, stage, sent: Votes::default(), charge: 0 }
     }
 
     /// None for a flush.

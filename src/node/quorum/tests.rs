@@ -148,7 +148,7 @@ impl World {
     }
 
     fn late(&mut self) {
-        self.now.mono = self.now.mono + Timing::DEFAULT.request;
+        self.now.mono = self.now.mono + Timing::DEFAULT.progress;
         let refusal = Refusal::new("no majority".to_owned());
         self.with(|quorum, ctx| quorum.expire(ctx, &refusal));
     }

@@ -19,7 +19,6 @@ use crate::{
 use base::{
     probe::{Flaw, Hook, flawed, reached},
     record::{NodeId, Record},
-    time::Now,
 };
 
 /// The parts that follow the horizon: a sweep removes what it covers, and database 1 pauses while this node
@@ -68,11 +67,11 @@ impl HorizonParts<'_> {
     /// Ends all operations of database 1, for peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, ctx: &mut Exchange<'_>) {
         let refusal = self.recovery.refusal(ctx.peers, "this node catches up with the others");
-        let overdue = Now { mono: ctx.now.mono + ctx.setup.timing.request, ..ctx.now };
+
         if self.quorum.votes() {
             self.quorum.stop_voting();
         }
-        self.quorum.expire(&mut Ctx { now: overdue, ..ctx.narrow() }, &refusal);
+        self.quorum.give_up_all(&mut ctx.narrow(), &refusal);
     }
 
     /// Finds a source, if this node is behind and has none.

@@ -11,7 +11,8 @@ use super::{
 };
 use crate::{
     LinkId, cluster,
-    strong::{Deadlines, Said, Setback, Waited, suspect_replies},
+    deadlines::Deadlines,
+    strong::{Said, Setback, Waited, suspect_replies},
 };
 use base::{
     limits::Timing,

@@ -5,7 +5,6 @@ use std::collections::VecDeque;
 use super::{
     applied::{Applied, Unreadable},
     copies::{Content, Copies},
-    deadlines::Deadlines,
     digests::Digests,
     founding::Place,
     hooks::Hooks,
@@ -22,7 +21,7 @@ use super::{
     upgrade::notice::Notice,
     waits::Waits,
 };
-use crate::{LinkId, admin::count::Count, conn::Submission};
+use crate::{LinkId, admin::count::Count, conn::Submission, deadlines::Deadlines};
 use base::{
     limits::{Limits, RequestLimits, Timing},
     members::{Members, Quorums, Votes},

@@ -13,7 +13,7 @@
 //! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `waits` | the blocking commands that wait at a leader |
-//! | `deadlines` | how long a request waits, and which requests are not retried |
+//! | `suspect` | the error for a request that may have stopped its leader |
 //! | `upgrade` | the limits and notices that nodes of the last release need |
 //! | `subscriptions` | how many clients of each member have subscribed to what |
 //! | `news` | committed entries on their way to subscribers, and to clients that cache keys |
@@ -35,7 +35,6 @@
 
 mod applied;
 mod copies;
-mod deadlines;
 mod digests;
 mod disk;
 mod engine;
@@ -62,13 +61,13 @@ mod settle;
 mod shard;
 mod stored;
 mod subscriptions;
+mod suspect;
 mod talk;
 mod telling;
 mod upgrade;
 mod waits;
 mod waking;
 
-pub(crate) use deadlines::{Deadlines, suspect_replies};
 pub(crate) use engine::{Engine, Turn};
 pub use hooks::{RequestId, RequestWatcher};
 pub use message::name_of_message;
@@ -82,5 +81,6 @@ pub(crate) use shard::{Certainty, Setback, unsure};
 pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
 pub(crate) use subscriptions::Subscriptions;
+pub(crate) use suspect::suspect_replies;
 pub(crate) use talk::Heard;
 pub(crate) use upgrade::{limits_while_mixed, requests as while_mixed};

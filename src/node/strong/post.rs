@@ -13,7 +13,7 @@ const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 
 /// What the buffers keep allocated: enough for the writes of a turn.
 const KEPT_SIZE_MAX: usize = 2 * 1024 * 1024;
 
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Post {
     /// Frames, by receiver and by whether they are answers.
     frames: BTreeMap<(NodeId, bool), Vec<u8>>,
@@ -22,6 +22,13 @@ pub(super) struct Post {
     received: BTreeMap<NodeId, usize>,
     /// By sender: the beginning of a message. Only those on the sender's own link are long.
     begun: BTreeMap<NodeId, Vec<u8>>,
+}
+
+/// The exhaustive search sends too little for the counts of received bytes to have an effect.
+impl std::hash::Hash for Post {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        (&self.frames, &self.begun).hash(state);
+    }
 }
 
 impl Post {

@@ -4,11 +4,11 @@ use smallvec::SmallVec;
 
 use super::{
     applied::Unreadable,
-    deadlines::suspect_replies,
     engine::{Engine, Turn},
     hooks::RequestId,
     notes::Note,
     session::{Attempt, Batch, Class, Confirmation, Outcome, Session},
+    suspect::suspect_replies,
     upgrade::OLD_NOTICE,
 };
 use crate::LinkId;

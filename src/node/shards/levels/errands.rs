@@ -200,7 +200,7 @@ impl Errands {
     /// A node has been busy until now. Parts whose line is lost still end on time: see [`Errands::watch_lines`].
     pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
         self.busy_at = now;
-        let ends_at = now + timing.request + timing.heartbeat;
+        let ends_at = now + timing.progress + timing.heartbeat;
         self.parts.values_mut().for_each(|sent| sent.ends_at = sent.ends_at.max(ends_at));
     }
 
@@ -314,7 +314,7 @@ impl Errands {
         part.clock = host.clock.max(if shard == me { bench.ctx.replica.clock() } else { 0 });
         bench.shards.ask_levels(shard, Question::Part(part));
         // The host gives up first, and knows more.
-        let (until, ends_at) = (reading.map(|_| until), now + timing.request + timing.heartbeat);
+        let (until, ends_at) = (reading.map(|_| until), now + timing.progress + timing.heartbeat);
         self.parts.insert(
             number,
             Sent { client, shard, line: Some(line), items, at: now, until, ends_at },

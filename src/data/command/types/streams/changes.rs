@@ -94,7 +94,8 @@ impl Changes {
         // `shift` is how far the steps so far have moved the elements behind them. Neighbours go in one step.
         let (mut edit, mut shift, mut removed) = (Edit::new(), 0, 0..0);
         // Many new elements often go to one place. This is that rank, and the element that is there now.
-        let (mut gap, is_large): (Option<(usize, Option<&[u8]>)>, _) = (None, self.0.len() > FEW);
+        let mut gap: Option<(usize, Option<&[u8]>)> = None;
+        let is_large = self.0.len() > FEW;
         for (key, change) in self.0 {
             let is_before = |next: &[u8]| *key < *next && !next.starts_with(&key);
             gap = gap.filter(|(_, next)| next.is_none_or(is_before));

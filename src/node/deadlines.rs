@@ -1,37 +1,35 @@
 //! When a waiting request fails (`docs/protocol.md#deadlines`).
 //!
-//! A request waits for as long as the cluster makes progress, however slowly. It fails only if this node has had no
-//! leader with a majority for [`Timing::request`], or if there is one but nothing has been replicated or committed for
-//! [`Timing::progress`].
+//! A request waits for as long as the cluster makes progress, however slowly. It fails only if there has been no
+//! majority for [`Timing::request`], or if there is one but it has made no progress for [`Timing::progress`]. In the
+//! strong databases, a majority means a leader that has one.
 
-use base::{
-    buffer::OutBuf,
-    limits::Timing,
-    proto::{Style, reply::ReplyWriter},
-    time::Instant,
-};
-use data::tx::Replies;
+use base::{limits::Timing, time::Instant};
 
-const SUSPECT: &str = "ERR the leader stopped while it was running this request, so the request was not sent to the \
-    next leader; nothing written";
-
-/// What a node knows of the leader that its requests wait for.
-#[derive(Clone, Copy, Debug, Default, Hash)]
+/// What a node knows of the majority that its requests wait for.
+#[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Deadlines {
-    has_leader: bool,
-    /// The last time at which there seemed to be a leader with a majority.
-    leader_at: Instant,
+    has_majority: bool,
+    /// The last time at which there seemed to be a majority.
+    majority_at: Instant,
     /// The last sign of progress. It lies in the future while a leader of the last release has announced long work.
     progress_at: Instant,
-    /// A number that changes when the log makes progress.
+    /// A number that changes with each step of progress.
     position: u64,
+}
+
+/// The exhaustive search lets a deadline pass at any point, so the times tell no two of its states apart.
+impl std::hash::Hash for Deadlines {
+    fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
+        self.has_majority.hash(state);
+    }
 }
 
 impl Deadlines {
     #[inline]
-    pub(crate) fn observe(&mut self, now: Instant, has_leader: bool, position: u64) {
-        if std::mem::replace(&mut self.has_leader, has_leader) || has_leader {
-            self.leader_at = now;
+    pub(crate) fn observe(&mut self, now: Instant, has_majority: bool, position: u64) {
+        if std::mem::replace(&mut self.has_majority, has_majority) || has_majority {
+            self.majority_at = now;
         }
         if std::mem::replace(&mut self.position, position) != position {
             self.on_progress(now);
@@ -49,31 +47,23 @@ impl Deadlines {
 
     /// This node, or one that it may be waiting for, has been busy until now. That time counts toward no deadline.
     pub(crate) fn postpone(&mut self, now: Instant) {
-        self.leader_at = now;
+        self.majority_at = now;
         self.on_progress(now);
     }
 
-    /// Whether there is a leader that has made progress within the time that a request waits for a leader.
+    /// Whether there is a majority that has made progress within the time that a request waits for a majority.
     pub(crate) fn is_progressing(&self, now: Instant, timing: &Timing) -> bool {
-        self.has_leader && now < self.progress_at + timing.request
+        self.has_majority && now < self.progress_at + timing.request
     }
 
     /// When a request fails that has been waiting since `since`, if nothing changes.
     pub(crate) fn of(&self, since: Instant, timing: &Timing) -> Instant {
-        if self.has_leader {
+        if self.has_majority {
             return since.max(self.progress_at) + timing.progress;
         }
-        // A lost leader is noticed only after it has been silent for a while.
-        since.max(self.leader_at.before(timing.silence)) + timing.request
+        // A lost node is noticed only after it has been silent for a while.
+        since.max(self.majority_at.before(timing.silence)) + timing.request
     }
-}
-
-/// The replies to `count` requests that are not retried, because they may be what stopped their leader (L14).
-pub(crate) fn suspect_replies(count: usize, style: Style) -> Replies {
-    let (mut replies, mut error) = (Replies::default(), OutBuf::new());
-    ReplyWriter::new(&mut error, style).error(SUSPECT);
-    (0..count).for_each(|_| replies.push(error.pending()));
-    replies
 }
 
 #[cfg(test)]
@@ -96,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_leader_only_the_time_since_its_last_sign_counts() {
+    fn without_a_majority_only_the_time_since_its_last_sign_counts() {
         let (mut deadlines, timing) = (Deadlines::default(), &Timing::DEFAULT);
         deadlines.observe(at(0), true, 1);
         deadlines.observe(at(8450), false, 1);
