@@ -38,14 +38,19 @@ pub(super) fn faults(seed: u64) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::is_drawn;
-    use crate::case::Case;
+    use crate::case::{Case, FaultClass};
 
     #[test]
     fn it_is_brief() {
         let brief: Vec<Case> = (0..200).filter(|seed| is_drawn(*seed)).map(Case::draw).collect();
         assert!((100..=160).contains(&brief.len()), "{} of 200", brief.len());
         for case in brief {
-            assert!(case.config.nodes <= 5 && case.faults.len() <= 5);
+            // Any case can also get the faults of long work: all nodes busy, and one of each other kind.
+            let added = [FaultClass::Busy, FaultClass::FatalRequest, FaultClass::NarrowLinks];
+            let own =
+                case.faults.iter().filter(|fault| !added.contains(&fault.kind.class())).count();
+            assert!(case.config.nodes <= 5 && own <= 5);
+            assert!(case.faults.len() - own <= case.config.nodes + 3);
             assert!(case.config.span_ms <= case.config.start_ms + 2000);
         }
     }
