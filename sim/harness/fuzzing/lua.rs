@@ -117,9 +117,8 @@ pub fn eval_by(
     replies.bytes(0, 1).to_vec()
 }
 
-/// Carries out requests as a leader does, and adds their replies. One that turns out long runs again as long work.
-/// Returns the changes.
-pub(super) fn carry_out(
+/// Carries out requests as a leader does, and adds their replies. Returns the changes.
+pub fn carry_out(
     requests: &Requests,
     (tables, lua): (&mut Tables, &mut Engine),
     replies: &mut Replies,

@@ -19,7 +19,7 @@ pub use backup::backup;
 pub use connection::connection;
 pub use directory::log;
 pub use dump::dump;
-pub use lua::{eval, eval_by, lua};
+pub use lua::{carry_out, eval, eval_by, lua};
 pub use model::model;
 pub use peer::peer;
 pub use rdb::rdb;
