@@ -24,7 +24,7 @@ impl Bytes {
         &self.whole[self.own.clone()]
     }
 
-    /// The whole proposal, if these are the bytes of a [`Payload::Data`] in a log.
+    /// The whole proposal, if these are the bytes of a [`crate::Payload::Data`] in a log.
     #[inline]
     #[must_use]
     pub const fn whole(&self) -> &Arc<Vec<u8>> {

@@ -164,7 +164,7 @@ impl Tables {
         }
     }
 
-    /// Whether a splice has made a string longer than [`VALUE_SIZE_MAX`] since these tables were made, or
+    /// Whether a splice has made a string longer than `VALUE_SIZE_MAX` since these tables were made, or
     /// [`Tables::note_large_value`] was called. A put of such a string is not noticed here, to keep puts cheap.
     #[must_use]
     pub const fn has_had_large_values(&self) -> bool {
