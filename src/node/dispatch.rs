@@ -45,7 +45,7 @@ impl Node {
         let before = self.peers.applied(open.side);
         let (mut at, mut prefetched) = (0, 0);
         loop {
-            let Some(open) = self.links.peer(link).filter(|open| !open.closing) else { return };
+            let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
             let limit = if open.has_said_hello() { FRAME_SIZE_MAX } else { HELLO_SIZE_MAX };
             let rest = input.get(at..).unwrap_or_default();
             if at >= prefetched {
@@ -54,7 +54,9 @@ impl Node {
             let outcome = match Frame::next(rest, limit) {
                 FrameStep::Complete { frame, consumed } => {
                     at += consumed;
-                    self.on_frame(now, (link, open.side), frame, consumed)
+                    open.congestion.on_frame(now.mono, &frame);
+                    let side = open.side;
+                    self.on_frame(now, (link, side), frame, consumed)
                 }
                 FrameStep::Incomplete { .. } => break,
                 FrameStep::Broken(error) => Err(Hangup::Malformed(error)),
@@ -76,6 +78,11 @@ impl Node {
         open.tail = held;
         if let Some((from, _)) = self.peers.applied(open.side).filter(|at| Some(*at) != before) {
             self.peers.owe_ack(from, &self.replica.group_commit);
+        }
+        if let Side::Accepted { from: Some(from), .. } = open.side
+            && open.congestion.poll_delay(now.mono, self.setup.timing.heartbeat)
+        {
+            self.with_strong(now, |strong, turn| strong.on_receiving(turn, from));
         }
     }
 

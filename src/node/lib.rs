@@ -26,7 +26,7 @@
 //! | part | owns |
 //! |---|---|
 //! | `client` | the connections of clients ([`conn`]), their users, and their requests outside the databases |
-//! | `links`, `peers` | the links between members, and what this node knows of each member |
+//! | `links`, `congestion`, `peers` | the links between members, and what this node knows of each member |
 //! | `replica` | this node's copy of the data, and its way to the log |
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
@@ -73,6 +73,7 @@ mod chains;
 mod claims;
 mod client;
 mod cluster;
+mod congestion;
 mod ctx;
 mod deadlines;
 mod directory;

@@ -2,6 +2,7 @@
 
 use crate::{
     LinkId,
+    congestion::Congestion,
     peers::clock,
     wire::{FRAME_SIZE_MAX, Frame, FrameStep, identities, opening},
 };
@@ -30,6 +31,7 @@ pub(crate) struct PeerLink {
     pub(crate) opened_ms: u64,
     /// When the last bytes came from the other side.
     pub(crate) heard: Instant,
+    pub(crate) congestion: Congestion,
     /// Bytes at the front of `out` that wait for no disk. They end between two frames.
     cleared: usize,
     /// Bytes behind those that are known to wait for the disk.
@@ -73,6 +75,7 @@ impl PeerLink {
             out: OutBuf::new(),
             opened_ms: clock::millis(now.mono),
             heard: now.mono,
+            congestion: Congestion::new(now.mono),
             cleared: 0,
             held: 0,
             held_since: None,

@@ -98,6 +98,14 @@ impl Engine {
         }
     }
 
+    /// A member's next message is on its way: it is long, or queued behind other data that is still arriving.
+    pub(crate) fn on_receiving(&mut self, turn: &mut Turn<'_>, from: NodeId) {
+        self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
+        if self.raft.leader() == Some(from) {
+            self.deadlines.on_progress(turn.now.mono);
+        }
+    }
+
     /// Takes a frame. `is_answer` says that it came on the link that this node has dialed. An error closes the link.
     pub(crate) fn on_frame(
         &mut self,
@@ -110,10 +118,7 @@ impl Engine {
             self.post.send(from, &Message::Receiving);
         }
         if !is_last {
-            self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
-            if self.raft.leader() == Some(from) {
-                self.deadlines.on_progress(turn.now.mono);
-            }
+            self.on_receiving(turn, from);
             return (!is_answer && self.post.on_part(from, part))
                 .then_some(Heard::Nothing)
                 .ok_or(MALFORMED);

@@ -107,7 +107,11 @@ impl Case {
             };
             let node = chance.below(self.config.nodes as u64) as usize;
             let at_ms = self.config.start_ms + 100 + chance.below(300);
-            self.add_client(node, vec![(at_ms, (0..writes).map(set).collect())]);
+            self.add_client(
+                node,
+                chance.pick(&[0, 0, 1]),
+                vec![(at_ms, (0..writes).map(set).collect())],
+            );
         }
         let least = self.bytes_per_ms_min();
         for fault in &mut self.faults {
@@ -155,7 +159,7 @@ impl Case {
         self.faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
         let (key, value) = (FATAL_KEY.to_owned(), value_of(self.config.clients, 0, 0));
         let (set, get) = (Op::Set { key: key.clone(), value }, Op::Get { key });
-        self.add_client(node, vec![(at_ms + 1, vec![set]), (at_ms + for_ms, vec![get])]);
+        self.add_client(node, 0, vec![(at_ms + 1, vec![set]), (at_ms + for_ms, vec![get])]);
     }
 
     /// Perhaps makes pieces so small that ordinary requests are logged in several.
@@ -177,12 +181,12 @@ impl Case {
         }
     }
 
-    /// Adds a client of database 0 that sends these pipelines at these times.
-    fn add_client(&mut self, node: usize, pipelines: Vec<(u64, Vec<Op>)>) {
+    /// Adds a client of a database that sends these pipelines at these times.
+    fn add_client(&mut self, node: usize, db: u8, pipelines: Vec<(u64, Vec<Op>)>) {
         let (client, workload) = (self.config.clients, &mut self.workload);
         self.config.clients += 1;
         workload.dialects.push(Dialect::Resp);
-        workload.databases.push(0);
+        workload.databases.push(db);
         let step =
             |(at_ms, ops)| Step { at_ms, client, node, fresh: false, ops, db: None, torn: None };
         workload.steps.extend(pipelines.into_iter().map(step));

@@ -1,0 +1,83 @@
+//! Tells when a member's heartbeats are queued behind other data (`docs/protocol.md#busy-nodes`).
+//!
+//! Raft shares a link with the records of databases 1 and 2, and a narrow link may carry those for longer than the
+//! election timeout. Their bytes then count as a sign of life. They can't always count, because a member that has
+//! stopped leading goes on sending records. A member's pings wait in the same queue as its Raft messages, so they show
+//! which of the two is the case.
+
+use crate::wire::Frame;
+use base::time::{Instant, Millis};
+
+/// After this many pings without a message of the strong databases, the sender has no such messages to send.
+const PINGS_MAX: u8 = 3;
+
+/// What has come lately on a link that a member has dialed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Congestion {
+    /// The time of the last ping, message of the strong databases, or reported delay.
+    since: Instant,
+    /// The pings since the last message of the strong databases.
+    pings: u8,
+}
+
+/// The exhaustive search lets an election begin at any point, so this tells no two of its states apart.
+impl std::hash::Hash for Congestion {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
+}
+
+impl Congestion {
+    pub(crate) const fn new(now: Instant) -> Self {
+        Self { since: now, pings: PINGS_MAX }
+    }
+
+    #[inline]
+    pub(crate) const fn on_frame(&mut self, now: Instant, frame: &Frame<'_>) {
+        match frame {
+            Frame::Strong { .. } => (self.since, self.pings) = (now, 0),
+            Frame::Ping { .. } => (self.since, self.pings) = (now, self.pings.saturating_add(1)),
+            _ => {}
+        }
+    }
+
+    /// Bytes have just come. Returns whether Raft messages may be queued behind them, at most once per heartbeat.
+    #[inline]
+    pub(crate) fn poll_delay(&mut self, now: Instant, heartbeat: Millis) -> bool {
+        let is_delayed = self.pings < PINGS_MAX && now > self.since + heartbeat;
+        if is_delayed {
+            self.since = now;
+        }
+        is_delayed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HEARTBEAT: Millis = Millis(100);
+    const RAFT: Frame<'_> = Frame::Strong { is_last: true, part: &[] };
+    const PING: Frame<'_> = Frame::Ping { asked_ms: 0 };
+
+    fn at(ms: u64) -> Instant {
+        Instant::ZERO + Millis(ms)
+    }
+
+    #[test]
+    fn bytes_that_delay_heartbeats_are_reported_once_per_heartbeat() {
+        let mut link = Congestion::new(at(0));
+        link.on_frame(at(0), &RAFT);
+        let reported: Vec<u64> =
+            (0..500).step_by(60).filter(|ms| link.poll_delay(at(*ms), HEARTBEAT)).collect();
+        assert_eq!(reported, [120, 240, 360, 480]);
+    }
+
+    #[test]
+    fn the_records_of_a_member_that_has_stopped_leading_do_not_count() {
+        let mut link = Congestion::new(at(0));
+        link.on_frame(at(0), &RAFT);
+        (1..=u64::from(PINGS_MAX)).for_each(|count| link.on_frame(at(100 * count), &PING));
+        assert!(!link.poll_delay(at(5000), HEARTBEAT));
+        link.on_frame(at(6000), &RAFT);
+        assert!(link.poll_delay(at(7000), HEARTBEAT));
+    }
+}
