@@ -2,7 +2,7 @@
 //!
 //! A request waits for as long as the cluster makes progress, however slowly. It fails only if there has been no
 //! majority for [`Timing::request`], or if there is one but it has made no progress for [`Timing::progress`]. In the
-//! strong databases, a majority means a leader that has one.
+//! strong databases, a majority means a leader that has one, or an election among connected members.
 
 use base::{limits::Timing, time::Instant};
 

@@ -104,6 +104,8 @@ pub(crate) struct Engine {
     pub(super) unwritten_since: Option<(Index, Instant)>,
     /// Since when this node knows no leader, although it reaches a quorum of the committed map.
     leaderless_since: Option<Instant>,
+    /// The last term in which this node had a leader that served requests.
+    served_term: Option<Term>,
     /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
     pub(super) writes_due: Instant,
     /// Joins the large changes of the checkpoint while a node without peers starts.
@@ -217,6 +219,7 @@ impl Engine {
             now: Instant::ZERO,
             unwritten_since: None,
             leaderless_since: None,
+            served_term: None,
             writes_due: Instant::ZERO,
         }
     }
@@ -386,8 +389,7 @@ impl Engine {
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
-        self.watch_elections();
-        self.deadlines.observe(turn.now.mono, self.is_serving(), self.raft.progress());
+        self.watch_majority(turn.now.mono);
         // Nothing else may happen that would bring the turn for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
@@ -460,12 +462,21 @@ impl Engine {
         self.unwritten_since.is_some_and(|(_, since)| since + span <= self.now)
     }
 
-    fn watch_elections(&mut self) {
+    fn watch_majority(&mut self, now: Instant) {
+        let (is_serving, term) = (self.is_serving(), self.raft.term());
+        if is_serving {
+            (self.served_term, self.leaderless_since) = (Some(term), None);
+            return self.deadlines.observe(now, true, self.raft.progress());
+        }
         let in_reach = self.connected.with(Votes::from_iter([self.me]));
-        let could_elect = self.is_started()
-            && self.raft.leader().is_none()
-            && Quorums::of(self.raft.committed_map()).is_met(in_reach);
-        self.leaderless_since = could_elect.then(|| self.leaderless_since.unwrap_or(self.now));
+        let could_elect =
+            self.is_started() && Quorums::of(self.raft.committed_map()).is_met(in_reach);
+        let is_leaderless = could_elect && self.raft.leader().is_none();
+        self.leaderless_since = is_leaderless.then(|| self.leaderless_since.unwrap_or(self.now));
+        // A new term begins only after a pre-vote or a hand-over, so a majority was there. The election waits for
+        // several disks in turn, which may all be slow.
+        let is_electing = could_elect && self.served_term.is_some_and(|served| served < term);
+        self.deadlines.observe(now, is_electing, self.raft.progress());
     }
 
     fn fitness(&self, turn: &Turn<'_>) -> Fitness {
