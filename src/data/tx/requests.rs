@@ -76,6 +76,8 @@ pub struct Watched {
 pub struct Requests {
     pub context: Context,
     words: Stored,
+    /// The commands of the last request, if that is a transaction which was too large to be copied into `words`.
+    last_commands: Option<Arc<Stored>>,
     list: Vec<Request>,
     /// The texts for EVALSHA: the leader may not know them.
     scripts: BTreeMap<script::Hash, Arc<[u8]>>,
@@ -133,12 +135,19 @@ impl Watch {
 impl Requests {
     #[must_use]
     pub fn new(context: Context) -> Self {
-        Self { context, words: Stored::default(), list: Vec::new(), scripts: BTreeMap::new() }
+        Self {
+            context,
+            words: Stored::default(),
+            last_commands: None,
+            list: Vec::new(),
+            scripts: BTreeMap::new(),
+        }
     }
 
     /// Drops the requests, and keeps their memory.
     pub fn clear(&mut self) {
         self.words.clear();
+        self.last_commands = None;
         self.list.clear();
         if !self.scripts.is_empty() {
             self.scripts.clear();
@@ -156,14 +165,16 @@ impl Requests {
     }
 
     /// Bytes of their words.
+    #[inline]
     #[must_use]
-    pub const fn size(&self) -> usize {
-        self.words.size()
+    pub fn size(&self) -> usize {
+        self.words.size() + self.last_commands.as_deref().map_or(0, Stored::size)
     }
 
     #[must_use]
-    pub const fn memory(&self) -> usize {
-        self.words.memory() + self.list.capacity() * size_of::<Request>()
+    pub fn memory(&self) -> usize {
+        let commands = self.last_commands.as_deref().map_or(0, Stored::memory);
+        self.words.memory() + commands + self.list.capacity() * size_of::<Request>()
     }
 
     pub fn push(&mut self, called: &'static Spec, args: Args<'_>) {
@@ -194,6 +205,24 @@ impl Requests {
         watched: &[Watched],
         commands: &Stored,
     ) {
+        self.push_exec(exec, watched, commands);
+        self.words.append(commands);
+    }
+
+    /// Like [`Requests::push_transaction`], but does not copy the commands. No request may be added after this one.
+    pub fn push_last_transaction(
+        &mut self,
+        exec: &'static Spec,
+        watched: &[Watched],
+        commands: &Arc<Stored>,
+    ) {
+        self.push_exec(exec, watched, commands);
+        self.last_commands = Some(Arc::clone(commands));
+    }
+
+    /// Adds a transaction without its commands.
+    fn push_exec(&mut self, exec: &'static Spec, watched: &[Watched], commands: &Stored) {
+        debug_assert!(self.last_commands.is_none());
         let may_write =
             commands.iter().any(|args| Spec::of(args).is_ok_and(|called| called.may_write));
         self.list.push(Request { called: exec, first: self.words.len() as u32, may_write });
@@ -205,7 +234,6 @@ impl Requests {
                 .for_each(|word| self.words.push_word(word));
         }
         self.words.end_request();
-        self.words.append(commands);
     }
 
     /// Adds one of some other requests.
@@ -269,8 +297,13 @@ impl Requests {
 
     /// The commands of a request that is a transaction.
     pub fn commands(&self, at: usize) -> impl ExactSizeIterator<Item = Args<'_>> {
-        let end = self.list.get(at + 1).map_or(self.words.len(), |next| next.first as usize);
-        (self.list[at].first as usize + 1..end).map(|index| self.words.get(index))
+        let first = self.list[at].first as usize + 1;
+        let (words, places) = match (self.list.get(at + 1), self.last_commands.as_deref()) {
+            (Some(next), _) => (&self.words, first..next.first as usize),
+            (None, Some(commands)) => (commands, 0..commands.len()),
+            (None, None) => (&self.words, first..self.words.len()),
+        };
+        places.map(|index| words.get(index))
     }
 
     /// Those of them that are SUBSCRIBE or one of its kin.
@@ -288,7 +321,7 @@ impl Requests {
     /// For requests that are relayed. A transaction that subscribes, which is alone, must not run twice.
     #[inline]
     pub fn count_subscriptions_as_writes(&mut self) {
-        if self.len() == 1 && self.words.len() > 1 && self.subscriptions(0).next().is_some() {
+        if self.len() == 1 && self.subscriptions(0).next().is_some() {
             self.list[0].may_write = true;
         }
     }
@@ -329,6 +362,7 @@ impl Requests {
             .u32(self.scripts.len() as u32);
         self.scripts.iter().fold(body, |body, (hash, text)| body.rest(hash).long(text));
         self.words.encode(self.list[first].first as usize, out);
+        self.last_commands.iter().for_each(|commands| commands.encode(0, out));
     }
 
     /// Reads what [`Requests::encode`] wrote. `user_of` reads the permissions of a user.

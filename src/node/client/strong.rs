@@ -1,6 +1,6 @@
 //! Between connections and the Raft engine: requests go in with their scripts, and replies come out and are counted.
 
-use std::borrow::Cow;
+use std::{borrow::Cow, sync::Arc};
 
 use super::{entrance::NO_USERS, executor::Executor};
 use crate::{
@@ -144,6 +144,7 @@ impl Executor<'_> {
                 self.strong,
             )
         });
+        let told = told.map(Arc::new);
         let transaction = request
             .transaction
             .map(|(commands, watched)| (told.as_ref().unwrap_or(commands), watched));

@@ -33,7 +33,7 @@ pub struct Submission<'a> {
     /// One of all these can change a key.
     pub may_write: bool,
     /// With EXEC.
-    pub transaction: Option<(&'a Stored, &'a [tx::Watched])>,
+    pub transaction: Option<(&'a Arc<Stored>, &'a [tx::Watched])>,
     pub scripts: &'a [(script::Hash, Arc<[u8]>)],
     pub context: &'a Context,
     /// READONLY: this node's copy may answer a read.

@@ -1,6 +1,6 @@
 //! Requests for the strong databases. The connection checks them and hands them over as they came.
 
-use std::iter::Peekable;
+use std::{iter::Peekable, sync::Arc};
 
 use smallvec::SmallVec;
 
@@ -15,7 +15,7 @@ use super::{
 use base::{
     buffer::Shared,
     limits::Limits,
-    proto::{Args, RequestError, Style},
+    proto::{Args, RequestError, Stored, Style},
     record::Db,
 };
 use data::{
@@ -347,7 +347,7 @@ impl Connection {
             Some(transaction) => match self.denied_since(&transaction, host) {
                 Some(denied) => format!("EXECABORT Transaction discarded because of: {denied}"),
                 None => {
-                    self.submit_transaction((called, args), (&transaction, &watched), (style, selects), host);
+                    self.submit_transaction((called, args), (transaction, &watched), (style, selects), host);
                     return;
                 }
             },
@@ -360,7 +360,7 @@ impl Connection {
     fn submit_transaction(
         &mut self,
         exec: (&'static Spec, Args<'_>),
-        (transaction, watched): (&Transaction, &[Watched]),
+        (transaction, watched): (Transaction, &[Watched]),
         (style, selects): (Style, Option<StrongDb>),
         host: &mut impl Host,
     ) {
@@ -372,7 +372,7 @@ impl Connection {
         } else {
             selects.map_or(After::Nothing, After::Select)
         };
-        self.submit(exec, Some((transaction, watched)), (style, after), host);
+        self.submit(exec, Some((&Arc::new(transaction.requests), watched)), (style, after), host);
         // If it was refused, it has its reply.
         if let Some(finishing) = finishing.filter(|_| self.has_open()) {
             self.begin_finishing(finishing);
@@ -395,7 +395,7 @@ impl Connection {
     fn submit(
         &mut self,
         (called, args): (&'static Spec, Args<'_>),
-        transaction: Option<(&Transaction, &[Watched])>,
+        transaction: Option<(&Arc<Stored>, &[Watched])>,
         (style, after): (Style, After),
         host: &mut impl Host,
     ) -> bool {
@@ -417,8 +417,7 @@ impl Connection {
         (context.style, context.user) =
             (if after == After::Watch { Style::Resp } else { style }, user);
         let ticket: Ticket = self.replies.run_for(style, is_alone);
-        let transaction =
-            transaction.map(|(transaction, watched)| (&transaction.requests, watched));
+
         let size =
             transaction.map_or(0, |(requests, _)| requests.size()) + args.size() + REQUEST_COST;
         let writes = |args| Spec::of(args).is_ok_and(|called| called.may_write);

@@ -291,7 +291,12 @@ impl Session {
             Some((commands, watched)) => {
                 let watched =
                     watched.get(..1).filter(|_| planted(Mutant::WatchesOneKey)).unwrap_or(watched);
-                batch.requests.push_transaction(request.called, watched, commands)
+                // No request joins a batch of that size.
+                if commands.size() >= BATCH_SIZE_MAX {
+                    batch.requests.push_last_transaction(request.called, watched, commands);
+                } else {
+                    batch.requests.push_transaction(request.called, watched, commands);
+                }
             }
         }
         request.scripts.iter().for_each(|(hash, text)| batch.requests.add_script(*hash, text));
