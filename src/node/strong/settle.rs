@@ -143,7 +143,8 @@ impl Engine {
                 Attempt::Asked(question)
                     if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) =>
                 {
-                    if is_held_by_disk {
+                    // The leader can answer a read instead, but not an export of this node's copy.
+                    if is_held_by_disk && !session.batches.front().is_some_and(is_export) {
                         session.restart();
                     }
                 }
