@@ -164,7 +164,7 @@ impl Arena {
         (self.chunks, self.large)
     }
 
-    #[inline]
+    #[inline(always)]
     fn bytes_from(&self, handle: Handle) -> &[u8] {
         match (handle.large(), handle.cell()) {
             (Some(number), _) => self.large[number].bytes(),
