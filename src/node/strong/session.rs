@@ -291,7 +291,7 @@ impl Session {
             Some((commands, watched)) => {
                 let watched =
                     watched.get(..1).filter(|_| planted(Mutant::WatchesOneKey)).unwrap_or(watched);
-                // No request joins a batch of that size.
+                // A transaction this large fills the batch, so no request will follow it.
                 if commands.size() >= BATCH_SIZE_MAX {
                     batch.requests.push_last_transaction(request.called, watched, commands);
                 } else {

@@ -143,7 +143,7 @@ impl Engine {
                 Attempt::Asked(question)
                     if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) =>
                 {
-                    // The leader can answer a read instead, but not an export of this node's copy.
+                    // A read is forwarded to the leader instead. A backup reads this node's copy, so it must wait.
                     if is_held_by_disk && !session.batches.front().is_some_and(is_export) {
                         session.restart();
                     }
