@@ -15,6 +15,7 @@ mod cluster_flags;
 mod completions;
 mod demo;
 mod destination;
+mod failover;
 mod failure;
 mod families;
 mod image_values;
@@ -110,6 +111,8 @@ enum Command {
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(demo::Demo),
+    /// Moves the leadership to another member while the cluster serves
+    Failover(failover::Failover),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
@@ -173,6 +176,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         }
         Command::Config(show) => show.run(),
         Command::Demo(demo) => demo.run(),
+        Command::Failover(failover) => failover.run(),
         Command::Import(import) => import.run(),
         Command::Manual(manual) => manual.run(command_line()),
         Command::Members(members) => members.run(),

@@ -4,9 +4,11 @@
 
 use crate::{
     ClusterOptions, LinkId, Node, SentinelOptions,
+    client::accounts::GUESS_PAUSE,
     cluster::{Asked, ClusterPort, Report, Topology},
     conn::Connection,
     directory::{Door, Mode},
+    failover::Failure,
     peers::{Peer, Service},
     sentinel::{Outlook, Sentinel},
 };
@@ -37,10 +39,24 @@ impl Node {
     }
 
     pub(crate) fn ask_sentinel(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let outlook = self.outlook(now);
+        let (outlook, situation) = (self.outlook(now), self.situation(now));
         let Some(sentinel) = &mut self.sentinel else { return };
         sentinel.look(now.mono, outlook, (&self.members, &self.directory));
-        sentinel.on_bytes(link, bytes, (&self.members, &self.directory));
+        let (accounts, mut guard) = (&self.clients.accounts, sentinel.guard);
+        sentinel.on_bytes(
+            link,
+            bytes,
+            (&self.members, &self.directory),
+            &mut |credentials, request| {
+                // The users of a node that serves no clients may be outdated.
+                if !accounts.admission.serves() {
+                    return Err(Failure::NoLeader.error());
+                }
+                guard.check((now.mono, GUESS_PAUSE), (credentials, request), &accounts.users)?;
+                self.failover.begin(None, None, None, &situation).map_err(Failure::error)
+            },
+        );
+        sentinel.guard = guard;
     }
 
     /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.

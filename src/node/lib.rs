@@ -15,6 +15,7 @@
 //! | `busy` | long turns, of this node and of others |
 //! | `postponing` | the deadlines that those turns delay |
 //! | `discovery` | the questions of clients that look for a node |
+//! | `leadership` | the requests of operators to move the leadership |
 //! | `dispatch` | the frames of peers ([`wire`]) |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
 //! | `sharding` | the links to other shards |
@@ -33,6 +34,7 @@
 //! | `deadlines` | how long the requests of both wait for a majority and for progress |
 //! | `voting`, `recovery` | whether this node votes, and the way there |
 //! | `membership` | changes of the members |
+//! | `failover` | an operator's request to move the leadership, until it is over |
 //! | `shards` | the links to the leaders of all shards, and the requests that go there |
 //! | `capacity` | the limits of memory and disk |
 //! | `directory` | how clients reach the members |
@@ -82,7 +84,9 @@ mod dispatch;
 mod driver;
 mod durable;
 mod events;
+mod failover;
 mod inflight;
+mod leadership;
 mod links;
 mod loss;
 mod membership;

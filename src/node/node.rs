@@ -10,6 +10,7 @@ use crate::{
     cluster::ClusterPort,
     ctx::{Ctx, Exchange, exchange},
     directory::Directory,
+    failover::Failover,
     links::{Links, Side},
     membership::{Membership, list::Progress, report::Survey},
     peers::Peers,
@@ -45,6 +46,7 @@ pub struct Node {
     pub(crate) quorum: Quorum,
     pub(crate) voting: Voting,
     pub(crate) membership: Membership,
+    pub(crate) failover: Failover,
     pub(crate) removal: Removal,
     pub(crate) rounds: Rounds,
     pub(crate) checkpoint: Checkpoint,
@@ -86,6 +88,7 @@ impl Node {
             quorum: Quorum::new(&members, limits, timing),
             voting: Voting::new(&members, incarnation, timing),
             membership: Membership::default(),
+            failover: Failover::default(),
             clients: Clients::new(&members, &limits, &timing, access),
             admin: Admin {
                 observer: Observer::new(&limits, synced),

@@ -8,6 +8,7 @@ use crate::{
     capacity,
     client::{
         self, About, Clients, Copies, Executor, Holding, Input, Inquiry,
+        accounts::is_local,
         admission::{HAS_SHARDS, Trust},
         default_user, flush,
         state::Client,
@@ -18,6 +19,7 @@ use crate::{
     directory::Mode,
     peers::hangup::Hangup,
     reply_to::ReplyTo,
+    sentinel::Credentials,
     strong::Ending,
     wire::{Frame, PEER_BYTE},
 };
@@ -63,6 +65,7 @@ impl Node {
     /// The other side of an accepted link has proved who it is. This comes before its first byte.
     pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
         self.clients.accounts.on_proved(link, proof, &mut self.clients.table);
+        self.sentinel.iter_mut().for_each(|sentinel| sentinel.on_proved(link, proof));
     }
 
     pub fn handle_measured(&mut self, now: Now, measured: Measured) {
@@ -170,7 +173,8 @@ impl Node {
         if let Some(sentinel) = self.sentinel.as_mut().filter(|_| is_port_of(Mode::Sentinel)) {
             let taken = clients.table.count() + self.setup.limits.clients_reserved();
             let room = clients_max.saturating_sub(taken).min(clients_max.div_ceil(SENTINEL_SHARE));
-            return sentinel.open(link, addresses.to.ip(), room);
+            let is_trusted = self.setup.access.trusts_network || is_local(addresses.from.ip());
+            return sentinel.open(link, (addresses.to.ip(), Credentials::new(is_trusted)), room);
         }
         let only_pages = self.setup.access.http_port == Some(addresses.to.port());
         let mut connection = client::connection(stats, self.strong.all_are_strong, only_pages);
@@ -285,6 +289,8 @@ impl Node {
             About::CrossSlot { json, shows_keys } => {
                 self.admin.stats.cross_slot.report(now.mono, &self.crossings(), json, shows_keys)
             }
+            About::Failover(to, timeout) => return self.begin_failover(now, place, &to, timeout),
+            About::FailoverAbort => return self.abort_failover(now, place),
             About::Members { json: false } => self.list_members(now),
             About::Members { json: true } => self.list_members_json(now),
             About::MembersChange(change) => return self.begin_change(now, place, change),

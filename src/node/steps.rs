@@ -150,6 +150,7 @@ impl Node {
         self.peers.note_timers(&self.links, &self.setup.timing, &mut due);
         due.maybe(self.voting.next_timer());
         due.maybe(self.membership.due_at);
+        due.maybe(self.failover.next_timer());
         due.maybe(self.removal.next_timer());
         due.maybe(self.rounds.next_timer());
         self.clients.note_timers(&mut due);
@@ -356,6 +357,9 @@ impl Node {
             let Some(peer) = self.peers.get_mut(to) else { return };
             move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });
         });
+        if self.failover.is_in_progress() {
+            self.run_failover(now);
+        }
         if self.strong.needs_checkpoint() {
             self.checkpoint.want();
         }

@@ -41,7 +41,7 @@ pub(crate) struct Leader {
     transfer: Option<Transfer>,
     heartbeat_at: Timer,
     soon_at: Option<Timer>,
-    /// No transfer begins by itself before this time, because the last one failed.
+    /// No transfer begins before this time, because the last one failed.
     rests_until: Timer,
 }
 
@@ -153,9 +153,11 @@ impl Leader {
         Ok(self.append_for_all(local, Payload::Map(Arc::clone(next.map()))))
     }
 
-    /// Hands over to a voter, once that has the whole log. Returns false if it can't lead.
+    /// Hands over to a voter, once that has the whole log. Returns false if it can't lead, or if a transfer has
+    /// just failed: each one holds up the writes.
     pub(crate) fn begin_transfer(&mut self, now: Instant, local: &Local, to: NodeId) -> bool {
-        let is_fit = self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
+        let is_fit = self.rests_until.0 <= now
+            && self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
         if is_fit && self.transfer.is_none() {
             self.transfer =
                 Some(Transfer { to, until: Timer(now + local.config.silence), is_sent: false });
@@ -364,10 +366,7 @@ impl Leader {
             self.rests_until = Timer(now + Millis(4 * local.config.silence.0));
         }
         let wants_to_go = local.fitness != Fitness::Fit || !local.voters.keeps(local.me);
-        if wants_to_go
-            && self.rests_until.0 <= now
-            && let Some(to) = self.successor(now, local)
-        {
+        if wants_to_go && let Some(to) = self.successor(now, local) {
             self.begin_transfer(now, local, to);
         }
         let Some(Transfer { to, is_sent: false, until }) = self.transfer else { return };

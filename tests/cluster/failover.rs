@@ -14,7 +14,7 @@ use std::{
 use base::time::Millis;
 use harness::cluster::{Cluster, Setup};
 
-use super::common::{Client, Nodes, PATIENCE};
+use super::common::{Client, Nodes, PATIENCE, quorate};
 
 /// Clients of each remaining node.
 const CLIENTS: usize = 2;
@@ -116,4 +116,27 @@ fn nobody_waits_for_a_dead_leader_that_has_just_won() {
     cluster.crash(leader(&cluster).expect("it has just won"));
     cluster.advance(Millis(50));
     assert!(leader(&cluster).is_some());
+}
+
+#[test]
+fn the_subcommand_moves_the_leadership() {
+    let nodes = Nodes::start_with(3, &["--suspect-timeout", "3000"]);
+    let address = |node: usize| format!("127.0.0.1:{}", nodes.ports[node]);
+    let first = nodes.leader();
+    let moved = quorate(&["failover", &address(first)]);
+    assert!(moved.stdout.contains(" leads in place of "), "{}{}", moved.stdout, moved.stderr);
+    assert_ne!(nodes.leader(), first);
+    for _ in 0..2 {
+        let back =
+            quorate(&["failover", &address((first + 1) % 3), "--to", &address(first), "--json"]);
+        let told: serde_json::Value = serde_json::from_str(&back.stdout).unwrap();
+        assert!(told["leader"].as_str().unwrap().ends_with(&format!(":{}", nodes.ports[first])));
+        assert_eq!((back.code, nodes.leader()), (Some(0), first));
+    }
+    for id in ["0", "1", "2"] {
+        assert_eq!(quorate(&["failover", &address(first), "--to", id]).code, Some(0));
+    }
+    for wrong in ["7", "localhost:1"] {
+        assert_eq!(quorate(&["failover", &address(first), "--to", wrong]).code, Some(2));
+    }
 }

@@ -7,6 +7,7 @@ mod cluster_port;
 mod dialogues;
 mod direct;
 mod eviction;
+mod failover;
 mod full_log;
 mod full_shards;
 mod large_requests;

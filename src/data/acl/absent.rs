@@ -5,11 +5,11 @@
 
 const COMMANDS: &str = "\
     client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange \
-    cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange cluster|failover \
+    cluster|bumpepoch cluster|count-failure-reports cluster|delslots cluster|delslotsrange \
     cluster|flushslots cluster|forget cluster|meet cluster|migration \
     cluster|replicate cluster|reset cluster|saveconfig cluster|set-config-epoch cluster|setslot \
     cluster|slot-stats cluster|syncslots commandlog commandlog|get commandlog|help \
-    commandlog|len commandlog|reset delifeq failover function|dump function|restore hexpire hexpireat \
+    commandlog|len commandlog|reset delifeq function|dump function|restore hexpire hexpireat \
     hexpiretime hgetdel hgetex hpersist hpexpire hpexpireat hpexpiretime hpttl hsetex httl latency|graph \
     lolwut memory|malloc-stats migrate module|load module|loadex module|unload msetex \
     psync replconf replicaof restore-asking script|show sentinel slaveof sync trimslots vadd vcard vdim \

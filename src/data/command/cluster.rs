@@ -3,6 +3,7 @@
 
 use super::{
     error::CommandError::{self, Fixed},
+    failover::check_cluster_options,
     parse::word,
     request::{Ask, Command},
     spec::{Parsed, Spec},
@@ -27,8 +28,8 @@ const ADMINISTRATIVE: [(&str, &str); 4] = [
         " is not supported: the cluster assigns its slots by itself",
     ),
     (
-        "bumpepoch count-failure-reports failover set-config-epoch",
-        " is not supported: the nodes elect their leader by themselves, and one that is stopped hands over",
+        "bumpepoch count-failure-reports set-config-epoch",
+        " is not supported: the nodes elect their leader by themselves, and CLUSTER FAILOVER moves the leadership",
     ),
     ("saveconfig", " is not supported: the members are stored with the data"),
 ];
@@ -39,6 +40,7 @@ pub enum ClusterAsk<'a> {
     /// It has no effect: no slot is ever served by two shards.
     Asking,
     CountKeysInSlot(Slot),
+    Failover,
     /// At most so many.
     GetKeysInSlot(Slot, usize),
     Help,
@@ -58,13 +60,14 @@ impl<'a> ClusterAsk<'a> {
     /// `args` are those of [`Ask::Cluster`], and `slots` is how many the cluster has.
     ///
     /// # Errors
-    /// If a slot or a count is out of range.
+    /// If a slot or a count is out of range, or an option is unknown.
     pub fn parse(args: Args<'a>, slots: u32) -> Result<Self, CommandError<'a>> {
         let number = |at| integer(word(args, at)).and_then(|number| usize::try_from(number).ok());
         let slot = || number(2).filter(|slot| *slot < slots as usize).map(|slot| Slot(slot as u32));
         Ok(match Spec::of(args)?.name {
             "asking" => Self::Asking,
             "cluster|countkeysinslot" => Self::CountKeysInSlot(slot().ok_or(Fixed(NO_SLOT))?),
+            "cluster|failover" => check_cluster_options(args.from(2)).map(|()| Self::Failover)?,
             "cluster|getkeysinslot" => {
                 let (slot, count) = slot().zip(number(3)).ok_or(Fixed(NO_SLOT_OR_COUNT))?;
                 Self::GetKeysInSlot(slot, count)

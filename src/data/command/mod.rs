@@ -21,6 +21,7 @@ pub mod table;
 pub mod tuning;
 
 mod error;
+mod failover;
 mod lookup;
 mod messages;
 mod parse;
@@ -34,6 +35,7 @@ pub(crate) mod types;
 
 pub use self::{
     error::{CommandError, ForPeople},
+    failover::Failover,
     request::{
         AclAsk, Ask, ClientAsk, ClientKind, Command, CommandAsk, Eval, Fact, Kill, List, Script,
         ScriptAsk, Subscribe, Track, TrackingMode,

@@ -285,6 +285,7 @@ pub enum Ask<'a> {
     ConfigRewrite,
     /// Names and values in turn.
     ConfigSet(Args<'a>),
+    Failover(super::failover::Failover<'a>),
     LatencyDoctor,
     LatencyHistory(&'a [u8]),
     LatencyLatest,

@@ -116,6 +116,9 @@ pub(super) const ROWS: &[Spec] = &specs! {
     "cluster|countkeysinslot" 3 Server [] "stale" ""
         "CLUSTER COUNTKEYSINSLOT slot" "Count the keys of a slot in this node's copy"
         cluster::ask;
+    "cluster|failover" -2 Server [] "admin noscript stale" ""
+        "CLUSTER FAILOVER [FORCE|TAKEOVER]" "Let this node lead its shard"
+        cluster::ask;
     "cluster|getkeysinslot" 4 Server [] "stale" ""
         "CLUSTER GETKEYSINSLOT slot count" "List keys of a slot in this node's copy"
         cluster::ask;

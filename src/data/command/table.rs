@@ -4,6 +4,7 @@
 use super::{
     cluster,
     error::CommandError,
+    failover::Failover,
     lookup::Index,
     messages,
     op::{Action, Op},
@@ -353,6 +354,9 @@ const ROWS: &[Spec] = &specs! {
     "shutdown" -1 Server [] "admin noscript loading stale no_multi allow_busy" ""
         "SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]" "Finish open requests, bring peers up to date and stop the node"
         |_, a| server::shutdown(a);
+    "failover" -1 Server [] "admin noscript stale" ""
+        "FAILOVER [TO host port] [options]" "Let another member lead; options: TIMEOUT ms, FORCE, ABORT"
+        |_, a| Ok(Command::Ask(Ask::Failover(Failover::parse(a)?)));
     "acl" -2 Server [] "" ""
         "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do"
         |s, _| Err(arity(s));

@@ -11,6 +11,7 @@ use crate::{
         wait::Wanted,
     },
     conn::{Done, Ticket, Wait},
+    failover::Target,
     strong::Ending,
 };
 use base::{
@@ -21,7 +22,7 @@ use base::{
 };
 use data::{
     command::{
-        Ask,
+        Ask, Failover,
         op::Answer,
         parameters::{Parameters, Settings},
     },
@@ -51,6 +52,11 @@ impl Executor<'_> {
             }
             Ask::ClientTracking(track) => Errand::Tracking(track.map(Into::into)).into(),
             Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
+            Ask::Failover(Failover::Abort) => About::FailoverAbort,
+            Ask::Failover(Failover::Begin { to, timeout }) => About::Failover(
+                to.map_or(Target::Any, |(host, port)| Target::at(host, port)),
+                timeout,
+            ),
             Ask::Shards { json } => About::Shards { json },
             Ask::ShardsRecover => About::ShardsRecover,
             Ask::Members { json } => About::Members { json },

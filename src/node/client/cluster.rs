@@ -8,6 +8,7 @@ use crate::{
     cluster::{Question, keys::KeysInSlot, public_shard_id},
     conn::{Done, Role},
     directory::{Mode, public_id},
+    failover::Target,
 };
 use base::{
     proto::{Args, reply::ReplyWriter},
@@ -43,6 +44,9 @@ impl Executor<'_> {
             ClusterAsk::CountKeysInSlot(slot) => {
                 keys(slot).count(reply);
                 return Done::Now(self.all_durable());
+            }
+            ClusterAsk::Failover => {
+                return self.inquire_alone(place.ticket, About::Failover(Target::ThisNode, None));
             }
             ClusterAsk::GetKeysInSlot(slot, most) => {
                 keys(slot).list(most, reply);

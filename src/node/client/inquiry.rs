@@ -6,6 +6,7 @@ use crate::{
     client::{background::Job, keeper, sleep::Delayed, wait::Wanted},
     cluster::Question,
     conn::{Ticket, Tracking},
+    failover::Target,
 };
 use base::{members::Change, proto::http::Get, record::Db, time::Millis};
 use data::command::{ClientKind, Kill, op::Answer};
@@ -27,6 +28,9 @@ pub(crate) enum About {
         json: bool,
         shows_keys: bool,
     },
+    /// With the timeout that the client has given.
+    Failover(Target, Option<Millis>),
+    FailoverAbort,
     Members {
         json: bool,
     },

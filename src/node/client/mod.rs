@@ -29,7 +29,7 @@ use base::{
 use data::command::{op::Answer, parameters::Settings};
 
 mod about_node;
-mod accounts;
+pub(crate) mod accounts;
 mod acl;
 pub(crate) mod admission;
 mod background;

@@ -170,6 +170,7 @@ pub(super) const fn is_about_node(command: &Command<'_>) -> bool {
         Command::Ask(ask) => !matches!(
             ask,
             Ask::ClientTracking(_)
+                | Ask::Failover(_)
                 | Ask::MembersChange(_)
                 | Ask::MemoryUsage(_)
                 | Ask::Monitor

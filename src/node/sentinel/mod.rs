@@ -1,24 +1,28 @@
 //! The sentinel port: it answers as Redis Sentinel does, so that clients find a live node without a proxy.
 //!
 //! Nothing is decided here: Raft elects, and every node serves every request. The port tells a client where to
-//! connect, and subscribers when that changes. It shows only addresses, so it asks for no login.
+//! connect, and subscribers when that changes. It shows only addresses, so only SENTINEL FAILOVER needs a login.
 //!
 //! | file | owns |
 //! |---|---|
 //! | [`watch`] | which member is named, and which events that causes |
 //! | [`session`] | one connection: its bytes and subscriptions |
+//! | [`credentials`] | who a client is, and whether it may move the leadership |
 //! | [`report`] | the replies and events, in the words of Redis Sentinel |
 //!
 //! It knows nothing of Raft, peers and data: the node hands it an [`Outlook`] and its [`Directory`].
 
 use std::{collections::VecDeque, net::IpAddr};
 
-use crate::{Action, LinkId, directory::Directory, links::Table};
+use crate::{Action, LinkId, Proof, directory::Directory, links::Table};
 use base::{limits::Timing, members::Members, proto::Workspace, record::NodeId, time::Instant};
+pub(crate) use credentials::Credentials;
+use credentials::Guard;
 use report::Report;
-use session::Session;
+use session::{BeginFailover, Session};
 pub(crate) use watch::{Outlook, Watch};
 
+mod credentials;
 mod report;
 mod session;
 mod watch;
@@ -28,6 +32,7 @@ pub(crate) struct Sentinel {
     /// The name that clients ask for.
     name: Box<str>,
     watch: Watch,
+    pub(crate) guard: Guard,
     sessions: Table<Session>,
     /// Connections so far, which is the ID of the last one.
     opened: u64,
@@ -42,6 +47,7 @@ impl Sentinel {
         Self {
             name,
             watch: Watch::new(me, timing),
+            guard: Guard::default(),
             sessions: Table::default(),
             opened: 0,
             ended: VecDeque::new(),
@@ -88,13 +94,24 @@ impl Sentinel {
 impl Sentinel {
     /// A client has reached the port at this address. If that makes more than `room`, one is closed: the oldest
     /// without a subscription, which may be the new one.
-    pub(crate) fn open(&mut self, link: LinkId, reached: IpAddr, room: usize) {
+    pub(crate) fn open(
+        &mut self,
+        link: LinkId,
+        (reached, credentials): (IpAddr, Credentials),
+        room: usize,
+    ) {
         self.opened += 1;
-        self.sessions.insert(link, Session::new(self.opened, reached.to_canonical()));
+        self.sessions.insert(link, Session::new(self.opened, reached.to_canonical(), credentials));
         if self.sessions.len() > room {
             let idle = self.sessions.iter().filter(|(_, session)| !session.is_subscribed());
             let oldest = idle.min_by_key(|(_, session)| session.id);
             self.end(oldest.map_or(link, |(link, _)| link), Action::Close);
+        }
+    }
+
+    pub(crate) fn on_proved(&mut self, link: LinkId, proof: &Proof) {
+        if let Some(session) = self.sessions.get_mut(link) {
+            session.credentials.on_proved(proof);
         }
     }
 
@@ -112,11 +129,12 @@ impl Sentinel {
         link: LinkId,
         bytes: &[u8],
         (members, directory): (&Members, &Directory),
+        failover: &mut BeginFailover<'_>,
     ) {
         let Some(session) = self.sessions.get_mut(link) else { return };
         let (name, watch) = (&*self.name, &self.watch);
         let report = Report { name, directory, watch, members, reached: session.reached };
-        session.on_bytes(bytes, &mut self.workspace, &report);
+        session.on_bytes(bytes, &mut self.workspace, &report, failover);
         self.watch.on_asked();
         self.settle(link);
     }

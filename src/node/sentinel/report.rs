@@ -19,7 +19,7 @@ use data::command::about::REDIS_VERSION;
 pub(super) const NOBODY: &str =
     "NOREPLICAS this node reaches no leader, and can't name one that serves; ask another sentinel";
 const QUESTIONS: &str = "ERR this port answers SENTINEL MASTERS and MYID, and with a name MASTER, \
-    GET-MASTER-ADDR-BY-NAME, SENTINELS, REPLICAS and CKQUORUM; the nodes elect their leader by themselves";
+    GET-MASTER-ADDR-BY-NAME, SENTINELS, REPLICAS, CKQUORUM and FAILOVER; the nodes elect their leader by themselves";
 
 pub(super) struct Report<'a> {
     pub(super) name: &'a str,
@@ -54,7 +54,9 @@ impl Report<'_> {
                 }
                 None => reply.null_list(),
             },
-            (b"ckquorum" | b"master" | b"replicas" | b"sentinels" | b"slaves", 2) if !is_ours => {
+            (b"ckquorum" | b"failover" | b"master" | b"replicas" | b"sentinels" | b"slaves", 2)
+                if !is_ours =>
+            {
                 let hint = format_args!("this cluster's is {}", self.name);
                 reply.error_with_hint("ERR No such master with that name", hint);
             }

@@ -1,14 +1,17 @@
 //! One connection to the sentinel port: requests in, replies and events out.
 //!
-//! Every request is answered at once. Nobody logs in here, so requests have the small limits of a client that has
-//! not, and whatever exceeds a limit ends the connection.
+//! Every request is answered at once. Requests have the small limits of a client that has not logged in,
+//! and whatever exceeds a limit ends the connection.
 //!
 //! AUTH is answered OK without a look at the password. Some clients send that of the data, some one for sentinels,
-//! and most none. All of them must work, and none may learn here whether a password is right.
+//! and most none. All of them must work. Only SENTINEL FAILOVER checks the password.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
-use super::report::{NOBODY, Report};
+use super::{
+    credentials::Credentials,
+    report::{NOBODY, Report},
+};
 use base::{
     buffer::OutBuf,
     limits::Limits,
@@ -23,11 +26,16 @@ const SUBSCRIPTIONS_MAX: usize = 64;
 /// Bytes of a channel or pattern.
 const TOPIC_SIZE_MAX: usize = 64;
 
+/// Takes a client's SENTINEL FAILOVER, or returns the error for it.
+pub(super) type BeginFailover<'a> =
+    dyn FnMut(&Credentials, Args<'_>) -> Result<(), &'static str> + 'a;
+
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Session {
     pub(super) id: u64,
     /// The address at which the client has reached this node.
     pub(super) reached: IpAddr,
+    pub(super) credentials: Credentials,
     pub(super) out: OutBuf,
     /// No request is answered any more.
     pub(super) is_closing: bool,
@@ -49,10 +57,11 @@ enum Topic {
 }
 
 impl Session {
-    pub(super) fn new(id: u64, reached: IpAddr) -> Self {
+    pub(super) fn new(id: u64, reached: IpAddr, credentials: Credentials) -> Self {
         Self {
             id,
             reached,
+            credentials,
             out: OutBuf::new(),
             is_closing: false,
             has_ended: false,
@@ -77,6 +86,7 @@ impl Session {
         bytes: &[u8],
         workspace: &mut Workspace,
         report: &Report<'_>,
+        failover: &mut BeginFailover<'_>,
     ) {
         let mut input = std::mem::take(&mut self.tail);
         input.extend_from_slice(bytes);
@@ -86,7 +96,7 @@ impl Session {
             match next_request(rest, Dialect::Detect, false, limits, workspace, progress) {
                 Step::Complete { args, consumed, style } => {
                     self.set_style(style);
-                    self.answer(args, report);
+                    self.answer(args, report, failover);
                     rest = &rest[consumed..];
                 }
                 Step::Skip { consumed } => rest = &rest[consumed..],
@@ -129,11 +139,14 @@ impl Session {
         self.out.len() > before
     }
 
-    fn answer(&mut self, args: Args<'_>, report: &Report<'_>) {
+    fn answer(&mut self, args: Args<'_>, report: &Report<'_>, failover: &mut BeginFailover<'_>) {
         let word = |at| args.get(at).unwrap_or_default();
         let (command, rest) = (word(0).to_ascii_lowercase(), args.from(1));
         match (&command[..], rest.len()) {
-            (b"auth", 1 | 2) => self.reply().ok(),
+            (b"auth", count @ (1 | 2)) => {
+                self.credentials.on_auth((count == 2).then(|| word(1)), word(count));
+                self.reply().ok();
+            }
             (b"client", 1..) => self.client(word(1)),
             // In RESP2 a subscriber gets nothing but lists.
             (b"ping", 0 | 1) if self.is_subscribed() && self.style == Style::Resp => {
@@ -145,7 +158,7 @@ impl Session {
             (b"ping", 0) => self.reply().simple("PONG"),
             (b"echo" | b"ping", 1) => self.reply().bulk(word(1)),
             (b"hello", _) if report.names_nobody() => self.reply().error(NOBODY),
-            (b"hello", _) => self.hello(rest.get(0)),
+            (b"hello", _) => self.hello(rest),
             (b"info", _) => self.reply().lines(&report.info()),
             (b"psubscribe", 1..) => self.subscribe("psubscribe", Topic::Pattern, rest),
             (b"punsubscribe", _) => self.unsubscribe("punsubscribe", Topic::Pattern, rest),
@@ -154,6 +167,12 @@ impl Session {
                 self.is_closing = true;
             }
             (b"role", 0) => report.role(&mut self.reply()),
+            (b"sentinel", 2) if word(1).eq_ignore_ascii_case(b"failover") && word(2) == report.name.as_bytes() => {
+                match failover(&self.credentials, args) {
+                    Ok(()) => self.reply().ok(),
+                    Err(error) => self.reply().error(error),
+                }
+            }
             (b"sentinel", _) => report.answer(rest, &mut self.reply()),
             (b"subscribe", 1..) => self.subscribe("subscribe", Topic::Channel, rest),
             (b"unsubscribe", _) => self.unsubscribe("unsubscribe", Topic::Channel, rest),
@@ -177,7 +196,13 @@ impl Session {
         }
     }
 
-    fn hello(&mut self, version: Option<&[u8]>) {
+    fn hello(&mut self, words: Args<'_>) {
+        let version = words.get(0);
+        let auth = words.iter().position(|word| word.eq_ignore_ascii_case(b"auth"));
+        if let Some((user, Some(password))) = auth.map(|at| (words.get(at + 1), words.get(at + 2)))
+        {
+            self.credentials.on_auth(user, password);
+        }
         match version {
             None => {}
             Some(b"2" | b"3") => self.is_resp3 = version == Some(b"3"),

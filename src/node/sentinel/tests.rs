@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use proptest::prelude::{any, prop};
 
-use super::{Outlook, Sentinel};
+use super::{Credentials, Outlook, Sentinel};
 use crate::{
     Action, LinkId,
     directory::{Directory, Door, Mode},
@@ -41,7 +41,9 @@ impl Bench {
         let mut directory = Directory::default();
         directory.set_own(Mode::Sentinel, Door { port: 26379, advertise: None });
         directory.insert((NodeId(1), 7), Mode::Sentinel, Door { port: 26380, advertise: None });
-        [CLIENT, LISTENER].into_iter().for_each(|link| sentinel.open(link, reached, ROOM));
+        [CLIENT, LISTENER]
+            .into_iter()
+            .for_each(|link| sentinel.open(link, (reached, Credentials::default()), ROOM));
         let mut bench = Self { sentinel, members, directory, now: Instant::ZERO };
         bench.look(Some(1), &[1, 2]);
         assert_eq!(bench.send(LISTENER, "PSUBSCRIBE *\n"), "psubscribe * 1");
@@ -65,7 +67,12 @@ impl Bench {
     }
 
     fn send(&mut self, link: LinkId, request: &str) -> String {
-        self.sentinel.on_bytes(link, request.as_bytes(), (&self.members, &self.directory));
+        self.sentinel.on_bytes(
+            link,
+            request.as_bytes(),
+            (&self.members, &self.directory),
+            &mut |_, _| Ok(()),
+        );
         self.take(link)
     }
 
@@ -162,7 +169,7 @@ fn clients_open_their_sessions_with_any_password_or_none() {
     assert_eq!(bench.ask(opening), "+OK +OK +OK :1 +PONG");
     assert_eq!(bench.ask("ROLE\n"), "sentinel jobs");
     assert!(bench.ask("GET a\r\n").starts_with("-ERR unknown command 'GET'"));
-    assert!(bench.ask("SENTINEL FAILOVER jobs\r\n").starts_with("-ERR this port answers"));
+    assert!(bench.ask("SENTINEL RESET jobs\r\n").starts_with("-ERR this port answers"));
     assert_eq!(bench.ask("SENTINEL MASTER other\r\n"), "-ERR No such master with that name");
     assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
     assert!(bench.ask("HELLO 4\r\n").starts_with("-NOPROTO"));
@@ -188,7 +195,7 @@ fn subscriptions_are_confirmed_and_ended_as_in_redis() {
 #[test]
 fn connections_end_at_their_limits() {
     let mut bench = Bench::new();
-    (2..5).for_each(|link| bench.sentinel.open(LinkId(link), HERE, ROOM));
+    (2..5).for_each(|link| bench.sentinel.open(LinkId(link), (HERE, Credentials::default()), ROOM));
     assert_eq!(bench.send(LinkId(3), &"SENTINEL MASTERS\r\n".repeat(1000)), "");
     assert!(bench.send(LinkId(4), "*100\r\n").starts_with("-ERR"));
     bench.sentinel.on_eof(LISTENER);
@@ -208,9 +215,9 @@ proptest::proptest! {
         size in any::<u8>(),
     ) {
         let (input, [mut whole, mut cut]) = (words.concat(), [Bench::new(), Bench::new()]);
-        whole.sentinel.on_bytes(CLIENT, input.as_bytes(), (&whole.members, &whole.directory));
+        whole.sentinel.on_bytes(CLIENT, input.as_bytes(), (&whole.members, &whole.directory), &mut |_, _| Ok(()));
         for piece in input.as_bytes().chunks(usize::from(size % 8) + 1) {
-            cut.sentinel.on_bytes(CLIENT, piece, (&cut.members, &cut.directory));
+            cut.sentinel.on_bytes(CLIENT, piece, (&cut.members, &cut.directory), &mut |_, _| Ok(()));
         }
         assert_eq!(whole.take(CLIENT), cut.take(CLIENT));
     }

@@ -1,7 +1,10 @@
 //! What members say to each other about the strong databases. Each message is its kind, u8, and then its fields in
 //! order. Integers are little-endian.
 
-use base::record::fields::{Body, Fields};
+use base::record::{
+    NodeId,
+    fields::{Body, Fields},
+};
 use base::time::Millis;
 use data::{
     command::eviction::Policy,
@@ -37,6 +40,8 @@ pub(super) enum Message<'a> {
     Receiving,
     /// A map that the leader should append.
     Suggest(&'a [u8]),
+    /// An operator wants the leader of this term to hand over to that member, or to any. It came with version 19.
+    Transfer { term: Term, to: Option<NodeId> },
     /// The next part of the leader's snapshot with this number, as a checkpoint has it.
     Copy { term: Term, number: u64, part: &'a [u8] },
     /// A follower has so many bytes of that snapshot.
@@ -105,6 +110,7 @@ impl<'a> Message<'a> {
             Self::Holds { term, span } => out.u8(13).u64(term.0).u64(span.0),
             Self::Receiving => out.u8(16),
             Self::Suggest(map) => out.u8(5).rest(map),
+            Self::Transfer { term, to } => to.into_iter().fold(out.u8(17).u64(term.0), Body::node),
             Self::Copy { term, number, part } => out.u8(6).u64(term.0).u64(number).rest(part),
             Self::Copied { number, size } => out.u8(7).u64(number).u64(size),
             Self::Declined { number } => out.u8(8).u64(number),
@@ -163,6 +169,10 @@ impl<'a> Message<'a> {
                 policy: str::from_utf8(fields.rest()?).ok()?.parse().ok()?,
             },
             16 => Self::Receiving,
+            17 => Self::Transfer {
+                term: Term(fields.u64()?),
+                to: if fields.is_empty() { None } else { Some(fields.node()?) },
+            },
             _ => return None,
         };
         fields.is_empty().then_some(message)
@@ -195,6 +205,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         Message::Holds { .. } => "Holds",
         Message::Receiving => "Receiving",
         Message::Suggest(_) => "Suggest",
+        Message::Transfer { .. } => "Transfer",
         Message::Copy { .. } => "Snapshot",
         Message::Copied { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",

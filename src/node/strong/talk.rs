@@ -91,6 +91,25 @@ impl Engine {
         }
     }
 
+    /// Asks the leader to hand over to a member, or to any. The leader does so if that member can lead.
+    pub(crate) fn ask_for_transfer(&mut self, now: Instant, to: Option<NodeId>) {
+        match self.raft.leader() {
+            Some(leader) if leader != self.me => {
+                self.post.send(leader, &Message::Transfer { term: self.raft.term(), to })
+            }
+            _ => self.begin_transfer(now, self.raft.term(), to),
+        }
+        self.work.is_left = true;
+    }
+
+    fn begin_transfer(&mut self, now: Instant, term: Term, to: Option<NodeId>) {
+        if let Some(to) = to.or_else(|| self.raft.successor(now))
+            && term == self.raft.term()
+        {
+            self.raft.transfer(now, to);
+        }
+    }
+
     /// The members stay as they are until the old tables are merged, for these are those of the present ones.
     fn propose_map(&mut self, map: &Map) {
         if self.applied.founding.is_done() && self.raft.propose_map(map).is_ok() {
@@ -182,6 +201,7 @@ impl Engine {
             }
             Message::Receiving => self.deadlines.on_progress(now),
             Message::Suggest(map) => self.propose_map(&Map::decode(map).ok_or(MALFORMED)?),
+            Message::Transfer { term, to } => self.begin_transfer(now, term, to),
             Message::Limit { size, policy } => return Ok(Heard::Limit(size, policy)),
             Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {

@@ -1,0 +1,88 @@
+//! `quorate failover`: moves the leadership to another member with the command FAILOVER.
+
+use clap::Args;
+use serde_json::{Value, json};
+
+use super::{
+    failure::Failure,
+    login::Login,
+    output::say,
+    request::{TIMEOUT, ask, ask_json},
+    resp::Targets,
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate failover localhost:9000            let another member lead
+  quorate failover db1:9000 --to db2:9000    let db2 lead
+  quorate failover db1:9000 --to 2           the same by its id in quorate members
+
+Any member can be asked. With several shards, the leader of that member's shard changes. No write is lost, and no
+request fails.
+
+Exit code 0: the new leader serves. 1: the node or a majority did not answer, or no member took over within 5 seconds.
+2: refused. The default --timeout is 10 seconds, and 5 to connect.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Failover {
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    nodes: String,
+
+    /// Let this member lead; nothing changes if it does already [default: the follower with the longest log]
+    #[arg(long, value_name = "ID|HOST:PORT")]
+    to: Option<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+impl Failover {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        self.move_and_show().inspect_err(|failure| {
+            if self.json {
+                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+            }
+        })
+    }
+
+    fn move_and_show(&self) -> Result<(), Failure> {
+        let nodes = Targets::parse(&self.nodes)?;
+        let access = self.login.access()?.to_all(&nodes)?;
+        let (node, _) = nodes.enter(&access, TIMEOUT)?;
+        let access = access.to(&node)?;
+        let list = || ask_json(&node, &access, &["MEMBERS", "JSON"]);
+        let before = list()?;
+        let mut request = vec!["FAILOVER"];
+        if let Some(to) = &self.to {
+            let listed = to.parse::<u64>().ok().and_then(|id| address_of(&before, &json!(id)));
+            let (host, port) = listed.unwrap_or(to).rsplit_once(':').ok_or_else(|| {
+                Failure::refused(
+                    "--to needs the id or the HOST:PORT of a member; see quorate members",
+                )
+            })?;
+            request.extend(["TO", host, port]);
+        }
+        ask(&node, &access, &request)?;
+        let after = list()?;
+        let [from, to] = [&before, &after].map(|list| address_of(list, &list["coordinator"]));
+        let line = match (from, to) {
+            _ if self.json => json!({ "previous": from, "leader": to }).to_string(),
+            (Some(from), Some(to)) if from != to => format!("{to} leads in place of {from}"),
+            (_, Some(to)) => format!("{to} leads"),
+            (_, None) => "the leadership has moved, and another election has begun".to_owned(),
+        };
+        say(format_args!("{line}\n"));
+        Ok(())
+    }
+}
+
+/// `list` is the reply to MEMBERS JSON.
+fn address_of<'a>(list: &'a Value, id: &Value) -> Option<&'a str> {
+    list["members"].as_array()?.iter().find(|member| member["id"] == *id)?["address"].as_str()
+}

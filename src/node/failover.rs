@@ -1,0 +1,209 @@
+//! Moves the leadership when an operator asks for it: FAILOVER, CLUSTER FAILOVER and SENTINEL FAILOVER.
+//!
+//! Any member takes such a request, one at a time. With each heartbeat it asks the leader for Raft's leadership
+//! transfer, until it sees the wanted member lead or the time is over. Nothing here is needed for safety: a transfer is
+//! an ordinary election.
+
+use crate::{
+    LinkId,
+    conn::Ticket,
+    directory::{Directory, Mode},
+};
+use base::{
+    limits::Timing,
+    members::{MemberAddress, Members, Votes},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+
+/// The time for a request without TIMEOUT, unless [`Timing::request`] is longer. It allows a second transfer.
+const TIMEOUT: Millis = Millis(5000);
+
+/// The member that should lead.
+#[derive(Clone, Debug, Hash)]
+pub(crate) enum Target {
+    /// The one that the leader finds best.
+    Any,
+    /// None if the client's words are no address.
+    At(Option<MemberAddress>),
+    ThisNode,
+}
+
+/// Why a request is not begun, or has not succeeded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Failure {
+    Aborted,
+    InProgress,
+    LeadsAlready,
+    NoLeader,
+    NoSuccessor,
+    NotMember,
+    NotOnline,
+    NothingToAbort,
+    OldLeader,
+    TimedOut,
+}
+
+/// What the node knows of its cluster at this moment.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Situation {
+    pub(crate) now: Instant,
+    pub(crate) timing: Timing,
+    pub(crate) leader: Option<NodeId>,
+    /// The leader takes this node's requests.
+    pub(crate) is_served: bool,
+    /// The leader runs a release that takes no request for a transfer.
+    pub(crate) has_old_leader: bool,
+    /// The members in reach that vote and stay, with this node if it does.
+    pub(crate) candidates: Votes,
+    /// This node reaches a majority, and is not stopping.
+    pub(crate) can_elect: bool,
+}
+
+/// What the node is to do.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    /// Ask the leader to hand over to this member, or to any.
+    Ask(Option<NodeId>),
+    /// The request is over. SENTINEL FAILOVER has no client that waits.
+    End(Option<(LinkId, Ticket)>, Result<(), Failure>),
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Failover {
+    request: Option<Request>,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct Request {
+    client: Option<(LinkId, Ticket)>,
+    to: Option<NodeId>,
+    /// The first leader that this node has known since the request came.
+    from: Option<NodeId>,
+    ask_at: Instant,
+    until: Instant,
+    was_asked: bool,
+}
+
+impl Failover {
+    /// `to` comes from [`Target::member`]. The request goes on if its client disconnects.
+    pub(crate) fn begin(
+        &mut self,
+        client: Option<(LinkId, Ticket)>,
+        to: Option<NodeId>,
+        timeout: Option<Millis>,
+        situation: &Situation,
+    ) -> Result<(), Failure> {
+        let Situation { now, timing, leader, candidates, .. } = *situation;
+        match to {
+            _ if self.request.is_some() => return Err(Failure::InProgress),
+            _ if !situation.can_elect => return Err(Failure::NoLeader),
+            Some(member) if !candidates.contains(member) => return Err(Failure::NotOnline),
+            Some(member) if leader == Some(member) => {}
+            _ if situation.has_old_leader => return Err(Failure::OldLeader),
+            None if candidates.without(leader.into_iter().collect()).count() == 0 => {
+                return Err(Failure::NoSuccessor);
+            }
+            Some(_) | None => {}
+        }
+        let until = now + timeout.unwrap_or_else(|| TIMEOUT.max(timing.request));
+        self.request =
+            Some(Request { client, to, from: leader, ask_at: now, until, was_asked: false });
+        Ok(())
+    }
+
+    /// Ends the request. A transfer that the leader has begun may still succeed.
+    pub(crate) fn abort(&mut self) -> Option<Step> {
+        self.request.take().map(|request| Step::End(request.client, Err(Failure::Aborted)))
+    }
+
+    pub(crate) const fn is_in_progress(&self) -> bool {
+        self.request.is_some()
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.request.as_ref().map(|request| request.ask_at.min(request.until))
+    }
+
+    pub(crate) fn poll(&mut self, situation: &Situation) -> Option<Step> {
+        let (request, Situation { now, leader, .. }) = (self.request.as_mut()?, *situation);
+        request.from = request.from.or(leader);
+        let has_moved = leader.is_some_and(|leader| match request.to {
+            Some(to) => leader == to,
+            None => Some(leader) != request.from,
+        });
+        let outcome = if has_moved && situation.is_served {
+            Ok(())
+        } else if !has_moved && situation.has_old_leader {
+            Err(Failure::OldLeader)
+        } else if request.until <= now || !situation.can_elect {
+            Err(if request.was_asked { Failure::TimedOut } else { Failure::NoLeader })
+        } else if request.ask_at <= now {
+            request.ask_at = now + situation.timing.heartbeat;
+            let asks = leader.is_some() && !has_moved;
+            request.was_asked |= asks;
+            return asks.then_some(Step::Ask(request.to));
+        } else {
+            return None;
+        };
+        self.request.take().map(|request| Step::End(request.client, outcome))
+    }
+}
+
+impl Target {
+    /// From the words of FAILOVER TO, where an IPv6 address has no brackets.
+    pub(crate) fn at(host: &[u8], port: i64) -> Self {
+        let host = String::from_utf8_lossy(host);
+        let is_bare_ipv6 = host.contains(':') && !host.starts_with('[');
+        let text = if is_bare_ipv6 { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
+        Self::At(MemberAddress::parse(&text).ok())
+    }
+
+    /// None stands for any member. An address is that of a member, or one that its clients are told.
+    pub(crate) fn member(
+        &self,
+        leader: Option<NodeId>,
+        members: &Members,
+        directory: &Directory,
+    ) -> Result<Option<NodeId>, Failure> {
+        match self {
+            Self::Any => Ok(None),
+            Self::At(address) => {
+                let address = address.as_ref().ok_or(Failure::NotMember)?;
+                let is_told = |member: &NodeId| {
+                    let told = |mode| directory.contact(*member, mode, members).address;
+                    [Mode::Cluster, Mode::Sentinel].map(told).contains(address)
+                };
+                let listed = members.map().at(address).map(|member| member.id);
+                listed.or_else(|| members.ids().find(is_told)).map(Some).ok_or(Failure::NotMember)
+            }
+            Self::ThisNode if leader == Some(members.me()) => Err(Failure::LeadsAlready),
+            Self::ThisNode => Ok(Some(members.me())),
+        }
+    }
+}
+
+impl Failure {
+    /// Where Redis' FAILOVER or CLUSTER FAILOVER has an error for the case, it is the same.
+    pub(crate) const fn error(self) -> &'static str {
+        match self {
+            Self::Aborted => "INDOUBT the failover was aborted; the leadership may still move",
+            Self::InProgress => "ERR FAILOVER already in progress.",
+            Self::LeadsAlready => "ERR You should send CLUSTER FAILOVER to a replica",
+            Self::NoLeader => {
+                "NOREPLICAS this node reaches no leader, or is stopping; ask another node"
+            }
+            Self::NoSuccessor => "ERR FAILOVER requires connected replicas.",
+            Self::NotMember => "ERR FAILOVER target HOST and PORT is not a replica.",
+            Self::NotOnline => "ERR FAILOVER target replica is not online.",
+            Self::NothingToAbort => "ERR No failover in progress.",
+            Self::OldLeader => {
+                "ERR the leader runs an earlier release; it hands over when it is stopped"
+            }
+            Self::TimedOut => {
+                "INDOUBT the leadership has not moved in time, and may still do so; STATUS shows whether a member is \
+                 behind, or has a problem with its disk or its clock"
+            }
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! Routes between the clients that want to move the leadership, [`crate::failover`] and Raft. It owns no state.
+
+use crate::{
+    LinkId, Node,
+    conn::Ticket,
+    failover::{Failure, Situation, Step, Target},
+};
+use base::{
+    members::Votes,
+    time::{Millis, Now},
+};
+
+impl Node {
+    /// The client is answered when the leadership has moved.
+    pub(crate) fn begin_failover(
+        &mut self,
+        now: Now,
+        client: (LinkId, Ticket),
+        target: &Target,
+        timeout: Option<Millis>,
+    ) {
+        let situation = self.situation(now);
+        let to = target.member(situation.leader, &self.members, &self.directory);
+        let begun = to.and_then(|to| self.failover.begin(Some(client), to, timeout, &situation));
+        if begun.is_err() {
+            self.reply_to_failover(client, begun);
+        }
+    }
+
+    pub(crate) fn abort_failover(&mut self, now: Now, client: (LinkId, Ticket)) {
+        let step = self.failover.abort().ok_or(Failure::NothingToAbort);
+        let outcome = step.map(|step| self.take_failover_step(now, step));
+        self.reply_to_failover(client, outcome);
+    }
+
+    pub(crate) fn run_failover(&mut self, now: Now) {
+        if let Some(step) = self.failover.poll(&self.situation(now)) {
+            self.take_failover_step(now, step);
+        }
+    }
+
+    pub(crate) fn situation(&self, now: Now) -> Situation {
+        let (leader, me) = (self.raft().leader(), self.members.me());
+        let staying: Votes = self.members.map().candidates().collect();
+        let voting =
+            self.peers.voting().without((!self.votes()).then_some(me).into_iter().collect());
+        Situation {
+            now: now.mono,
+            timing: self.setup.timing,
+            leader,
+            is_served: self.raft().is_serving(),
+            has_old_leader: leader.is_some_and(|id| id != me && !self.membership.has_keepalive(id)),
+            candidates: voting.among(staying),
+            can_elect: self.peers.quorums.is_met(voting) && self.stopping.draining.is_none(),
+        }
+    }
+
+    fn take_failover_step(&mut self, now: Now, step: Step) {
+        match step {
+            Step::Ask(to) => self.strong.ask_for_transfer(now.mono, to),
+            Step::End(client, outcome) => {
+                match outcome {
+                    Ok(()) => tracing::info!("a requested failover is complete"),
+                    Err(why) => tracing::warn!("a requested failover has ended: {}", why.error()),
+                }
+                client.into_iter().for_each(|client| self.reply_to_failover(client, outcome));
+            }
+        }
+    }
+
+    fn reply_to_failover(
+        &mut self,
+        (link, ticket): (LinkId, Ticket),
+        outcome: Result<(), Failure>,
+    ) {
+        self.reply(link, ticket, |reply| match outcome {
+            Ok(()) => reply.ok(),
+            Err(failure) => reply.error(failure.error()),
+        });
+    }
+}
