@@ -51,6 +51,8 @@ pub(super) struct Session<'a> {
     denials: &'a mut Vec<Denial>,
     tally: &'a mut Tally,
     resp3: bool,
+    /// During a shortage: the script has called a write command, whether or not that has changed anything.
+    has_called_write: bool,
 }
 
 impl Host for Session<'_> {
@@ -98,7 +100,7 @@ impl<'a> Session<'a> {
         user: Option<&'a User>,
         (denials, tally): (&'a mut Vec<Denial>, &'a mut Tally),
     ) -> Self {
-        Self { call, commands, user, denials, tally, resp3: false }
+        Self { call, commands, user, denials, tally, resp3: false, has_called_write: false }
     }
 
     pub(super) fn has_written(&self) -> bool {
@@ -118,10 +120,14 @@ impl<'a> Session<'a> {
         if self.call.read_only && called.may_write {
             return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
         }
-        match self.call.shortage {
-            Some(error) if called.is("denyoom") => Err(error.to_owned()),
-            Some(_) | None => Ok(()),
+        let Some(error) = self.call.shortage else { return Ok(()) };
+        // As in Redis, lack of memory does not stop a script that has begun to write. The scripts of job queues
+        // remove a job and then add to other keys, so a full queue could never drain.
+        if called.is("denyoom") && !(self.has_called_write && error.starts_with("OOM")) {
+            return Err(error.to_owned());
         }
+        self.has_called_write |= called.is("write");
+        Ok(())
     }
 }
 

@@ -271,3 +271,21 @@ fn keys_in_slices_ends_at_the_limits_of_time_and_size() {
     assert_eq!(list(&slow, (Deadline::NEVER, usize::MAX)), "*0\r\n");
     assert!(list("*", (Deadline::NEVER, 2000)).contains("max-reply-size"));
 }
+
+#[test]
+fn a_script_that_has_begun_to_write_goes_on_without_memory_but_not_without_disk() {
+    for (shortage, first, goes_on) in [
+        ("OOM no memory", "redis.call('LPOP', 'jobs')", true),
+        ("OOM no memory", "redis.call('DEL', 'absent')", true),
+        ("OOM no memory", "redis.call('LLEN', 'jobs')", false),
+        ("OOM no memory", "redis.pcall('SET', 'k', 'v')", false),
+        ("MISCONF no disk", "redis.call('LPOP', 'jobs')", false),
+    ] {
+        let mut host = Host::new(4, 1);
+        host.tell("RPUSH jobs a");
+        host.context.shortage = Some(shortage.into());
+        let reply = host.lead(&eval(&format!("{first} return redis.call('ZADD', 'z', 1, 'a')")));
+        let expected = if goes_on { ":1".to_owned() } else { format!("-{shortage}") };
+        assert!(reply.text().starts_with(&expected), "{first}: {}", reply.text());
+    }
+}
