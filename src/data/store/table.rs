@@ -97,13 +97,13 @@ impl Table {
         })
     }
 
-    /// Adds the record of a key that has none.
-    pub(super) fn insert(&mut self, hash: u64, handle: Handle) {
+    /// Adds the record of a key that has none, and returns its bucket.
+    pub(super) fn insert(&mut self, hash: u64, handle: Handle) -> usize {
         if self.used as usize >= self.buckets() / 4 * 3 {
             self.rebuild();
         }
-        self.place(fingerprint(hash) << Handle::BITS | handle.0);
         self.len += 1;
+        self.place(fingerprint(hash) << Handle::BITS | handle.0)
     }
 
     /// The record of a bucket is elsewhere now.
@@ -157,16 +157,17 @@ impl Table {
         let size = (self.buckets() << u32::from(grows)).max(BUCKETS_MIN);
         let old = std::mem::replace(&mut self.buckets, vec![EMPTY; size].into());
         (self.used, self.moves) = (0, self.moves.wrapping_add(u32::from(!grows)));
-        old.iter().filter(|word| **word > REMOVED).for_each(|word| self.place(*word));
+        old.iter().filter(|word| **word > REMOVED).for_each(|word| _ = self.place(*word));
     }
 
-    fn place(&mut self, word: u64) {
+    fn place(&mut self, word: u64) -> usize {
         let mut bucket = self.home(word);
         while self.buckets[bucket] > REMOVED {
             bucket = self.after(bucket);
         }
         self.used += u32::from(self.buckets[bucket] == EMPTY);
         self.buckets[bucket] = word;
+        bucket
     }
 
     #[inline]

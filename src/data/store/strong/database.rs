@@ -5,6 +5,7 @@ use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
     collection::{Collection, Form, Head, set_tree_size, stored_size, tree_of},
+    expiry::ExpiryBounds,
     patch::Patch,
 };
 use crate::store::{
@@ -29,9 +30,7 @@ pub(super) struct Database {
     pub(super) counts: Counts,
     /// No record that it has or had is newer.
     pub(super) newest: Version,
-    /// By slot: no value expires before this time. It is too high only in the slot where `sweep` is.
-    ends: Vec<u64>,
-    sweep: (usize, PageCursor),
+    expiry: ExpiryBounds,
     /// How many need it: its number, undo after a flush, and images.
     pub(super) holders: u32,
     /// How often its number was emptied, and may have got the same keys again in other buckets.
@@ -40,6 +39,9 @@ pub(super) struct Database {
 
 /// The tables of a refill count their moves from far elsewhere, by any number of low bits.
 const REFILL_STRIDE: u32 = 0x9e37_79b9;
+
+/// In the budget of a sweep, a record that has expired counts as so many that have not: it has yet to be deleted.
+pub(super) const EXPIRED_COST: usize = 8;
 
 /// What a database holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -172,19 +174,19 @@ impl Database {
         record: &Record<'_>,
         hashing: (u32, u64),
     ) -> &[u8] {
-        let handle = match found {
-            Some(Found { handle, .. })
+        let found = match found {
+            Some(found @ Found { handle, .. })
                 if record.is_shaped_like(&self.arena.get(handle).record())
                     && !self.arena.large(handle).is_some_and(Large::is_shared) =>
             {
                 self.counts.change(&self.arena.get(handle).record(), -1);
                 record.encode_over(&mut self.arena.bytes_from_mut(handle)[..record.encoded_size()]);
-                handle
+                found
             }
             _ => self.place(key, found, record, hashing),
         };
-        self.count_in(key, record);
-        self.arena.get(handle).bytes()
+        self.count_in(key, found, record);
+        self.encoded(found).bytes()
     }
 
     /// [`Database::put`] for a record that has its allocation already.
@@ -199,8 +201,8 @@ impl Database {
             self.counts.change(&self.arena.get(handle).record(), -1);
         }
         let handle = self.arena.insert_large(record.clone());
-        self.link(key, found, handle, hashing);
-        self.count_in(key, &record.record());
+        let found = self.link(key, found, handle, hashing);
+        self.count_in(key, found, &record.record());
     }
 
     /// A tree has changed from one size to another, and its record gets this version.
@@ -219,19 +221,21 @@ impl Database {
     }
 
     /// The record is large, and stays so.
-    pub(super) fn patch(&mut self, key: Key<'_>, Found { handle, .. }: Found, patch: &Patch<'_>) {
+    pub(super) fn patch(&mut self, key: Key<'_>, found: Found, patch: &Patch<'_>) {
+        let handle = found.handle;
         self.counts.change(&self.arena.get(handle).record(), -1);
         patch.apply_to(self.arena.large_mut(handle).expect("a large record"));
-        self.count_in(key, &patch.part);
+        self.count_in(key, found, &patch.part);
         self.counts.bytes += (patch.encoded_size() - patch.part.encoded_size()) as u64;
     }
 
     #[inline(always)]
-    fn count_in(&mut self, key: Key<'_>, record: &Record<'_>) {
+    fn count_in(&mut self, key: Key<'_>, found: Found, record: &Record<'_>) {
         self.counts.change(record, 1);
         self.newest = self.newest.max(record.version);
         if let Some(end) = record.expires_at_ms {
-            self.ends[key.slot.index()] = self.ends[key.slot.index()].min(end);
+            let slot = key.slot.index();
+            self.expiry.note((slot, &self.slots[slot]), found.bucket, end);
         }
     }
 
@@ -242,8 +246,12 @@ impl Database {
 
     /// A key whose deletion was taken back gets what [`Database::bucket`] said before.
     pub(super) fn move_back(&mut self, key: Key<'_>, to: (u64, usize)) {
-        if let Some(found) = self.find(key) {
-            self.slots[key.slot.index()].move_back(found.bucket, to);
+        let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
+        self.slots[slot].move_back(found.bucket, to);
+        if let Some((moved, held)) = self.find_encoded(key)
+            && let Some(end) = held.record().expires_at_ms
+        {
+            self.expiry.note((slot, &self.slots[slot]), moved.bucket, end);
         }
     }
 
@@ -253,16 +261,15 @@ impl Database {
         found: Option<Found>,
         record: &Record<'_>,
         hashing: (u32, u64),
-    ) -> Handle {
-        if let Some(Found { handle: old, .. }) = found {
+    ) -> Found {
+        if let Some(found @ Found { handle: old, .. }) = found {
             self.counts.change(&self.arena.get(old).record(), -1);
             if self.arena.overwrite(old, record) {
-                return old;
+                return found;
             }
         }
         let handle = self.arena.insert(record);
-        self.link(key, found, handle, hashing);
-        handle
+        self.link(key, found, handle, hashing)
     }
 
     /// Enters a new record in its table, and frees the one that it replaces. The two must not be in the same pool,
@@ -274,18 +281,19 @@ impl Database {
         found: Option<Found>,
         handle: Handle,
         (slots, seed): (u32, u64),
-    ) {
+    ) -> Found {
         if let Some(Found { bucket, handle: old }) = found {
             self.slots[key.slot.index()].set(bucket, handle);
-            return self.free(old, seed);
+            self.free(old, seed);
+            return Found { bucket, handle };
         }
         if self.slots.is_empty() {
             // Not from 0, so that a cursor of an earlier incarnation, refill or another node does not fit.
             let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
             self.slots = vec![Table::new(moves); slots as usize];
-            self.ends = vec![u64::MAX; slots as usize];
+            self.expiry = ExpiryBounds::new(slots);
         }
-        self.slots[key.slot.index()].insert(key.hash, handle);
+        Found { bucket: self.slots[key.slot.index()].insert(key.hash, handle), handle }
     }
 
     pub(super) fn remove(&mut self, key: Key<'_>, found: Found, seed: u64) {
@@ -332,37 +340,21 @@ impl Database {
         (budget, is_served): (&mut usize, impl Fn(u32) -> bool),
         mut found: impl FnMut(&[u8]),
     ) -> bool {
-        while *budget > 0 {
-            let (mut slot, cursor) = self.sweep;
-            if cursor == PageCursor::default() {
-                let mut later = self.ends.iter().zip(0..).skip(slot);
-                let due = later.position(|(end, slot)| *end <= wall_ms && is_served(slot));
-                let Some(ahead) = due else {
-                    self.sweep.0 = 0;
-                    return true;
-                };
-                slot += ahead;
-                self.ends[slot] = u64::MAX;
-            }
-            if !is_served(slot as u32) {
-                // It was released in the middle of its sweep.
-                (self.ends[slot], self.sweep) = (0, (slot + 1, PageCursor::default()));
-                continue;
-            }
-            let mut earliest = u64::MAX;
-            let rest = self.page(slot as u32, cursor, |held| {
-                match held.record().expires_at_ms {
-                    Some(end) if end <= wall_ms => found(held.key()),
-                    end => earliest = earliest.min(end.unwrap_or(u64::MAX)),
+        self.expiry.sweep((&self.slots, is_served), wall_ms, |table, first| {
+            *budget = budget.checked_sub(1)?;
+            let (group, mut earliest) = (table.group(first), u64::MAX);
+            group.clone().for_each(|(_, handle)| self.arena.prefetch(handle));
+            for held in group.map(|(_, handle)| self.arena.get(handle)) {
+                let end = held.record().expires_at_ms.unwrap_or(u64::MAX);
+                if end <= wall_ms {
+                    found(held.key());
+                } else {
+                    earliest = earliest.min(end);
                 }
-                *budget = budget.saturating_sub(1);
-                *budget > 0
-            });
-            self.ends[slot] = self.ends[slot].min(earliest);
-            self.sweep =
-                rest.map_or_else(|| (slot + 1, PageCursor::default()), |rest| (slot, rest));
-        }
-        false
+                *budget = budget.saturating_sub(if end <= wall_ms { EXPIRED_COST } else { 1 });
+            }
+            Some(earliest)
+        })
     }
 
     pub(super) fn discard(self, garbage: &mut Garbage) {

@@ -10,6 +10,7 @@
 //! | `collection` | the record of a key that is no string |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
+//! | `expiry` | where in the tables keys are about to expire |
 //! | `patch` | a change of a part of a record, in its place |
 //! | `undo` | how to take back the changes that are not committed |
 //! | `image` | a copy of all keys at one moment, which is read in slices while they change |
@@ -20,6 +21,7 @@ mod change;
 mod collection;
 mod database;
 mod deletions;
+mod expiry;
 mod image;
 mod large;
 mod patch;

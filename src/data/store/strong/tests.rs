@@ -207,3 +207,86 @@ fn the_sweep_finds_exactly_what_is_over() {
         }
     }
 }
+
+fn put_expiring(tables: &mut Tables, key: &[u8], expires_at_ms: Option<u64>) {
+    let version = Version::from_bits(tables.version().to_bits() + 1);
+    let (db, value) = (Db::STRONG, Some(&b"v"[..]));
+    let record = Record { db, key, version, expires_at_ms, value, is_collection: false };
+    tables.put(StrongDb::FIRST, tables.key(key), &record);
+}
+
+fn delete(tables: &mut Tables, key: &[u8]) {
+    let version = Version::from_bits(tables.version().to_bits() + 1);
+    tables.apply_at(Change::Delete { db: StrongDb::FIRST, version, key }, None);
+}
+
+#[test]
+fn the_work_to_find_an_expired_key_does_not_grow_with_the_database() {
+    for len in [1000_u32, 50_000] {
+        let (mut tables, mut found) = (Tables::new(1, 1), Vec::new());
+        (0..len).for_each(|n| put_expiring(&mut tables, &n.to_le_bytes(), Some(1_000_000)));
+        for wall_ms in 1..20 {
+            let key = format!("brief{wall_ms}").into_bytes();
+            put_expiring(&mut tables, &key, Some(wall_ms));
+            assert!(tables.find_expired(wall_ms, 8, &mut found), "{len} keys");
+            assert_eq!(std::mem::take(&mut found), [(StrongDb::FIRST, key.clone())]);
+            delete(&mut tables, &key);
+        }
+    }
+}
+
+#[test]
+fn the_sweep_misses_no_key_while_tables_grow_empty_and_are_rolled_back() {
+    for seed in 0..20 {
+        let (rng, mut tables) = (&mut Rng::new(seed), Tables::new(2, seed));
+        tables.keep_undo(true);
+        for wall_ms in 0..120 {
+            let before = tables.savepoint();
+            for _ in 0..rng.below(150) {
+                let key = (rng.below(500) as u16).to_le_bytes();
+                match rng.below(5) {
+                    0 => delete(&mut tables, &key),
+                    1 => put_expiring(&mut tables, &key, None),
+                    _ => put_expiring(&mut tables, &key, Some(wall_ms + rng.below(30))),
+                }
+            }
+            if rng.below(8) == 0 {
+                (0..500_u16).for_each(|key| delete(&mut tables, &key.to_le_bytes()));
+            }
+            if rng.below(4) == 0 {
+                tables.undo_to(before);
+            }
+            // A sweep that has paused may have passed the new keys, so the next one must end too.
+            let mut passes = 0;
+            while passes < 2 {
+                let mut found = Vec::new();
+                passes += u32::from(tables.find_expired(wall_ms, 2, &mut found));
+                found.iter().for_each(|(_, key)| delete(&mut tables, key));
+            }
+            let is_visible = |(_, record): (_, Record<'_>)| record.visible(wall_ms).is_some();
+            assert!(tables.records().all(is_visible), "seed {seed} at {wall_ms}");
+            let mut found = Vec::new();
+            tables.find_expired(wall_ms + 1, 1, &mut found);
+            found.iter().for_each(|(_, key)| delete(&mut tables, key));
+        }
+    }
+}
+
+#[test]
+fn the_sweep_finds_a_key_whose_deletion_was_rolled_back() {
+    let (mut tables, keys) = (Tables::new(1, 1), (0..3000_u16).map(u16::to_le_bytes));
+    keys.clone().for_each(|key| put_expiring(&mut tables, &key, Some(u64::MAX - 1)));
+    // The gaps make a restored key land before its old bucket, to which it is then moved.
+    keys.clone().step_by(2).for_each(|key| delete(&mut tables, &key));
+    tables.keep_undo(true);
+    for key in keys.skip(1).step_by(2) {
+        put_expiring(&mut tables, &key, Some(1));
+        let (before, mut found) = (tables.savepoint(), Vec::new());
+        delete(&mut tables, &key);
+        while !tables.find_expired(1, 1000, &mut found) {}
+        tables.undo_to(before);
+        while !tables.find_expired(1, 1000, &mut found) {}
+        assert_eq!(found, [(StrongDb::FIRST, key.to_vec())]);
+        put_expiring(&mut tables, &key, None);
+    }
+}

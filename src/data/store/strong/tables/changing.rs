@@ -13,7 +13,7 @@ use crate::store::{
     strong::{
         change::{Change, StrongDb},
         collection::{Head, stored_size, tree_of},
-        database::{Database, Found},
+        database::{Database, EXPIRED_COST, Found},
         deletions::Deletions,
         image::{Image, ImageId},
         large::LargeChange,
@@ -120,14 +120,15 @@ impl Tables {
         database.put_large(key, found, record, (self.slots, self.seed));
     }
 
-    /// Looks at about `budget` records for values that are over, in the slots that this shard serves. The caller must
-    /// delete them. Returns whether it has looked at all that may be.
+    /// Finds at most about `most` keys that have expired, in the slots that this shard serves. The caller must delete
+    /// them. Returns whether it has looked at all keys that may have expired.
     pub fn find_expired(
         &mut self,
         wall_ms: u64,
-        mut budget: usize,
+        most: usize,
         found: &mut Vec<(StrongDb, Vec<u8>)>,
     ) -> bool {
+        let mut budget = most.saturating_mul(EXPIRED_COST);
         let is_served = |slot| self.layout.as_ref().is_none_or(|(_, layout)| layout.serves(slot));
         StrongDb::all().all(|db| {
             let database = &mut self.databases[self.bindings[db.index()].place];

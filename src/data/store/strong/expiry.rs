@@ -1,0 +1,88 @@
+//! Where in the tables of a database keys are about to expire.
+//!
+//! Each slot has a time before which none of its keys expires, and so has each group of buckets in a larger table. A
+//! sweep reads only the groups whose time has come. So finding an expired key takes some dozen records, however many
+//! keys the database or the slot has. A bound is never too late. It is too early after a key was deleted or got a later
+//! expiry, until the sweep corrects it.
+
+use crate::store::table::{GROUP, Table};
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct ExpiryBounds {
+    /// By slot, in Unix milliseconds.
+    slots: Vec<u64>,
+    /// By slot. Empty until a table with several groups has a key that expires.
+    groups: Vec<Groups>,
+    /// The slot and the group at which the sweep goes on.
+    next: (usize, usize),
+}
+
+/// The bounds of the groups of one table. They are valid only for one layout of it.
+#[derive(Clone, Debug, Default)]
+struct Groups {
+    layout: u64,
+    bounds: Box<[u64]>,
+}
+
+impl ExpiryBounds {
+    pub(super) fn new(slots: u32) -> Self {
+        Self { slots: vec![u64::MAX; slots as usize], ..Self::default() }
+    }
+
+    /// The record in this bucket of a slot's table expires at `end_ms`.
+    #[inline]
+    pub(super) fn note(&mut self, (slot, table): (usize, &Table), bucket: usize, end_ms: u64) {
+        if table.buckets() > GROUP {
+            let bound = &mut self.groups_of(slot, table)[bucket / GROUP];
+            *bound = end_ms.min(*bound);
+        } else if let Some(groups) = self.groups.get_mut(slot) {
+            // The table was emptied, and may grow into the same layout again.
+            *groups = Groups::default();
+        }
+        self.slots[slot] = self.slots[slot].min(end_ms);
+    }
+
+    /// Goes on with the sweep, in the slots that are served. `visit` gets the table and the first bucket of each group
+    /// in which a key may have expired at `wall_ms`. It returns the earliest expiry of the keys that stay there, or
+    /// none to pause the sweep before that group. Returns whether the sweep has passed the last slot.
+    pub(super) fn sweep(
+        &mut self,
+        (tables, is_served): (&[Table], impl Fn(u32) -> bool),
+        wall_ms: u64,
+        mut visit: impl FnMut(&Table, usize) -> Option<u64>,
+    ) -> bool {
+        let (first_slot, first_group) = std::mem::take(&mut self.next);
+        for (slot, table) in tables.iter().enumerate().skip(first_slot) {
+            if self.slots[slot] > wall_ms || !is_served(slot as u32) {
+                continue;
+            }
+            let only = &mut [self.slots[slot]];
+            let bounds = if table.buckets() > GROUP { self.groups_of(slot, table) } else { only };
+            let passed = if slot == first_slot { first_group } else { 0 };
+            let rest = bounds.iter_mut().enumerate().skip(passed);
+            for (group, bound) in rest.filter(|(_, bound)| **bound <= wall_ms) {
+                let Some(earliest) = visit(table, group * GROUP) else {
+                    self.next = (slot, group);
+                    return false;
+                };
+                *bound = earliest;
+            }
+            self.slots[slot] = bounds.iter().copied().min().unwrap_or(u64::MAX);
+        }
+        true
+    }
+
+    /// After records have moved in a table, each of its groups begins with the bound of the slot.
+    #[inline]
+    fn groups_of(&mut self, slot: usize, table: &Table) -> &mut [u64] {
+        if self.groups.is_empty() {
+            self.groups.resize_with(self.slots.len(), Groups::default);
+        }
+        let (groups, layout) = (&mut self.groups[slot], table.layout());
+        if groups.layout != layout {
+            let bounds = vec![self.slots[slot]; table.buckets() / GROUP].into();
+            *groups = Groups { layout, bounds };
+        }
+        &mut groups.bounds
+    }
+}
