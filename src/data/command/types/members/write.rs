@@ -17,10 +17,11 @@ use crate::{
 };
 use base::proto::{Args, integer};
 
-/// The limits of the small layout: members, bytes of a member or value, and members of a set of integers.
-const SMALL_LEN_MAX: usize = 128;
+/// The limits of the small layout, which are Redis' defaults: bytes of a member or value; fields of a hash, or members
+/// of a set of integers; and members of any other set.
 const SMALL_SIZE_MAX: usize = 64;
-const INTEGERS_MAX: usize = 512;
+const SMALL_LEN_MAX: usize = 512;
+const MIXED_SET_LEN_MAX: usize = 128;
 
 /// A member that is to be written.
 #[derive(Clone, Copy, Debug)]
@@ -49,7 +50,7 @@ pub(in crate::command::types) fn put<'a, 'p>(
     }
     let held = Members::of(tx.collection(key, kind)?, kind);
     let (head, len, edit) = (held.head, held.len(), &mut Edit::new());
-    if head.seed.is_none() && (longest > SMALL_SIZE_MAX || pairs.len() > INTEGERS_MAX) {
+    if head.seed.is_none() && (longest > SMALL_SIZE_MAX || pairs.len() > SMALL_LEN_MAX) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
     let mut added = 0;
@@ -65,7 +66,7 @@ pub(in crate::command::types) fn put<'a, 'p>(
         all.iter().copied().for_each(&mut write);
     }
     let are_integers = || held.is_of_integers() && are_integers(pairs.clone().map(|pair| pair.0));
-    if head.seed.is_none() && added > 0 && !is_few(len + added, are_integers) {
+    if head.seed.is_none() && added > 0 && !is_few(kind, len + added, are_integers) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
     tx.edit(key, head, edit);
@@ -177,8 +178,8 @@ fn laid_out<'p>(
     let mut all = Entries::from_iter(entries(large, pairs));
     arrange(large, &mut all);
     let is_short = |entry: &Entry<'_>| entry.member.len().max(entry.value.len()) <= SMALL_SIZE_MAX;
-    let are_integers = || kind == Kind::Set && are_integers(all.iter().map(|entry| entry.member));
-    if !is_few(all.len(), are_integers) || !all.iter().all(is_short) {
+    let are_integers = || are_integers(all.iter().map(|entry| entry.member));
+    if !is_few(kind, all.len(), are_integers) || !all.iter().all(is_short) {
         return (large, all);
     }
     sort_small(kind, &mut all);
@@ -220,8 +221,8 @@ fn pushes(head: Head, all: &[Entry<'_>]) -> Edit {
 
 /// Whether the small layout holds so many members.
 #[inline(always)]
-fn is_few(len: usize, are_integers: impl FnOnce() -> bool) -> bool {
-    len <= SMALL_LEN_MAX || (len <= INTEGERS_MAX && are_integers())
+fn is_few(kind: Kind, len: usize, are_integers: impl FnOnce() -> bool) -> bool {
+    len <= MIXED_SET_LEN_MAX || (len <= SMALL_LEN_MAX && (kind == Kind::Hash || are_integers()))
 }
 
 fn are_integers<'p>(mut members: impl Iterator<Item = &'p [u8]>) -> bool {

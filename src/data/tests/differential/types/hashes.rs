@@ -66,10 +66,20 @@ fn a_small_hash_keeps_the_order_of_its_fields() {
 }
 
 #[test]
+fn a_hash_keeps_the_order_of_up_to_512_fields() {
+    let host = &mut Host::new(4, 1);
+    ask(host, &format!("HSET all {}", each(0..512, "f# v")));
+    (0..512).for_each(|n| drop(ask(host, &format!("HSET each f{n} v"))));
+    for key in ["all", "each"] {
+        assert_eq!(texts(&ask(host, &format!("HKEYS {key}"))).join(" "), each(0..512, "f#"));
+    }
+}
+
+#[test]
 fn a_hash_becomes_large_by_its_length_or_by_a_size() {
     let (long, longer) = ("x".repeat(64), "x".repeat(65));
     for (first, more) in [
-        (each(0..128, "# v"), "f v".to_owned()),
+        (each(0..512, "# v"), "f v".to_owned()),
         (format!("{long} {long}"), format!("{long} {longer}")),
         (format!("{long} {long}"), format!("{longer} v")),
     ] {

@@ -150,7 +150,7 @@ fn a_scan_misses_and_repeats_nothing_while_members_come_and_go() {
         [("SADD", "m#", "SREM", "SSCAN", 1), ("HSET", "m# v", "HDEL", "HSCAN", 2)]
     {
         let (host, mut seen, mut cursor) = (&mut Host::new(4, 3), BTreeSet::new(), "0".to_owned());
-        ask(host, &format!("{add} k {}", each(0..500, form)));
+        ask(host, &format!("{add} k {}", each(0..600, form)));
         for round in 1.. {
             let reply = ask(host, &format!("{scan} k {cursor} COUNT 25"));
             for member in texts(&reply.items[1]).into_iter().step_by(step) {
@@ -164,7 +164,7 @@ fn a_scan_misses_and_repeats_nothing_while_members_come_and_go() {
             ask(host, &format!("{add} k {}", each(round * 1000..round * 1000 + 40, form)));
             ask(host, &format!("{remove} k {}", each(round * 1000..round * 1000 + 10, "m#")));
         }
-        assert!((0..500).all(|number| seen.contains(&format!("m{number}"))));
+        assert!((0..600).all(|number| seen.contains(&format!("m{number}"))));
     }
 }
 
