@@ -103,6 +103,11 @@ pub(super) const fn number(value: &Value) -> Option<f64> {
     }
 }
 
+/// The bytes before the first zero. Redis reads no more of a text that it takes as a string of C.
+pub(super) fn until_zero(text: &[u8]) -> &[u8] {
+    &text[..memchr::memchr(0, text).unwrap_or(text.len())]
+}
+
 pub(super) const fn is_true(value: &Value) -> bool {
     !matches!(value, Value::Nil | Value::Boolean(false))
 }

@@ -7,7 +7,7 @@ use mlua::{Lua, Result, Table, Value};
 
 use super::{
     budget,
-    native::{self, VALUE_STEPS, error_reply},
+    native::{self, VALUE_STEPS, error_reply, until_zero},
 };
 use crate::command::op::Answer;
 use base::{
@@ -20,6 +20,8 @@ use base::{
 
 /// How deep tables may nest in a reply. One that contains itself ends here.
 const DEPTH_MAX: usize = 128;
+/// Up to this magnitude Redis writes a whole number with all its digits.
+pub(super) const WHOLE_MAX: u64 = 1 << 62;
 
 /// `booleans` says that the script has chosen RESP3, where false is not nil.
 pub(super) fn of(
@@ -81,7 +83,7 @@ pub(super) fn decimal(number: f64) -> String {
     };
     let exponent: i32 = exponent.parse().unwrap_or_default();
     let last_digit = exponent + 1 - mantissa.bytes().filter(u8::is_ascii_digit).count() as i32;
-    let is_whole = number.fract() == 0.0 && number.abs() <= (1_u64 << 62) as f64;
+    let is_whole = number.fract() == 0.0 && number.abs() <= WHOLE_MAX as f64;
     if is_whole || (-6..=7).contains(&last_digit) || exponent.abs() < 4 {
         number.to_string()
     } else {
@@ -156,10 +158,11 @@ impl Writer<'_> {
     /// Writes a table that stands for another type of reply, if it is one.
     fn special(&mut self, table: &Table, depth: usize) -> Result<bool> {
         if let Value::String(error) = table.raw_get("err")? {
-            write_error(&mut self.out, self.style, &error.as_bytes());
+            write_error(&mut self.out, self.style, until_zero(&error.as_bytes()));
         } else if let Value::String(status) = table.raw_get("ok")? {
-            match (self.style, &*status.as_bytes()) {
-                (Style::Plain, b"OK" | b"PONG") => self.reply().simple(&status.to_string_lossy()),
+            match (self.style, until_zero(&status.as_bytes())) {
+                (Style::Plain, b"OK") => self.reply().simple("OK"),
+                (Style::Plain, b"PONG") => self.reply().simple("PONG"),
                 (Style::Plain, status) => self.reply().bulk(status),
                 (_, status) => write_line(&mut self.out, b'+', status),
             }

@@ -2,6 +2,7 @@
 
 mod drawing;
 mod host;
+mod libraries;
 mod limits;
 mod replay;
 mod seeing;

@@ -49,6 +49,9 @@ struct Parser<'a> {
 
 pub(super) fn parse(lua: &Lua, text: &[u8], options: Options) -> Result<Value> {
     budget::charge(lua, text.len() / 8)?;
+    if matches!(text, [0, _, ..] | [_, 0, ..]) {
+        return fail("JSON parser does not support UTF-16 or UTF-32");
+    }
     let mut parser = Parser { lua, options, size: text.len(), rest: text, last: text };
     let first = parser.token()?;
     let value = parser.value(first, 0)?;
@@ -149,7 +152,7 @@ impl<'a> Parser<'a> {
     fn token(&mut self) -> Result<Token<'a>> {
         self.last = self.rest.trim_ascii_start();
         let (token, size) = match self.last {
-            [] => (Token::End, 0),
+            [] | [0, ..] => (Token::End, 0),
             [sign @ (b'[' | b']' | b'{' | b'}' | b':' | b','), ..] => (Token::Sign(*sign), 1),
             [b'"', ..] => return self.string(),
             text if text.starts_with(b"true") => (Token::Boolean(true), 4),
@@ -223,8 +226,19 @@ fn number(text: &[u8], lenient: bool) -> Option<(f64, usize)> {
     let number = match digits.as_bytes() {
         [b'0'] | [b'0', b'.' | b'e' | b'E', ..] | [b'1'..=b'9', ..] => word.parse().ok()?,
         _ if !lenient || word.starts_with('.') => return None,
-        [b'0', b'x' | b'X', ..] => sign * u64::from_str_radix(&digits[2..], 16).ok()? as f64,
+        [b'0', b'x' | b'X', ..] => sign * hexadecimal(&digits[2..])?,
         _ => word.parse().ok()?,
     };
     Some((number, word.len()))
+}
+
+/// What follows `0x` in a number of C: digits, perhaps with a point, and perhaps a power of two after a `p`.
+fn hexadecimal(text: &str) -> Option<f64> {
+    let (digits, power) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
+    let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
+    let value = |digit: char| digit.to_digit(16).map(f64::from);
+    let high = whole.chars().try_fold(0.0, |sum, digit| Some(sum * 16.0 + value(digit)?))?;
+    let low = fraction.chars().try_rfold(0.0, |sum, digit| Some((sum + value(digit)?) / 16.0))?;
+    let scale = 2_f64.powi(power.parse().ok()?);
+    (whole.len() + fraction.len() > 0).then_some((high + low) * scale)
 }

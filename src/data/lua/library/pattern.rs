@@ -5,7 +5,10 @@ use std::ops::Range;
 
 use mlua::{Lua, Result};
 
-use crate::lua::{budget, native::fail};
+use crate::lua::{
+    budget,
+    native::{fail, until_zero},
+};
 
 /// As in Lua.
 const CAPTURES_MAX: usize = 32;
@@ -32,8 +35,9 @@ pub(super) struct Matcher<'a> {
 }
 
 impl<'a> Matcher<'a> {
-    /// `may_anchor` says whether a `^` at the start is special.
+    /// `may_anchor` says whether a `^` at the start is special. A pattern ends at a zero byte, as in Lua 5.1.
     pub(super) fn new(lua: &'a Lua, text: &'a [u8], pattern: &'a [u8], may_anchor: bool) -> Self {
+        let pattern = until_zero(pattern);
         let rest = pattern.strip_prefix(b"^").filter(|_| may_anchor);
         let (pattern, is_anchored) = (rest.unwrap_or(pattern), rest.is_some());
         Self { lua, text, pattern, is_anchored, captures: Vec::new(), comparisons: 0 }

@@ -10,7 +10,7 @@ use crate::{
     lua::{
         budget,
         native::{Arguments, Library, VALUE_STEPS, error_reply, wrapped},
-        reply::decimal,
+        reply::{WHOLE_MAX, decimal},
     },
 };
 use base::proto::{Args, Workspace};
@@ -93,8 +93,12 @@ fn with_request<'v, T>(
         for word in words {
             let size = match word {
                 Value::String(text) => request.push(&text.as_bytes()),
-                Value::Integer(number) => {
+                Value::Integer(number) if number.unsigned_abs() <= WHOLE_MAX => {
                     request.push(itoa::Buffer::new().format(*number).as_bytes())
+                }
+                Value::Integer(number) => request.push(decimal(*number as f64).as_bytes()),
+                Value::Number(number) if number.is_nan() && number.is_sign_negative() => {
+                    request.push(b"-nan")
                 }
                 Value::Number(number) => request.push(decimal(*number + 0.0).as_bytes()),
                 _ => Err("ERR Lua redis lib command arguments must be strings or integers")?,

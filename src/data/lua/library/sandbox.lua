@@ -104,7 +104,7 @@ function globals.unpack(t, ...)
   if type(t) == 'table' then
     local first, last = ...
     local from, to = tonumber(first) or 1, tonumber(last) or #t
-    if from > to then return end
+    if from > to and modf(from) > modf(to) then return end
     if not (from >= -INDEX_MAX and to <= INDEX_MAX and to - from < 8000) then
       error('too many results to unpack', 2)
     end

@@ -8,7 +8,7 @@ use mlua::{IntoLuaMulti, Lua, MultiValue, Result, Value};
 use super::pattern::{Capture, Matcher};
 use crate::lua::{
     budget::{self, append},
-    native::{self, Arguments, Library, VALUE_STEPS, fail, is_true, type_name},
+    native::{self, Arguments, Library, VALUE_STEPS, fail, is_true, type_name, until_zero},
 };
 
 pub(super) fn install(internal: &Library<'_>) -> Result<()> {
@@ -63,7 +63,8 @@ fn search(args: &Arguments<'_>, positions: bool) -> Result<MultiValue> {
     let mut matcher = Matcher::new(lua, &text, &pattern, true);
     budget::charge(lua, pattern.len() / 4)?;
     let is_special = |byte| b"^$*+?.([%-".contains(byte);
-    let found = if positions && (is_true(args.get(4)) || !pattern.iter().any(is_special)) {
+    let is_plain = || is_true(args.get(4)) || !until_zero(&pattern).iter().any(is_special);
+    let found = if positions && is_plain() {
         let skipped = memchr::memmem::find(&text[from..], &pattern);
         budget::add(budget::steps_of(skipped.unwrap_or(text.len() - from)));
         skipped.map(|skipped| from + skipped..from + skipped + pattern.len())

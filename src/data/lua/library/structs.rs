@@ -74,7 +74,9 @@ impl<'a> Format<'a> {
             if size > INTEGER_MAX {
                 return fail(format!("integral size {size} is larger than limit of {INTEGER_MAX}"));
             }
-            let start = at.next_multiple_of(size.clamp(1, self.alignment));
+            // Redis' formula, which pads an integer of 3 bytes oddly. Stored records depend on it.
+            let mask = size.clamp(1, self.alignment) - 1;
+            let start = at + ((mask + 1 - (at & mask)) & mask);
             return Ok(Some(Field { kind, start, size }));
         }
         Ok(None)
@@ -128,7 +130,7 @@ fn pack(mut format: Format<'_>) -> Result<Value> {
             Kind::Float if size == 4 => u64::from((args.number(at)? as f32).to_bits()),
             Kind::Float => args.number(at)?.to_bits(),
             Kind::Padding => 0,
-            Kind::Signed | Kind::Unsigned => args.number(at)? as i128 as u64,
+            Kind::Signed | Kind::Unsigned => integer_bits(args.number(at)?),
         };
         out.extend(bits.to_le_bytes());
         out.resize(start + size, 0);
@@ -137,12 +139,23 @@ fn pack(mut format: Format<'_>) -> Result<Value> {
     native::string(args.lua, &out)
 }
 
+/// Numbers that no integer of 64 bits holds get the bits that Redis gives them on x86-64.
+fn integer_bits(number: f64) -> u64 {
+    match number {
+        ..0.0 => number as i64 as u64,
+        _ if number.is_nan() => 1 << 63,
+        _ if number >= u64::MAX as f64 => 0,
+        _ => number as u64,
+    }
+}
+
 fn unpack(mut format: Format<'_>) -> Result<MultiValue> {
     let (args, mut values) = (format.args, MultiValue::new());
     let data = args.string(2)?.as_bytes();
     let at = usize::try_from(args.integer_or(3, 1)?).ok().and_then(|at| at.checked_sub(1));
     let mut at = at.ok_or_else(|| args.bad(3, "offset must be 1 or greater"))?;
     let too_short = || args.bad(2, "data string too short");
+    data.get(at..).ok_or_else(too_short)?;
     while let Some(Field { kind, start, mut size }) = format.next(at)? {
         let rest = data.get(start..).ok_or_else(too_short)?;
         if kind == Kind::Text {

@@ -78,8 +78,9 @@ impl<'a> Bounds<'a> {
     }
 }
 
-/// Unlike a score, a bound may be empty, which is 0, or beyond what a double can hold.
+/// Unlike a score, a bound may be empty, which is 0, or beyond what a double can hold. It ends at a zero byte.
 fn score_cut(text: &[u8], is_max: bool) -> Option<Cut<f64>> {
+    let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
     let (is_open, text) = text.strip_prefix(b"(").map_or((false, text), |rest| (true, rest));
     let score = match text {
         [] => 0.0,
