@@ -338,3 +338,20 @@ fn each_acknowledged_element_is_delivered_once_and_in_order_under_faults() {
     let delivered: usize = (0..seeds).map(run).sum();
     assert!(delivered > 20 * seeds as usize, "only {delivered} were delivered");
 }
+
+#[test]
+fn a_consumer_of_a_watched_stream_aborts_no_transaction_at_any_node() {
+    for node in 0..2 {
+        let mut three = Three::new();
+        three.ask(0, "XADD s 1 f v\r\nXGROUP CREATE s g 0");
+        let client = three.wait(node, "");
+        for (between, expected) in
+            [("XREADGROUP GROUP g c STREAMS s >\r\nXACK s g 1", "*0\r\n"), ("XDEL s 1", "*-1\r\n")]
+        {
+            three.cluster.ask(client, b"WATCH s\r\n");
+            three.ask(2, between);
+            let reply = three.cluster.ask(client, b"MULTI\r\nEXEC\r\n");
+            assert_eq!(String::from_utf8_lossy(&reply), format!("+OK\r\n{expected}"));
+        }
+    }
+}

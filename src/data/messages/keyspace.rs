@@ -3,6 +3,7 @@
 //! After a command, its changes tell which keys it has changed and what is left of each, and its name tells the event.
 //! Most events are named after their command; this file has the exceptions. Some commands of streams publish their
 //! events themselves, because their changes don't show whether they have trimmed or added a consumer.
+//! XGROUP SETID and LTRIM have an event even if they change nothing.
 
 use super::{Events, Message, Topic};
 use crate::{
@@ -45,13 +46,13 @@ pub(crate) fn of_command(
     changes: &[u8],
     expired: &[Version],
 ) -> Vec<u8> {
-    let (mut out, all) = (Vec::new(), left_by(changes, expired));
+    let (mut out, all) = (Vec::new(), left_by(called, changes, expired));
     let emit = &mut |event: (Events, &str), left: &Left<'_>| {
         encode(events, event, left.key, &mut out);
     };
     let own = match called.name {
         "flushall" | "flushdb" | "pfcount" | "xack" | "xadd" | "xautoclaim" | "xclaim"
-        | "xreadgroup" => return out,
+        | "xgroup|setid" | "xreadgroup" => return out,
         "move" => Some(("move_from", "move_to")),
         "rename" | "renamenx" => Some(("rename_from", "rename_to")),
         _ => None,
@@ -73,8 +74,8 @@ type Emit<'e> = &'e mut dyn FnMut((Events, &str), &Left<'_>);
 const DELETED: (Events, &str) = (Events::GENERIC, "del");
 const EXPIRES: (Events, &str) = (Events::GENERIC, "expire");
 
-/// Changes in a row of one key count as one.
-fn left_by<'a>(changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
+/// Changes in a row of one key count as one, unless MSET has named the key again.
+fn left_by<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
     let mut all: Vec<Left<'a>> = Vec::new();
     for change in Change::all(changes).flatten() {
         let is_own = change.version().is_some_and(|at| expired.binary_search(&at).is_err());
@@ -85,7 +86,7 @@ fn left_by<'a>(changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
             Change::Put { record, .. } => record.expires_at_ms,
             _ => None,
         };
-        all.pop_if(|last| last.key == key);
+        all.pop_if(|last| last.key == key && !called.name.starts_with("mset"));
         let is_gone = matches!(change, Change::Delete { .. });
         all.push(Left { key, is_gone, expires: end.is_some() });
     }
@@ -162,7 +163,6 @@ fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &Left<'_>) -> (Events, &
         "xgroup|createconsumer" => "xgroup-createconsumer",
         "xgroup|delconsumer" => "xgroup-delconsumer",
         "xgroup|destroy" => "xgroup-destroy",
-        "xgroup|setid" => "xgroup-setid",
         name => name,
     };
     let class = match called.group {

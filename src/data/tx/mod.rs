@@ -14,9 +14,11 @@
 //! | `run` | carrying them out: each whole or not at all |
 //! | `script` | the commands of a script |
 //! | `waiters` | who waits for which key |
+//! | `due` | which of them are to be run again |
 //! | `listing` | KEYS in slices |
 
 mod access;
+mod due;
 mod excerpt;
 mod judge;
 mod listing;
@@ -29,6 +31,7 @@ mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
 pub use access::{Lookups, Mode, NEEDS_UPGRADE, Rights, Tx};
+pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;
 pub use listing::Listing;
@@ -37,6 +40,7 @@ pub use requests::{Context, Extent, Requests, Watched};
 pub use route::{CROSS_SLOT, Route, Verdict};
 pub use run::Stop;
 pub use script::parse_reply;
+pub(crate) use waiters::Need;
 pub use waiters::{Wait, Waiters};
 
 #[cfg(test)]

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     command::{Command, Spec, spec::Run},
     lua::Engine,
-    store::strong::Prefetched,
+    store::strong::{Kind, Prefetched},
 };
 use base::{
     limits::RequestLimits,
@@ -265,7 +265,12 @@ impl Requests {
             let key = tx.key(key);
             tx.select(db);
             // This deletes a value that is over.
-            tx.meet(key).is_some() != watch.existed || tx.tables().has_changed(db, key, watch)
+            let kind = tx.meet(key).map(|(kind, _)| kind);
+            let is_changed =
+                kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
+            // Only the leader knows which edits of a stream were quiet.
+            tx.needs_leader |= is_changed && kind == Some(Some(Kind::Stream)) && tx.can_forward();
+            is_changed
         });
         tx.select(self.context.db);
         if tx.needs_leader {

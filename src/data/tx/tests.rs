@@ -6,6 +6,7 @@ mod libraries;
 mod limits;
 mod replay;
 mod seeing;
+mod waiting;
 mod watching;
 
 use crate::store::strong::{Counts, StrongDb, Tables};

@@ -1,6 +1,12 @@
 //! Who waits for which key, in the order in which they began to. A leader has this; it names each wait by a number.
+//!
+//! The waits of a key are grouped by what they need of it. So a change of the key costs one check for each distinct
+//! need, however many clients have that need.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+};
 
 use hashbrown::HashTable;
 
@@ -9,18 +15,30 @@ use crate::store::{
     strong::{Kind, StrongDb, Tables},
 };
 
-/// What a blocking command waits for. It is run again when one of the keys may have something for it.
+/// What a blocking command waits for. The command is run again when one of the keys meets its need.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Wait {
     pub(crate) db: StrongDb,
-    pub(crate) keys: Vec<Box<[u8]>>,
-    /// It is run again only for a key of this type. With none, for any change of a key.
-    pub(crate) kind: Option<Kind>,
+    pub(crate) needs: Vec<(Box<[u8]>, Need)>,
     /// None for a wait without end.
     pub timeout_ms: Option<u64>,
     /// What the command must know when it is run again, also by another leader.
     pub memo: Vec<u8>,
 }
+
+/// What a key must hold for a waiting command to get its reply.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum Need {
+    /// A collection of this kind.
+    Elements(Kind),
+    /// A stream with an entry after the id that has these two parts.
+    EntryAfter(u64, u64),
+    /// A stream with an entry that the group of this name has not delivered; or no such group any more.
+    GroupEntry(Arc<[u8]>),
+}
+
+/// The numbers of the waits for one key. No set is empty.
+pub(super) type ByNeed = BTreeMap<Need, BTreeSet<u64>>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Waiters {
@@ -34,11 +52,8 @@ struct Queue {
     hash: u64,
     db: StrongDb,
     key: Box<[u8]>,
-    /// The numbers of the waits, which rise.
-    waits: BTreeSet<u64>,
+    waits: ByNeed,
     is_ready: bool,
-    /// One of its waits is, or was, for any change of the key.
-    wants_all_changes: bool,
 }
 
 impl std::hash::Hash for Waiters {
@@ -47,17 +62,13 @@ impl std::hash::Hash for Waiters {
     }
 }
 
-impl Wait {
-    /// Whether it is worth running the command again, now that a key holds this: nothing, a string or a collection.
-    #[must_use]
-    pub fn is_woken_by(&self, held: Option<Kind>) -> bool {
-        self.kind.is_none() || self.kind == held
-    }
-}
-
 impl Queue {
     fn is(&self, db: StrongDb, key: Key<'_>) -> bool {
         self.db == db && *self.key == *key.bytes
+    }
+
+    fn oldest(&self) -> Option<u64> {
+        self.waits.values().filter_map(BTreeSet::first).min().copied()
     }
 }
 
@@ -67,53 +78,38 @@ impl Waiters {
         self.queues.is_empty()
     }
 
-    pub fn add(&mut self, number: u64, Wait { db, keys, kind, .. }: &Wait, tables: &Tables) {
-        for key in keys.iter().map(|key| tables.key(key)) {
-            let (hash, db) = (key.hash(), *db);
-            let new = || Queue {
-                hash,
-                db,
-                key: key.bytes.into(),
-                waits: BTreeSet::new(),
-                is_ready: false,
-                wants_all_changes: false,
-            };
+    pub fn add(&mut self, number: u64, Wait { db, needs, .. }: &Wait, tables: &Tables) {
+        for (key, need) in needs {
+            let (key, db) = (tables.key(key), *db);
+            let hash = key.hash();
+            let new =
+                || Queue { hash, db, key: key.bytes.into(), waits: ByNeed::new(), is_ready: false };
             let queue = self.queues.entry(hash, |queue| queue.is(db, key), |queue| queue.hash);
             let queue = queue.or_insert_with(new).into_mut();
-            queue.waits.insert(number);
-            queue.wants_all_changes |= kind.is_none();
+            queue.waits.entry(need.clone()).or_default().insert(number);
         }
     }
 
-    pub fn remove(&mut self, number: u64, Wait { db, keys, .. }: &Wait, tables: &Tables) {
-        for key in keys.iter().map(|key| tables.key(key)) {
+    pub fn remove(&mut self, number: u64, Wait { db, needs, .. }: &Wait, tables: &Tables) {
+        for (key, need) in needs {
+            let key = tables.key(key);
             let Ok(mut queue) = self.queues.find_entry(key.hash(), |queue| queue.is(*db, key))
             else {
                 continue;
             };
-            queue.get_mut().waits.remove(&number);
-            if queue.get().waits.is_empty() {
+            let waits = &mut queue.get_mut().waits;
+            if waits.get_mut(need).is_some_and(|some| some.remove(&number) && some.is_empty()) {
+                waits.remove(need);
+            }
+            if waits.is_empty() {
                 queue.remove();
             }
         }
     }
 
-    /// The first wait for a key that has a higher number than `after`. None if none of them can be woken by what the
-    /// key holds, as after the last element was taken.
-    #[must_use]
-    pub fn next(
-        &self,
-        (db, key): (StrongDb, Key<'_>),
-        after: u64,
-        held: Option<Kind>,
-    ) -> Option<u64> {
-        let queue = self.queues.find(key.hash(), |queue| queue.is(db, key))?;
-        queue
-            .waits
-            .range(after + 1..)
-            .next()
-            .copied()
-            .filter(|_| held.is_some() || queue.wants_all_changes)
+    /// The waits for a key, if there are any.
+    pub(super) fn of(&self, db: StrongDb, key: Key<'_>) -> Option<&ByNeed> {
+        self.queues.find(key.hash(), |queue| queue.is(db, key)).map(|queue| &queue.waits)
     }
 
     #[inline]
@@ -123,7 +119,7 @@ impl Waiters {
     }
 
     /// The next key that has changed.
-    pub fn pop_ready(&mut self, tables: &Tables) -> Option<(StrongDb, Box<[u8]>)> {
+    pub(super) fn pop_ready(&mut self, tables: &Tables) -> Option<(StrongDb, Box<[u8]>)> {
         let (db, bytes) = self.ready.pop_front()?;
         let key = tables.key(&bytes);
         self.queues
@@ -135,7 +131,7 @@ impl Waiters {
 
     /// The keys of a wait count as changed.
     pub fn touch(&mut self, wait: &Wait, tables: &Tables) {
-        wait.keys.iter().for_each(|key| self.on_change(wait.db, tables.key(key)));
+        wait.needs.iter().for_each(|(key, _)| self.on_change(wait.db, tables.key(key)));
     }
 
     #[inline]
@@ -152,7 +148,7 @@ impl Waiters {
         let mut all = Vec::from_iter(
             self.queues.iter_mut().filter(|queue| queue.db == db && !queue.is_ready),
         );
-        all.sort_by(|a, b| (a.waits.first(), &a.key).cmp(&(b.waits.first(), &b.key)));
+        all.sort_by_cached_key(|queue| (queue.oldest(), queue.key.clone()));
         for queue in all {
             queue.is_ready = true;
             self.ready.push_back((db, queue.key.clone()));

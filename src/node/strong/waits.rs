@@ -16,8 +16,8 @@ use base::{
     time::Instant,
 };
 use data::{
-    store::strong::{Kind, StrongDb, Tables},
-    tx::{Wait, Waiters},
+    store::strong::Tables,
+    tx::{Due, Wait, Waiters},
 };
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -29,8 +29,8 @@ pub(super) struct Waits {
     last: u64,
     numbers: BTreeMap<Owner, u64>,
     timeouts: BTreeSet<(Instant, u64)>,
-    /// The key whose waits are being run, and the number of the last one that was.
-    serving: Option<(StrongDb, Box<[u8]>, u64)>,
+    /// The waits that are left of the key that is being served.
+    due: Due,
     /// Those that are to be run whatever their keys hold, oldest last.
     again: Vec<u64>,
     /// The members whose link is gone.
@@ -52,7 +52,7 @@ impl Waits {
     /// Whether a key has changed whose waits were not all run since.
     #[inline]
     pub(super) fn has_ready(&self) -> bool {
-        self.queues.has_ready() || self.serving.is_some() || !self.again.is_empty()
+        self.queues.has_ready() || !self.due.is_empty() || !self.again.is_empty()
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
@@ -78,7 +78,8 @@ impl Waits {
     /// follow.
     pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
         loop {
-            let (number, is_over) = match self.next_ready(tables).or_else(|| self.again.pop()) {
+            let ready = self.due.poll(&mut self.queues, tables);
+            let (number, is_over) = match ready.or_else(|| self.again.pop()) {
                 Some(number) => (number, false),
                 None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
                 None => return None,
@@ -164,22 +165,5 @@ impl Waits {
             incarnation: u64::MAX,
             number: u64::MAX,
         })
-    }
-
-    fn next_ready(&mut self, tables: &Tables) -> Option<u64> {
-        loop {
-            let (db, key, mut after) = self
-                .serving
-                .take()
-                .or_else(|| self.queues.pop_ready(tables).map(|(db, key)| (db, key, 0)))?;
-            let held = tables.get(db, &key).and_then(|record| Kind::of(&record));
-            while let Some(number) = self.queues.next((db, tables.key(&key)), after, held) {
-                if self.all.get(&number).is_some_and(|waiter| waiter.wait.is_woken_by(held)) {
-                    self.serving = Some((db, key, number));
-                    return Some(number);
-                }
-                after = number;
-            }
-        }
     }
 }

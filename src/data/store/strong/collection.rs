@@ -18,7 +18,7 @@ const SEEDED: u8 = 1 << 6;
 const TREE: u8 = 1 << 7;
 
 /// The type of a collection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Kind {
     List = 1,
     Hash = 2,

@@ -10,6 +10,7 @@
 //! | `collection` | the record of a key that is no string |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
+//! | `quiet` | the edits of streams that WATCH must not see |
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `patch` | a change of a part of a record, in its place |
 //! | `undo` | how to take back the changes that are not committed |
@@ -25,6 +26,7 @@ mod expiry;
 mod image;
 mod large;
 mod patch;
+mod quiet;
 mod tables;
 mod undo;
 mod unfold;

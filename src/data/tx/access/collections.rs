@@ -10,7 +10,7 @@ use crate::{
     },
     tx::{
         excerpt::{Excerpt, Ranks, Show},
-        waiters::Wait,
+        waiters::{Need, Wait},
     },
 };
 use base::{buffer::Shared, proto::reply::ReplyWriter, record::Version};
@@ -84,26 +84,42 @@ impl<'a> Tx<'a> {
     }
 
     /// A blocking command has found nothing in these keys. Returns true if its request waits now: the command writes no
-    /// reply then, and is run again when one of the keys has changed and is of this kind, or with none after any
-    /// change. Returns false in a transaction, in a script, and when the time is over.
+    /// reply then, and is run again when one of the keys meets its need. Returns false in a transaction, in a script,
+    /// and when the time is over.
     pub(crate) fn wait<'k>(
         &mut self,
-        keys: impl Iterator<Item = &'k [u8]>,
-        kind: Option<Kind>,
+        needs: impl Iterator<Item = (&'k [u8], Need)>,
         timeout_ms: Option<u64>,
         memo: Vec<u8>,
     ) -> bool {
         if self.may_wait {
             self.needs_leader |= !self.leads();
-            self.wait = Some(Wait {
-                db: self.db,
-                keys: keys.map(Box::from).collect(),
-                kind,
-                timeout_ms,
-                memo,
-            });
+            let needs = needs.map(|(key, need)| (key.into(), need)).collect();
+            self.wait = Some(Wait { db: self.db, needs, timeout_ms, memo });
         }
         self.may_wait
+    }
+
+    /// [`Tx::wait`] until one of the keys is a collection of this kind.
+    pub(crate) fn wait_for_elements<'k>(
+        &mut self,
+        keys: impl Iterator<Item = &'k [u8]>,
+        kind: Kind,
+        timeout_ms: Option<u64>,
+    ) -> bool {
+        self.wait(keys.map(|key| (key, Need::Elements(kind))), timeout_ms, Vec::new())
+    }
+
+    /// Whether a waiting command is run again although none of its keys is of this kind, as at its timeout or by a new
+    /// leader. A key that has become another type during the wait is no error then.
+    #[inline]
+    pub(crate) fn is_rerun_in_vain<'k>(
+        &mut self,
+        mut keys: impl Iterator<Item = &'k [u8]>,
+        kind: Kind,
+    ) -> bool {
+        self.memo.is_some()
+            && keys.all(|key| self.meet(self.key(key)).is_none_or(|(held, _)| held != Some(kind)))
     }
 
     /// What the command gave to [`Tx::wait`], if it is run again.
@@ -141,6 +157,22 @@ impl Tx<'_> {
                 self.put_collection(key, (head, None), edit);
             }
         }
+    }
+
+    /// [`Tx::edit`] for the groups or the counters of an existing stream. As in Redis, such an edit wakes no waiting
+    /// client and aborts no transaction that watches the key.
+    pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
+        let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
+            return;
+        };
+        if !self.leads() {
+            self.needs_leader = true;
+            return;
+        }
+        let waiters = self.waiters.take();
+        self.use_up((key, held), held.stamp.1, edit);
+        self.waiters = waiters;
+        self.tables.note_quiet_edit((self.db, key), held.stamp.0);
     }
 
     /// Replaces whatever a key holds by a collection with this expiry, and with the elements that `edit` makes of none.

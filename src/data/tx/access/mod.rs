@@ -410,6 +410,10 @@ impl<'a> Tx<'a> {
         matches!(self.mode, Mode::Copy)
     }
 
+    pub(super) const fn can_forward(&self) -> bool {
+        matches!(self.mode, Mode::Follower)
+    }
+
     pub(super) const fn leads(&self) -> bool {
         matches!(self.mode, Mode::Leader { .. })
     }
@@ -471,8 +475,9 @@ impl<'a> Tx<'a> {
         self.waiters.as_ref().is_some_and(|waiters| waiters.has_ready())
     }
 
+    /// Has the needs of those who wait for a key checked after this request.
     #[inline(always)]
-    fn on_change(&mut self, key: Key<'_>) {
+    pub(crate) fn on_change(&mut self, key: Key<'_>) {
         if let Some(waiters) = &mut self.waiters {
             waiters.on_change(self.db, key);
         }

@@ -73,6 +73,36 @@ fn other_changes_do_not() {
     assert!(survives(1, "z", "FLUSHDB"));
 }
 
+/// Whether a transaction takes effect that watches a stream during some requests, which are separated by `;`.
+fn survives_in_stream(between: &str) -> bool {
+    let mut host = Host::new(1, 1);
+    for line in ["XADD s 1 f v", "XADD s 2 f v", "XGROUP CREATE s g 0", "XCLAIM s g c 0 1 FORCE"] {
+        host.tell(line);
+    }
+    let watched = host.watch(b"s");
+    for line in between.split(';') {
+        let ran = host.lead(&if line.starts_with("redis.") { eval(line) } else { one(line) });
+        assert!(!ran.changes.is_empty() || line.ends_with("error()"), "{line}");
+    }
+    takes_effect(&mut host, watched)
+}
+
+#[test]
+fn commands_on_the_groups_of_a_stream_stop_no_transaction() {
+    let quiet = "XREADGROUP GROUP g d STREAMS s >;XCLAIM s g e 0 1;XAUTOCLAIM s g f 0 0;XACK s g 1;\
+        XGROUP SETID s g 1;XGROUP CREATECONSUMER s g x;XGROUP DELCONSUMER s g c;XGROUP CREATE s h 0;\
+        XSETID s 9;XGROUP DESTROY s g";
+    assert!(survives_in_stream(quiet));
+    for write in
+        ["XADD s 3 f v", "XDEL s 2", "XTRIM s MAXLEN 1", "EXPIRE s 9", "RENAME s t;RENAME t s"]
+    {
+        assert!(!survives_in_stream(&format!("XACK s g 1;{write}")), "{write}");
+        assert!(!survives_in_stream(&format!("XACK s g 1;{write};XSETID s 9")), "{write}");
+    }
+    // XADD gets the version that the undone XACK had.
+    assert!(!survives_in_stream("redis.call('XACK', 's', 'g', 1) error();XADD s 3 f v"));
+}
+
 #[test]
 fn changes_that_were_undone_stop_no_transaction() {
     let mut host = Host::new(1, 1);

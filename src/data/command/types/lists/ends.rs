@@ -104,12 +104,14 @@ fn take_first<'a>(
     wait: Option<Option<u64>>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    for key in keys.iter() {
-        if take(tx, (tx.key(checked_key(key)?), true), is_left, most, reply)? {
-            return Ok(());
+    if !tx.is_rerun_in_vain(keys.iter(), Kind::List) {
+        for key in keys.iter() {
+            if take(tx, (tx.key(checked_key(key)?), true), is_left, most, reply)? {
+                return Ok(());
+            }
         }
     }
-    if !wait.is_some_and(|timeout| tx.wait(keys.iter(), Some(Kind::List), timeout, Vec::new())) {
+    if !wait.is_some_and(|timeout| tx.wait_for_elements(keys.iter(), Kind::List, timeout)) {
         reply.null_list();
     }
     Ok(())
@@ -166,10 +168,12 @@ fn move_one<'a>(
 ) -> Done<'a> {
     let wait = blocks.then(|| timeout(tx, word(args, args.len() - 1))).transpose()?;
     let (source, target) = (key(tx, args, 1)?, key(tx, args, 2)?);
-    let Some(all) = tx.collection(source, Kind::List)?.map(|list| list.elements) else {
+    let awaited = || std::iter::once(source.bytes);
+    let is_in_vain = tx.is_rerun_in_vain(awaited(), Kind::List);
+    let list = if is_in_vain { None } else { tx.collection(source, Kind::List)? };
+    let Some(all) = list.map(|list| list.elements) else {
         match wait {
-            Some(timeout)
-                if tx.wait([source.bytes].into_iter(), Some(Kind::List), timeout, Vec::new()) => {}
+            Some(timeout) if tx.wait_for_elements(awaited(), Kind::List, timeout) => {}
             // Redis has the two kinds of nil for these two reasons.
             Some(_) if tx.memo().is_some() => reply.null_list(),
             Some(_) | None => reply.null(),

@@ -9,6 +9,7 @@ use crate::{
             value_or_null, word,
         },
     },
+    messages::Events,
     store::{
         Key,
         sequence::{Edit, Sequence},
@@ -170,6 +171,9 @@ pub(super) fn ltrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let kept = ranks(start, stop, len);
     edit.remove(kept.end..len);
     edit.remove(0..kept.start);
+    if len > 0 && kept.len() == len {
+        tx.notify((Events::LIST, "ltrim"), key);
+    }
     tx.edit(key, LIST, edit);
     reply.ok();
     Ok(())

@@ -80,13 +80,14 @@ fn take_first<'a>(
     wait: Option<Option<u64>>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    for key in keys.iter() {
-        if take(tx, tx.key(checked_key(key)?), how, reply)? {
-            return Ok(());
+    if !tx.is_rerun_in_vain(keys.iter(), Kind::SortedSet) {
+        for key in keys.iter() {
+            if take(tx, tx.key(checked_key(key)?), how, reply)? {
+                return Ok(());
+            }
         }
     }
-    if !wait.is_some_and(|timeout| tx.wait(keys.iter(), Some(Kind::SortedSet), timeout, Vec::new()))
-    {
+    if !wait.is_some_and(|timeout| tx.wait_for_elements(keys.iter(), Kind::SortedSet, timeout)) {
         reply.null_list();
     }
     Ok(())

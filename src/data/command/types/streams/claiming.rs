@@ -8,7 +8,7 @@ use super::{
     changes::Changes,
     delivering::notify_of_visitor,
     id::Id,
-    layout::{Consumer, Group, Pending, STREAM},
+    layout::{Consumer, Group, Pending},
     stream::Stream,
     words::{name, no_key_or_group},
 };
@@ -198,7 +198,7 @@ impl Claims {
         }
         let mut edit = changes.edit(Stream::again(tx, key));
         notify_of_visitor(tx, key, (word(args, 2), word(args, 3)));
-        tx.edit(key, STREAM, &mut edit);
+        tx.edit_quietly(key, &mut edit);
         Ok(())
     }
 

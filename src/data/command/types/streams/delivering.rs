@@ -1,9 +1,8 @@
 //! XREADGROUP. It checks all streams and the size of its reply, then changes one after the other, and then answers.
 //!
-//! Its first run notes that the consumer was seen. A later run, during a wait, changes nothing unless it delivers: each
-//! change of a key runs those who wait for it again.
+//! Its first run notes that the consumer was seen. A later run, during a wait, changes nothing unless it delivers.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use smallvec::SmallVec;
 
@@ -11,7 +10,7 @@ use super::{
     changes::Changes,
     fields::Reader,
     id::Id,
-    layout::{Consumer, Group, Pending, STREAM},
+    layout::{Consumer, Group, Pending},
     request::{Request, begin_reply, begin_stream},
     stream::Stream,
 };
@@ -22,8 +21,12 @@ use crate::{
         types::words::{Checked, Done, Reply, key},
     },
     messages::Events,
-    store::{Key, sequence::Edit},
-    tx::Tx,
+    store::{
+        Key,
+        sequence::Edit,
+        strong::{Collection, Kind},
+    },
+    tx::{Need, Tx},
 };
 use base::proto::Args;
 
@@ -66,12 +69,16 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
         if delivered.is_some() || tx.memo().is_none() {
             notify_of_visitor(tx, key, (group, consumer));
-            tx.edit(key, STREAM, &mut edit);
+            tx.edit_quietly(key, &mut edit);
         }
         found.extend(delivered.map(|delivered| (key, delivered)));
     }
     if found.is_empty() {
-        let waits = |timeout| tx.wait(request.keys.iter(), None, timeout, Vec::new());
+        let waits = |timeout| {
+            let name = Arc::<[u8]>::from(group);
+            let needs = request.keys.iter().map(|key| (key, Need::GroupEntry(Arc::clone(&name))));
+            tx.wait(needs, timeout, Vec::new())
+        };
         if !request.wait.is_some_and(waits) {
             reply.null_list();
         }
@@ -83,6 +90,14 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
         delivered.write(Stream::again(tx, key), reply);
     }
     Ok(())
+}
+
+/// Whether a waiting consumer of this group would get a reply now: new entries, or an error because the stream or the
+/// group is gone.
+pub(crate) fn wakes_group(held: Option<Collection<'_>>, name: &[u8]) -> bool {
+    let Some(held) = held.filter(|held| held.head.kind == Kind::Stream) else { return true };
+    let stream = Stream { all: held.elements };
+    stream.group(name).is_none_or(|group| stream.top_id() > group.last_id)
 }
 
 /// A consumer is about to be noted in its group, and may be new.

@@ -12,6 +12,7 @@ use crate::{
         error::CommandError::{self, Fixed},
         types::words::{Checked, Done, Reply, count, is, key, number, word},
     },
+    messages::Events,
     store::Key,
     tx::Tx,
 };
@@ -32,10 +33,15 @@ pub(super) fn create<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if stream.group(name).is_some() {
         return Err(Fixed("BUSYGROUP Consumer Group name already exists"));
     }
+    let entries_read = capped(entries_read, stream);
     changes.put_facts(Facts { next_group: facts.next_group + 1, ..facts });
     changes.put_group(name, Group { number: facts.next_group, last_id, entries_read });
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    if stream.exists() {
+        tx.edit_quietly(key, &mut edit);
+    } else {
+        tx.edit(key, STREAM, &mut edit);
+    }
     reply.ok();
     Ok(())
 }
@@ -49,9 +55,11 @@ pub(super) fn set_id<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         return Err(wrong_form(args));
     }
     let last_id = if id == b"$" { stream.facts().last_id } else { Id::parse_or_limit(id)? };
-    changes.put_group(name, Group { last_id, entries_read, ..group });
+    changes.put_group(name, Group { last_id, entries_read: capped(entries_read, stream), ..group });
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    tx.edit_quietly(key, &mut edit);
+    tx.on_change(key);
+    tx.notify((Events::STREAM, "xgroup-setid"), key);
     reply.ok();
     Ok(())
 }
@@ -61,7 +69,8 @@ pub(super) fn destroy<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let stream = existing(tx, key)?;
     let group = stream.group(name).inspect(|group| changes.remove_group(name, *group));
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    tx.edit_quietly(key, &mut edit);
+    tx.on_change(key);
     count(group.is_some(), reply)
 }
 
@@ -78,7 +87,7 @@ pub(super) fn create_consumer<'a>(
         changes.put_consumer(group, consumer, stream.visitor(group, consumer, wall_ms));
     }
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    tx.edit_quietly(key, &mut edit);
     count(is_new, reply)
 }
 
@@ -95,7 +104,7 @@ pub(super) fn delete_consumer<'a>(
     let mut changes = Changes::default();
     changes.remove_consumer((stream, group), consumer_name, consumer);
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    tx.edit_quietly(key, &mut edit);
     tx.charge(pending, 0);
     count(pending, reply)
 }
@@ -120,6 +129,11 @@ fn options(args: Args<'_>, creates: bool) -> Checked<'_, (Option<u64>, bool)> {
         }
     }
     Ok((entries_read, makes_stream))
+}
+
+/// No group has read more entries than were added.
+fn capped(entries_read: Option<u64>, stream: Stream<'_>) -> Option<u64> {
+    entries_read.map(|read| read.min(stream.summary().added))
 }
 
 fn wrong_form(args: Args<'_>) -> CommandError<'_> {

@@ -12,6 +12,9 @@ pub(super) const FACTS: u8 = 0;
 pub(super) const SHAPE: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 const OF_GROUP: u8 = 3;
+/// The last byte of a group whose `entries_read` can be trusted. Earlier releases miscounted after XTRIM and XDEL. They
+/// ignore this byte, and drop it when they change the group.
+const COUNTED_RIGHT: u8 = 1;
 
 /// What the entries don't tell. Adding an entry changes none of it.
 #[derive(Clone, Copy, Debug, Default)]
@@ -82,11 +85,14 @@ impl Group {
     }
 
     pub(super) fn value(self) -> Writer {
-        Writer::new().number(self.number).id(self.last_id).maybe(self.entries_read)
+        let fields = Writer::new().number(self.number).id(self.last_id);
+        fields.maybe(self.entries_read).byte(COUNTED_RIGHT)
     }
 
-    pub(super) fn read(mut value: Reader<'_>) -> Self {
-        Self { number: value.number(), last_id: value.id(), entries_read: value.maybe() }
+    /// Also returns whether `entries_read` can be trusted.
+    pub(super) fn read(mut value: Reader<'_>) -> (Self, bool) {
+        let (number, last_id, entries_read) = (value.number(), value.id(), value.maybe());
+        (Self { number, last_id, entries_read }, value.byte() == COUNTED_RIGHT)
     }
 
     /// How all elements begin that belong to it.

@@ -4,7 +4,7 @@
 //!   key                              value
 //!   0                                last id, greatest deleted id, entries removed, number of the next group
 //!   1 shape u8                       how many names, each as a word
-//!   2 name                           group number, last delivered id, maybe entries read
+//!   2 name                           group number, last delivered id, maybe entries read, 1
 //!   3 group number 0 name            consumer number, seen ms, maybe active ms
 //!   3 group number 1 consumer number its name as a word
 //!   3 group number 2 id              consumer number, delivered ms, deliveries
@@ -36,7 +36,9 @@ mod reading;
 mod request;
 mod writing;
 
+pub(crate) use delivering::wakes_group;
 pub(crate) use id::Id;
+pub(crate) use reading::wakes_reader;
 pub(crate) use whole::{
     Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, entry_sizes, whole,
 };

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 use super::{
     changes::Changes,
     id::Id,
-    layout::{Group, STREAM},
+    layout::Group,
     stream::{ALL_IDS, Stream},
     words::{name, no_key_or_group, not_negative},
 };
@@ -38,7 +38,7 @@ pub(super) fn xack<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         }
     }
     let mut edit = changes.edit(stream);
-    tx.edit(key, STREAM, &mut edit);
+    tx.edit_quietly(key, &mut edit);
     count(acknowledged, reply)
 }
 

@@ -16,7 +16,7 @@ use crate::{
         types::words::{Done, Reply, count, is, key, share_of, word},
     },
     store::strong::{Collection, Kind},
-    tx::{Slice, Tx},
+    tx::{Need, Slice, Tx},
 };
 use base::proto::Args;
 
@@ -74,11 +74,15 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let (request, mut room) = (Request::parse(tx, args, false)?, tx.reply_room());
     let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
     let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max);
+    let (mut needs, mut wrong_type) = (SmallVec::<[_; 2]>::new(), Ok(()));
     for (at, id) in request.ids.iter().enumerate() {
         let key = key(tx, request.keys, at)?;
         let stream = match Stream::read(tx, key) {
-            // A key that gets another type during the wait does not end it.
-            Err(_) if resolved.is_some() => Stream::default(),
+            // A key that gets another type does not end the wait. It is an error only when another key has entries.
+            Err(error) if resolved.is_some() => {
+                wrong_type = Err(error);
+                Stream::default()
+            }
             stream => stream?,
         };
         let last = match id {
@@ -91,6 +95,7 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
             id => Id::parse(id)?,
         };
         let some = stream.entries_behind(last, request.most);
+        needs.extend(request.wait.map(|_| (key.bytes, Need::EntryAfter(last.ms, last.seq))));
         if share_of(stream.all, some.len()) > whole_size_max {
             // The last entry of a reply in slices is written at once.
             stream.shapes().take_room(stream.all.range(some.end - 1..some.end), &mut room)?;
@@ -101,13 +106,13 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         }
     }
     if found.is_empty() {
-        let waits =
-            |timeout| tx.wait(request.keys.iter(), Some(Kind::Stream), timeout, memo.to_vec());
+        let waits = |timeout| tx.wait(needs.into_iter(), timeout, memo.to_vec());
         if !request.wait.is_some_and(waits) {
             reply.null_list();
         }
         return Ok(());
     }
+    wrong_type?;
     begin_reply(found.len(), reply);
     for (key, some, is_whole) in found {
         begin_stream(key.bytes, reply);
@@ -120,4 +125,10 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         }
     }
     Ok(())
+}
+
+/// Whether an XREAD that waits for entries after this id would get a reply now.
+pub(crate) fn wakes_reader(held: Option<Collection<'_>>, after: Id) -> bool {
+    held.filter(|held| held.head.kind == Kind::Stream)
+        .is_some_and(|held| Stream { all: held.elements }.top_id() > after)
 }

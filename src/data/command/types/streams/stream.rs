@@ -125,12 +125,22 @@ impl<'a> Stream<'a> {
 /// Groups.
 impl<'a> Stream<'a> {
     pub(super) fn group(self, name: &[u8]) -> Option<Group> {
-        self.value(&Group::key(name)).map(Group::read)
+        self.value(&Group::key(name)).map(|value| self.read_group(value))
     }
 
     /// In the order of their names.
     pub(super) fn groups(self) -> impl ExactSizeIterator<Item = (Vec<u8>, Group)> + use<'a> {
-        self.values(&[GROUP]).map(|mut fields| (fields.name(), Group::read(fields)))
+        self.values(&[GROUP]).map(move |mut fields| (fields.name(), self.read_group(fields)))
+    }
+
+    /// A count that an earlier release has stored may be wrong, and would stay so. It is taken from the ranks instead.
+    fn read_group(self, value: Reader<'_>) -> Group {
+        let (group, is_trusted) = Group::read(value);
+        if is_trusted || self.summary().usable_count(group).is_none() {
+            return group;
+        }
+        let unread = self.entries_behind(group.last_id, usize::MAX).len() as u64;
+        Group { entries_read: Some(self.summary().added - unread), ..group }
     }
 
     pub(super) fn consumer(self, group: Group, name: &[u8]) -> Option<Consumer> {

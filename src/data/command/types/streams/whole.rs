@@ -183,6 +183,27 @@ mod tests {
     }
 
     #[test]
+    fn a_wrong_count_of_an_earlier_release_is_corrected() {
+        let id = |ms| Id { ms, seq: 0 };
+        let entry = |ms| WholeEntry { id: id(ms), fields: vec![Default::default()] };
+        let group = WholeGroup { last_id: id(5), entries_read: Some(2), ..Default::default() };
+        let stream = Whole {
+            entries: vec![entry(5), entry(6)],
+            last_id: id(6),
+            entries_added: 6,
+            groups: vec![group],
+            ..Whole::default()
+        };
+        let ((head, mut edit), mut tree) = (build(&stream).unwrap(), Tree::default());
+        let without_mark = Writer::new().number(0).id(id(5)).maybe(Some(2));
+        // The facts and one shape come before the group.
+        edit.replace(2, &[&Group::key(b""), &without_mark]);
+        edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Default::default()));
+        let read = whole(Collection { head, elements: Sequence::Tree(&tree) });
+        assert_eq!(read.groups[0].entries_read, Some(5));
+    }
+
+    #[test]
     fn a_stream_that_contradicts_itself_is_not_built() {
         let flaws: [fn(&mut Whole); 8] = [
             |stream| stream.entries.swap(3, 4),

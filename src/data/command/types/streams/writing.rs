@@ -182,7 +182,7 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let removed = removed.ok_or(Fixed(BELOW_LEN))?;
     let max_deleted_id = if deleted == Id::MIN { facts.max_deleted_id } else { deleted };
     edit.replace(0, &[&Facts { last_id, max_deleted_id, removed, ..facts }.element()]);
-    tx.edit(key, STREAM, edit);
+    tx.edit_quietly(key, edit);
     reply.ok();
     Ok(())
 }

@@ -18,6 +18,7 @@ use crate::store::{
         image::{Image, ImageId},
         large::LargeChange,
         patch::Patch,
+        quiet::QuietEdits,
         undo::{Arrangement, Binding, Step},
     },
 };
@@ -150,6 +151,7 @@ impl Tables {
         }
         (self.deletions, self.keeps_undo, self.layout) =
             (Deletions::after(version), keeps_undo, None);
+        self.quiet_edits = QuietEdits::default();
     }
 
     #[must_use]
@@ -399,6 +401,7 @@ impl Tables {
             }
         }
         self.deletions.undo(savepoint.version);
+        self.quiet_edits.undo(savepoint.version);
         (self.version, self.keeps_undo) = (savepoint.version, keeps_undo);
     }
 

@@ -13,6 +13,7 @@ use super::{
     deletions::Deletions,
     image::Image,
     large::SetAside,
+    quiet::QuietEdits,
     undo::{Binding, Undo},
     unfold::Unfolding,
 };
@@ -46,6 +47,7 @@ pub struct Tables {
     /// The sum of those of the sixteen databases.
     keys_and_bytes: (u64, u64),
     deletions: Deletions,
+    quiet_edits: QuietEdits,
     undo: Undo,
     /// Changes can be taken back, as a leader needs it.
     keeps_undo: bool,
@@ -99,6 +101,7 @@ impl Tables {
             version,
             keys_and_bytes,
             deletions,
+            quiet_edits: QuietEdits::default(),
             undo,
             keeps_undo: false,
             images,
@@ -251,9 +254,18 @@ impl Tables {
     pub fn has_changed(&self, db: StrongDb, key: Key<'_>, Watch { since, existed }: Watch) -> bool {
         let Binding { replaced, lost, .. } = self.bindings[db.index()];
         match self.find(db, key) {
-            Some(found) => !existed || self.record(db, found).version.max(replaced) > since,
+            Some(found) => {
+                let held = self.record(db, found).version;
+                let version = self.quiet_edits.watched_version((db.number(), key), held);
+                !existed || version.max(replaced) > since
+            }
             None => existed || lost > since || self.deletions.is_since((db.number(), key), since),
         }
+    }
+
+    /// The last change was an edit of this key that WATCH must not see. `from` is the version that the key had before.
+    pub(crate) fn note_quiet_edit(&mut self, (db, key): (StrongDb, Key<'_>), from: Version) {
+        self.quiet_edits.note((db.number(), key), (from, self.version));
     }
 
     /// Has the processor load the records of some keys. A lookup waits for memory three times, and here all keys take

@@ -1,7 +1,7 @@
 //! Random commands of each type. Their replies must be those of Redis, and their changes must do the same at a
 //! follower, be undone whole, and leave an image as it was.
 //!
-//! `QUORATE_REDIS_SERVER` names a `redis-server` of 7.2 or later, if the one on the path is older. Without one, all but
+//! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.4 or later, if the one on the path is older. Without one, all but
 //! the replies is checked.
 
 mod bits;

@@ -1,4 +1,4 @@
-//! Streams against Redis, and what Redis 8 can't judge: times, waits, and the lag after deletions.
+//! Streams against Redis, and what Redis 8 can't judge: times and waits.
 
 use std::cell::Cell;
 
@@ -100,15 +100,15 @@ fn word(name: &str, rng: &mut Rng) -> String {
     }
 }
 
-/// Drops the fields that are named, and those that only Redis 8 has, and makes all times alike.
-fn level_fields(reply: &mut Reply, dropped: &[&str]) {
+/// Drops the fields that only Redis has, and makes all times alike.
+fn level_fields(reply: &mut Reply) {
     const OTHER: &str = "radix-tree-keys radix-tree-nodes idmp-duration idmp-maxsize pids-tracked iids-tracked \
         iids-added iids-duplicates nacked-count";
     let mut kept = Vec::new();
     let mut items = std::mem::take(&mut reply.items).into_iter();
     while let Some(mut item) = items.next() {
         let is = |name: &str| item.bytes.ends_with(format!("\n{name}\r\n").as_bytes());
-        if OTHER.split(' ').chain(dropped.iter().copied()).any(is) {
+        if OTHER.split(' ').any(is) {
             items.next();
             reply.bytes.truncate(1);
         } else if is("idle") || is("inactive") {
@@ -117,7 +117,7 @@ fn level_fields(reply: &mut Reply, dropped: &[&str]) {
             if item.starts_with(":") && item.number() > Some(1 << 40) {
                 item.bytes.truncate(1);
             }
-            level_fields(&mut item, dropped);
+            level_fields(&mut item);
             kept.push(item);
         }
     }
@@ -127,9 +127,9 @@ fn level_fields(reply: &mut Reply, dropped: &[&str]) {
     reply.items = kept;
 }
 
-fn level(command: &Words, reply: &mut Reply, dropped: &[&str]) {
+fn level(command: &Words, reply: &mut Reply) {
     match &command[0][..] {
-        b"XINFO" => level_fields(reply, dropped),
+        b"XINFO" => level_fields(reply),
         b"XPENDING" if command.len() > 3 => {
             reply.items.iter_mut().for_each(|pending| drop(pending.items.remove(2)));
         }
@@ -143,14 +143,11 @@ fn level(command: &Words, reply: &mut Reply, dropped: &[&str]) {
 
 #[test]
 fn streams_are_those_of_redis() {
-    // Redis 8 counts differently once entries are gone.
-    let level = |command: &_, reply: &mut _| level(command, reply, &["entries-read", "lag"]);
     check(&Forms { name: "streams", commands: ALL, word, level, whole: WHOLE });
 }
 
 #[test]
-fn streams_that_only_grow_are_those_of_redis_with_their_lag() {
-    let level = |command: &_, reply: &mut _| level(command, reply, &[]);
+fn streams_that_only_grow_are_those_of_redis() {
     check(&Forms { name: "growing", commands: growing!(), word, level, whole: WHOLE });
 }
 
@@ -198,6 +195,8 @@ fn streams_keep_the_meaning_of_a_dollar_during_a_wait() {
     run(host, "DEL a;XADD a 4 f low;SET b text");
     assert_eq!(wait(host, read, Some(&memo)), (Err(memo.clone()), false));
     run(host, "XADD a 6 f new;XADD c 1 f first");
+    assert!(wait(host, read, Some(&memo)).0.is_ok_and(|error| error.starts_with("-WRONGTYPE")));
+    run(host, "DEL b");
     let reply = "a 6-0 f new c 1-0 f first".to_owned();
     assert_eq!(wait(host, read, Some(&memo)), (Ok(reply), false));
 }
@@ -301,6 +300,35 @@ fn streams_know_the_lag_unless_an_entry_ahead_is_deleted() {
         let info = run(host, &format!("{commands};XINFO GROUPS a"));
         assert!(info.ends_with(&format!("entries-read {read} lag {lag}")), "{commands}: {info}");
     }
+}
+
+#[test]
+fn the_lag_is_the_number_of_unread_entries_or_null() {
+    let (rng, mut known) = (&mut Rng::new(1), 0);
+    for _ in 0..200 {
+        let (host, mut top, mut history) = (&mut Host::new(4, 1), 0, String::new());
+        run(host, "XGROUP CREATE a g 0 MKSTREAM");
+        for _ in 0..25 {
+            let command = match rng.below(8) {
+                0..4 => {
+                    top += 1;
+                    format!("XADD a {top} f v")
+                }
+                4 | 5 => format!("XREADGROUP GROUP g c COUNT {} STREAMS a >", 1 + rng.below(2)),
+                6 => format!("XTRIM a MAXLEN {}", rng.below(5)),
+                _ => format!("XDEL a {}", 1 + rng.below(top + 1)),
+            };
+            history += &format!("{command};");
+            let info = run(host, &format!("{command};XINFO GROUPS a"));
+            let [.., last, _, _, _, lag] = info.split(' ').collect::<Vec<_>>()[..] else {
+                panic!("{info}")
+            };
+            let unread = run(host, &format!("XRANGE a ({last} +")).matches(" f v").count();
+            assert!(lag == "nil" || lag == unread.to_string(), "{history} {info}");
+            known += usize::from(lag != "nil");
+        }
+    }
+    assert!(known > 4000, "{known}");
 }
 
 #[test]
