@@ -141,6 +141,30 @@ fn the_events_of_all_keys_reach_one_subscriber() {
 }
 
 #[test]
+fn on_the_cluster_port_an_event_comes_only_from_the_shard_of_its_key() {
+    let mut shards = with_cluster_ports();
+    shards.add(1);
+    assert_eq!(shards.ask(0, "CONFIG SET notify-keyspace-events KE$"), "+OK");
+    let clients = [0, 1].map(|shard| {
+        let node = shards.leader(shard);
+        let client = cluster_client(&mut shards, node);
+        shards.say(client, "SUBSCRIBE __keyevent@0__:set news\r\nPSUBSCRIBE __keyspace@*");
+        client
+    });
+    for shard in 0..2 {
+        let key = shards.key_of(shard);
+        assert_eq!(shards.ask(1, &format!("SET {key} v")), "+OK");
+        let events = format!(
+            "pmessage __keyspace@* __keyspace@0__:{key} set message __keyevent@0__:set {key}"
+        );
+        assert_eq!(shards.heard(clients[shard], 100), events);
+        assert_eq!(shards.heard(clients[1 - shard], 0), "");
+    }
+    assert_eq!(shards.ask(1, "PUBLISH news a"), ":2");
+    assert_eq!(clients.map(|client| shards.heard(client, 100)), ["message news a"; 2]);
+}
+
+#[test]
 fn each_message_comes_once_whenever_the_leader_of_its_shard_dies() {
     for steps in 0..8 {
         let mut shards = Shards::new(2);

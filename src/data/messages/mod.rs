@@ -48,6 +48,14 @@ impl<'a> Message<'a> {
         Change::encode_note(MESSAGE_NOTE, &parts, changes);
     }
 
+    /// Whether the message is on a channel of keyspace events.
+    #[must_use]
+    pub fn is_keyspace_event(&self) -> bool {
+        self.topic == Topic::Channel
+            && (self.channel.starts_with(b"__keyspace@")
+                || self.channel.starts_with(b"__keyevent@"))
+    }
+
     /// None if the note is of another kind.
     #[inline]
     #[must_use]

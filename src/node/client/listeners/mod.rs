@@ -218,7 +218,7 @@ impl Listeners {
                 }
                 Item::Heard(number) => {
                     let counts = &mut strong.subscriptions;
-                    self.subscribers.deliver(now, (me, &messages), counts, table);
+                    self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.retain(|_| flawed(Flaw::DeliversTwice));
                     self.subscribers.confirm(number, table);
                 }
@@ -230,7 +230,7 @@ impl Listeners {
                 }
                 Item::Subscribes(link, name) => {
                     let counts = &mut strong.subscriptions;
-                    self.subscribers.deliver(now, (me, &messages), counts, table);
+                    self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.clear();
                     let counts = &mut strong.subscriptions;
                     self.subscribers.carry_out((link, name), (me, until), counts, table);
@@ -241,10 +241,10 @@ impl Listeners {
         if flawed(Flaw::DeliversByChannel) {
             messages.sort_by_key(|message| message.channel);
         }
-        self.subscribers.deliver(now, (me, &messages), &mut strong.subscriptions, table);
+        self.subscribers.deliver(now, (me, me), &messages, &mut strong.subscriptions, table);
         if let Some(Feeds { merge, me, .. }) = feeds.filter(|feeds| feeds.merge.is_on()) {
             merge.on_reached(*me, strong.applied().index);
-            self.subscribers.hand_out_merged((now, until), merge, strong, table);
+            self.subscribers.hand_out_merged((now, until), (*me, merge), strong, table);
         }
     }
 

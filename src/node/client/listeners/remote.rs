@@ -56,7 +56,7 @@ impl Subscribers {
     pub(super) fn hand_out_merged(
         &mut self,
         (now, until): (Now, Instant),
-        merge: &mut Merge,
+        (me, merge): (ShardId, &mut Merge),
         strong: &mut Engine,
         table: &mut Connections,
     ) {
@@ -67,7 +67,7 @@ impl Subscribers {
                 }
                 Next::Confirm(number) => self.confirm(number, table),
                 Next::Deliver(shard, notes) => {
-                    self.hand_out_notes((now, until), (shard, &notes), strong, table)
+                    self.hand_out_notes((now, until), (shard, me), &notes, strong, table)
                 }
             }
         }
@@ -76,7 +76,8 @@ impl Subscribers {
     fn hand_out_notes(
         &mut self,
         (now, until): (Now, Instant),
-        (shard, notes): (ShardId, &[u8]),
+        (shard, me): (ShardId, ShardId),
+        notes: &[u8],
         strong: &mut Engine,
         table: &mut Connections,
     ) {
@@ -86,7 +87,7 @@ impl Subscribers {
                 messages.push(message);
                 continue;
             }
-            self.deliver(now, (shard, &messages), &mut strong.subscriptions, table);
+            self.deliver(now, (shard, me), &messages, &mut strong.subscriptions, table);
             messages.clear();
             if let Some(released) = Released::decode(note) {
                 self.on_released(shard, released);
@@ -98,7 +99,7 @@ impl Subscribers {
                 strong.on_late_subscriptions();
             }
         }
-        self.deliver(now, (shard, &messages), &mut strong.subscriptions, table);
+        self.deliver(now, (shard, me), &messages, &mut strong.subscriptions, table);
     }
 }
 

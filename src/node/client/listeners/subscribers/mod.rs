@@ -363,11 +363,15 @@ impl Subscribers {
 
 /// Messages, and the end of subscribers that would miss some.
 impl Subscribers {
-    /// They are from the log of this shard.
+    /// The messages are from the log of `shard`, and this node is in the shard `me`.
+    ///
+    /// Clients of the cluster port get only the keyspace events of this node's shard. They subscribe at every master,
+    /// because in Redis Cluster an event stays at its node.
     pub(super) fn deliver(
         &mut self,
         now: Now,
-        (shard, messages): (ShardId, &[Message<'_>]),
+        (shard, me): (ShardId, ShardId),
+        messages: &[Message<'_>],
         counts: &mut Subscriptions,
         table: &mut Connections,
     ) {
@@ -377,6 +381,7 @@ impl Subscribers {
         let has_patterns = !self.receivers.of(Topic::Pattern).is_empty();
         for run in messages.chunk_by(|a, b| !has_patterns && is_alike(a, b)) {
             let (Message { topic, channel, .. }, mut failed) = (run[0], Vec::new());
+            let is_foreign_event = shard != me && run[0].is_keyspace_event();
             let direct = self.receivers.of(topic).get(channel).map(|links| (None, links));
             let by_pattern = self.receivers.patterns_for((topic, channel));
             let by_pattern = by_pattern.filter_map(|(pattern, links, fit)| {
@@ -388,6 +393,11 @@ impl Subscribers {
                     run.iter().for_each(|message| push::message(pattern, message, to));
                 });
                 for link in links {
+                    if is_foreign_event
+                        && table.get(*link).is_some_and(|to| to.connection.speaks_cluster())
+                    {
+                        continue;
+                    }
                     table.push(*link, |to| {
                         let bytes = copied.in_style(to.push_style());
                         let Some(Announced { names, held: Some(held) }) =
