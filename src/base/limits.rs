@@ -59,6 +59,10 @@ pub struct Limits {
     /// How long a client whose requests wait may neither read nor send anything, before it is
     /// disconnected.
     pub output_stall: Millis,
+    /// Unread replies at which a client is closed: the class `normal` of `client-output-buffer-limit`.
+    pub unread_replies: OutputLimit,
+    /// Unread messages and invalidations at which a client is closed: the class `pubsub` of that setting.
+    pub unread_messages: OutputLimit,
     /// Bytes in the buffers of all clients. Many clients send all their requests before they read.
     /// So the node goes on reading from a client that does not read, while that takes a small part
     /// of what is free. If the limit is reached all the same, the client with the largest buffers
@@ -108,6 +112,20 @@ pub struct Limits {
     pub entries_kept_for_snapshot: u64,
 }
 
+/// How many bytes a client may leave unread, as in Redis. Zero bytes stand for no limit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct OutputLimit {
+    /// A client with more is closed at once.
+    pub hard: usize,
+    /// A client with more is closed when that has lasted for `soft_seconds`.
+    pub soft: usize,
+    pub soft_seconds: u32,
+}
+
+impl OutputLimit {
+    pub const NONE: Self = Self { hard: 0, soft: 0, soft_seconds: 0 };
+}
+
 impl Limits {
     /// The highest value that `request_size_max` can be given. Positions within a request have 32 bits.
     pub const REQUEST_SIZE_CEILING: usize = 1 << 30;
@@ -122,6 +140,8 @@ impl Limits {
         reply_size_max: RequestLimits::DEFAULT.reply_size_max,
         request_skipped_max: Self::REQUEST_SIZE_CEILING + STRONG_VALUE_SIZE_MAX,
         output_pause: 1024 * 1024,
+        unread_replies: OutputLimit::NONE,
+        unread_messages: OutputLimit { hard: 32 * 1024 * 1024, ..OutputLimit::NONE },
         held_max: 0,
         requests_open_max: 1024,
         scripts_max: 1024,

@@ -92,8 +92,7 @@ impl Demo {
             let (second, third) = (add(self.sentinel_port)?, add(self.cluster_port)?);
             sentinels.push(second);
             clusters.push(third);
-            let sentinel =
-                Some(SentinelOptions { port: second, name: DEFAULT_NAME.into(), advertise: None });
+            let sentinel = Some(SentinelOptions::new(second, DEFAULT_NAME));
             let cluster = Some(ClusterOptions { port: third, advertise: None });
             let port = listeners.port();
             let members = config.into_members(port);

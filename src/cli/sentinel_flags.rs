@@ -25,6 +25,16 @@ pub(super) struct SentinelFlags {
     /// Send clients to this address of this node [default: the one that it has in the cluster]
     #[arg(long, value_name = "HOST[:PORT]", requires = "sentinel_port")]
     sentinel_advertise: Option<String>,
+
+    /// Tell clients that this node's sentinel has this port, such as a published one [default: the sentinel port]
+    #[arg(long, value_name = "PORT", requires = "sentinel_port")]
+    #[arg(value_parser = clap::value_parser!(u16).range(1..))]
+    sentinel_announce_port: Option<u16>,
+
+    /// List the followers as replicas, and report role:slave while this node follows, for clients that read from
+    /// replicas; set it at all nodes
+    #[arg(long, requires = "sentinel_port")]
+    sentinel_replicas: bool,
 }
 
 impl SentinelFlags {
@@ -44,7 +54,13 @@ impl SentinelFlags {
         let advertise = self.sentinel_advertise.as_ref().map(parse).transpose();
         let advertise = advertise
             .map_err(|error| Failure::Refused(format!("--sentinel-advertise: {error}")))?;
-        Ok(Some(SentinelOptions { port: own, name: self.sentinel_name.as_str().into(), advertise }))
+        Ok(Some(SentinelOptions {
+            port: own,
+            name: self.sentinel_name.as_str().into(),
+            advertise,
+            announced_port: self.sentinel_announce_port,
+            lists_replicas: self.sentinel_replicas,
+        }))
     }
 }
 

@@ -21,6 +21,7 @@ pub(crate) enum Mode {
 /// What a member offers to the clients of one mode.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Door {
+    /// The port that others are told. Behind NAT the member may listen on another one.
     pub(crate) port: u16,
     /// Where these clients are sent, unless the member's own address tells that.
     pub(crate) advertise: Option<MemberAddress>,
@@ -37,18 +38,22 @@ impl Door {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Directory {
-    own: BTreeMap<Mode, Door>,
+    /// Each with the port on which this node listens.
+    own: BTreeMap<Mode, (u16, Door)>,
+    /// Whether followers are replicas for the clients of the main port and the sentinel port.
+    pub(crate) followers_are_replicas: bool,
     /// Each with the incarnation that has told it.
     peers: BTreeMap<(NodeId, Mode), (u64, Door)>,
 }
 
 impl Directory {
-    pub(crate) fn set_own(&mut self, mode: Mode, door: Door) {
-        self.own.insert(mode, door);
+    pub(crate) fn set_own(&mut self, mode: Mode, listens_on: u16, door: Door) {
+        self.own.insert(mode, (listens_on, door));
     }
 
+    /// The port on which this node listens for these clients.
     pub(crate) fn own_port(&self, mode: Mode) -> Option<u16> {
-        self.own.get(&mode).map(|door| door.port)
+        self.own.get(&mode).map(|(port, _)| *port)
     }
 
     /// Says how clients reach this incarnation of the node, as far as a peer of this version understands it.
@@ -58,7 +63,7 @@ impl Directory {
         version: u16,
         mut say: impl FnMut(&Frame<'_>),
     ) {
-        for (mode, Door { port, advertise }) in &self.own {
+        for (mode, (_, Door { port, advertise })) in &self.own {
             let address = advertise.as_ref().map(ToString::to_string).unwrap_or_default();
             let (port, address) = (*port, address.as_bytes());
             let (since, frame) = match mode {
@@ -91,7 +96,7 @@ impl Directory {
     /// None if the member has no such port, or has not told it.
     pub(crate) fn door(&self, member: NodeId, mode: Mode, members: &Members) -> Option<&Door> {
         if member == members.me() {
-            return self.own.get(&mode);
+            return self.own.get(&mode).map(|(_, door)| door);
         }
         self.peers.get(&(member, mode)).map(|(_, door)| door)
     }

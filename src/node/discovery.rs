@@ -21,8 +21,10 @@ use base::{
 impl Node {
     /// Turns the sentinel port on. This comes before the first link.
     pub fn set_sentinel(&mut self, options: SentinelOptions) {
-        let SentinelOptions { port, name, advertise } = options;
-        self.directory.set_own(Mode::Sentinel, Door { port, advertise });
+        let SentinelOptions { port, name, advertise, announced_port, lists_replicas } = options;
+        let door = Door { port: announced_port.unwrap_or(port), advertise };
+        self.directory.set_own(Mode::Sentinel, port, door);
+        self.directory.followers_are_replicas = lists_replicas;
         let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
         self.sentinel = Some(Box::new(sentinel));
     }
@@ -74,16 +76,20 @@ impl Node {
 impl Node {
     /// Turns the cluster port on. This comes before the first link.
     pub fn set_cluster_port(&mut self, ClusterOptions { port, advertise }: ClusterOptions) {
-        self.directory.set_own(Mode::Cluster, Door { port, advertise });
+        self.directory.set_own(Mode::Cluster, port, Door { port, advertise });
         self.cluster_port = Some(Box::new(ClusterPort::new(self.members.me(), &self.setup.timing)));
     }
 
     /// Answers the questions about the topology. A node that is cut off closes the port's clients, so that they ask
     /// another one.
     pub(crate) fn run_cluster_port(&mut self, now: Now) {
-        let outlook = self.outlook(now);
+        let (outlook, is_elected) = (self.outlook(now), self.raft().leads().is_some());
         let Some(port) = &mut self.cluster_port else { return };
-        if port.look(now.mono, outlook, &self.members) {
+        let is_cut_off = port.look(now.mono, outlook, &self.members);
+        if port.poll_replica_ended(is_elected, &self.members, &self.directory) {
+            self.clients.table.stop_replica_reads();
+        }
+        if is_cut_off {
             self.clients.close_those_of_leader(Connection::speaks_cluster);
         }
         let due = port.take_due();

@@ -61,6 +61,23 @@ pub struct SentinelOptions {
     pub name: Box<str>,
     /// Where clients reach this node, unless that is where the members do.
     pub advertise: Option<MemberAddress>,
+    /// The port at which clients reach the sentinel, unless that is `port`.
+    pub announced_port: Option<u16>,
+    /// Whether followers are listed as replicas, and say on their main port that they are.
+    pub lists_replicas: bool,
+}
+
+impl SentinelOptions {
+    #[must_use]
+    pub fn new(port: u16, name: &str) -> Self {
+        Self {
+            port,
+            name: name.into(),
+            advertise: None,
+            announced_port: None,
+            lists_replicas: false,
+        }
+    }
 }
 
 /// The port at which a node answers as one of Redis Cluster does.

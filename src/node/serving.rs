@@ -14,7 +14,7 @@ use crate::{
         state::Client,
     },
     cluster::Asked,
-    conn::{Ticket, Wait},
+    conn::{Role, Ticket, Wait},
     ctx::Ctx,
     directory::Mode,
     peers::hangup::Hangup,
@@ -526,7 +526,8 @@ impl Node {
             clients: self.clients.census(&self.strong),
             listeners: &self.clients.listeners,
             scripts: self.clients.scripts.len(),
-            role: None,
+            role: Role::Master,
+            speaks_cluster: false,
             shards: self.shards.as_deref(),
             in_progress: self.under_way(),
         }

@@ -351,8 +351,7 @@ mod tests {
         let registry = poll.registry().try_clone().expect("it can be shared");
         let mut sockets = Sockets::new(registry, &Members::single(port), &stopper, encryption);
         let loading = Loading::begin(Clock::start());
-        let sentinel =
-            Some(node::SentinelOptions { port: further[0], name: "jobs".into(), advertise: None });
+        let sentinel = Some(node::SentinelOptions::new(further[0], "jobs"));
         let cluster = Some(node::ClusterOptions { port: further[1], advertise: None });
         let early_clients = EarlyClients {
             poll: &mut poll,

@@ -140,13 +140,44 @@ fn a_node_that_is_cut_off_sends_its_cluster_clients_to_the_others() {
     three.isolate(0);
     three.cluster.advance(Millis(3000));
     assert!(three.cluster.is_closed(client) && !three.cluster.is_closed(plain));
-    for request in ["CLUSTER SLOTS", "HELLO 3"] {
-        assert!(ask(&mut three, 0, request).starts_with("-NOREPLICAS "), "{request}");
+    for request in ["CLUSTER SLOTS", "CLUSTER NODES", "HELLO 3"] {
+        assert!(ask(&mut three, 0, request).starts_with("-CLUSTERDOWN "), "{request}");
     }
     assert!(three.ask(0, "HELLO").contains("mode standalone"));
     assert!(ask(&mut three, 0, "CLUSTER INFO").starts_with("cluster_state:fail"));
     let others = listed(&ask(&mut three, 1, "CLUSTER SLOTS"));
     assert!(others.len() == 2 && !others.contains(&three.nodes[0]), "{others:?}");
+}
+
+#[test]
+fn a_refusal_is_clusterdown_on_the_cluster_port_only() {
+    let mut three = start();
+    let own_errors = "SET k \"-NOREPLICAS a\"\r\nGET k\r\nEVAL \"return {err='NOREPLICAS b'}\" 1 k";
+    assert_eq!(ask(&mut three, 1, own_errors), "+OK -NOREPLICAS a -NOREPLICAS b");
+    // A node that has never had a leader keeps its clients.
+    three.isolate(1);
+    three.restart(1);
+    turn_on(&mut three.cluster, three.nodes[1], None);
+    three.cluster.advance(Millis(3000));
+    let requests = [
+        "GET a\r\nSET a 1",
+        "EVAL \"return 1\" 1 a",
+        "WATCH a",
+        "MULTI\r\nSET a 1\r\nEXEC",
+        "SELECT 1\r\nSET a 1",
+        "SUBSCRIBE news",
+    ];
+    for request in requests {
+        let clients = [connect(&mut three, 1), three.cluster.connect(three.nodes[1])];
+        let [here, there] =
+            clients.map(|client| three.say(client, request) + &three.heard(client, 3000));
+        assert!(
+            here.contains("-CLUSTERDOWN ") && !here.contains("NOREPLICAS"),
+            "{request}: {here}"
+        );
+        assert!(there.contains('-') && !there.contains("CLUSTERDOWN"), "{request}: {there}");
+    }
+    assert!(three.ask(1, "INFO errorstats").contains("errorstat_NOREPLICAS"));
 }
 
 #[test]
@@ -160,4 +191,58 @@ fn a_member_is_listed_as_its_present_run_says() {
     turn_on(&mut three.cluster, three.nodes[2], Some("outside.example:7"));
     three.cluster.advance(Millis(3000));
     assert!(ask(&mut three, 0, "CLUSTER SLOTS").contains(&format!("outside.example :7 {id}")));
+}
+
+#[test]
+fn a_follower_that_is_cut_off_claims_no_slots_and_answers_no_reads() {
+    for node in 1..3 {
+        let mut three = start();
+        assert_eq!(three.ask(0, "SET a old"), "+OK");
+        let [reader, idle] = [node; 2].map(|node| connect(&mut three, node));
+        assert_eq!(three.say(idle, "READONLY"), "+OK");
+        three.cluster.advance(Millis(100));
+        three.isolate(node);
+        assert_eq!(three.say(reader, "READONLY\r\nGET a"), "+OK old", "a replica reads its copy");
+        three.cluster.advance(Millis(3000));
+        assert!(three.cluster.is_closed(reader));
+        assert_eq!(three.say(idle, "GET a"), "");
+        assert_eq!(ask(&mut three, node, "READONLY\r\nGET a"), "+OK");
+        assert!(ask(&mut three, node, "CLUSTER NODES").starts_with("-CLUSTERDOWN "));
+        assert!(ask(&mut three, node, "ROLE").starts_with("slave "));
+        assert!(ask(&mut three, node, "INFO replication").contains("master_link_status:down"));
+    }
+}
+
+/// Cuts the node of a client off, and has another node overwrite the key. Returns what the client reads then.
+fn read_after_overwrite(three: &mut Three, node: usize, client: usize) -> String {
+    three.isolate(node);
+    let writer = three.cluster.connect(three.nodes[(node + 1) % 3]);
+    three.say(writer, "SET a new");
+    three.say(client, "GET a") + &three.heard(client, 3000)
+}
+
+#[test]
+fn readonly_has_no_effect_for_a_client_that_takes_the_node_for_the_master() {
+    // It was sent to the leader, or a write follows it.
+    for (node, opening) in [(0, "SET a old\r\nREADONLY"), (1, "READONLY\r\nSET a old")] {
+        let mut three = start();
+        let client = connect(&mut three, node);
+        assert_eq!(three.say(client, opening), "+OK +OK");
+        assert_eq!(read_after_overwrite(&mut three, node, client), "");
+        assert!(three.cluster.is_closed(client));
+    }
+}
+
+#[test]
+fn readonly_ends_for_good_when_the_replica_is_elected() {
+    let mut three = start();
+    assert_eq!(three.ask(0, "SET a old"), "+OK");
+    let client = connect(&mut three, 1);
+    assert_eq!(three.say(client, "READONLY"), "+OK");
+    for node in [1, 0] {
+        assert_eq!(ask(&mut three, node, "CLUSTER FAILOVER"), "+OK");
+        three.cluster.advance(Millis(1000));
+        assert_eq!(three.cluster.leader(), Some(three.nodes[node]));
+    }
+    assert_eq!(read_after_overwrite(&mut three, 1, client), "");
 }

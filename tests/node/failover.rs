@@ -15,7 +15,7 @@ fn start() -> Three {
     for node in 0..3 {
         turn_on(&mut cluster, node, None);
         let port = (SENTINEL_PORT + node) as u16;
-        let options = SentinelOptions { port, name: "mymaster".into(), advertise: None };
+        let options = SentinelOptions::new(port, "mymaster");
         cluster.drive(node).expect("it is up").0.set_sentinel(options);
     }
     Three::of(cluster)

@@ -273,3 +273,70 @@ fn under_faults_a_subscriber_gets_every_message_once_and_in_order_or_is_closed()
     }
     assert!(lasted > 50 && closed > 50, "{lasted} lasted and {closed} were closed");
 }
+
+/// Publishes so many messages of a MiB.
+fn publish_large(three: &mut Three, count: usize) {
+    let script = "EVAL \"redis.call('publish', 'news', string.rep('x', 2^20))\" 0";
+    (0..count).for_each(|_| assert_eq!(three.ask(0, script), "$-1"));
+}
+
+#[test]
+fn the_limit_of_a_subscriber_that_does_not_read_can_be_raised() {
+    let mut three = Three::new();
+    let clients = [0, 1].map(|node| subscriber(&mut three, node));
+    clients.iter().for_each(|client| three.cluster.set_room(*client, 0));
+    assert_eq!(three.ask(1, "CONFIG SET client-output-buffer-limit \"pubsub 36mb 0 0\""), "+OK");
+    publish_large(&mut three, 34);
+    assert_eq!(three.ask(0, "PUBSUB NUMSUB news"), "news :1");
+    let closed = |three: &mut Three, node| {
+        three.ask(node, "INFO stats").contains("client_output_buffer_limit_disconnections:1 ")
+    };
+    assert!(closed(&mut three, 0) && !closed(&mut three, 1));
+    publish_large(&mut three, 4);
+    assert!(closed(&mut three, 1));
+}
+
+#[test]
+fn a_subscriber_is_closed_only_if_it_stays_above_the_soft_limit() {
+    let mut three = Three::new();
+    assert_eq!(three.ask(0, "CONFIG SET client-output-buffer-limit \"pubsub 0 1mb 5\""), "+OK");
+    let [stuck, slow] = [0, 0].map(|node| subscriber(&mut three, node));
+    [stuck, slow].into_iter().for_each(|client| three.cluster.set_room(client, 0));
+    publish_large(&mut three, 3);
+    three.cluster.advance(Millis(4000));
+    assert_eq!(three.ask(0, "PUBSUB NUMSUB news"), "news :2");
+    three.cluster.set_room(slow, usize::MAX);
+    three.cluster.advance(Millis(2000));
+    assert_eq!(three.ask(0, "PUBSUB NUMSUB news"), "news :1");
+    assert!(!three.cluster.is_closed(slow));
+}
+
+#[test]
+fn output_limits_are_set_by_class_and_the_normal_one_limits_replies() {
+    let mut three = Three::new();
+    let set = |three: &mut Three, value| {
+        three.ask(0, &format!("CONFIG SET client-output-buffer-limit \"{value}\""))
+    };
+    assert_eq!(set(&mut three, "NORMAL 2mb 0 0 replica 1 2 3"), "+OK");
+    let wrong = [
+        ("", "Wrong number"),
+        ("pubsub 1 2", "Wrong number"),
+        ("pubsub 1 2 3 master 1 2 3", "Invalid client class"),
+        ("pubsub 1x 2 3", "Error in hard, soft"),
+        ("pubsub 1 2 -3", "Error in hard, soft"),
+    ];
+    wrong
+        .into_iter()
+        .for_each(|(value, error)| assert!(set(&mut three, value).contains(error), "{value}"));
+    assert_eq!(
+        three.ask(0, "CONFIG GET client-output-buffer-limit"),
+        "client-output-buffer-limit normal 2097152 0 0 slave 1 2 3 pubsub 33554432 0 0"
+    );
+    for (size, closed) in [(1_500_000, 0), (3_000_000, 1)] {
+        let client = three.client(0, &format!("SETRANGE k {} x", size - 1), &format!(":{size}"));
+        three.cluster.set_room(client, 0);
+        three.say(client, "GET k");
+        let count = format!("client_output_buffer_limit_disconnections:{closed} ");
+        assert!(three.ask(0, "INFO stats").contains(&count), "{size}");
+    }
+}

@@ -7,18 +7,30 @@ use node::SentinelOptions;
 use super::three::Three;
 
 const ADDRESS: &str = "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster";
+const UNKNOWN: &str =
+    "-IDONTKNOW this node reaches no leader, and can't name one that serves; ask another sentinel";
 const FIRST_PORT: usize = 26379;
 
 fn turn_on(cluster: &mut Cluster, node: usize, advertise: Option<&str>) {
     let advertise = advertise.map(|text| MemberAddress::parse(text).expect("valid"));
-    let options =
-        SentinelOptions { port: (FIRST_PORT + node) as u16, name: "mymaster".into(), advertise };
-    cluster.drive(node).expect("it is up").0.set_sentinel(options);
+    cluster
+        .drive(node)
+        .expect("it is up")
+        .0
+        .set_sentinel(SentinelOptions { advertise, ..options(node) });
+}
+
+fn options(node: usize) -> SentinelOptions {
+    SentinelOptions::new((FIRST_PORT + node) as u16, "mymaster")
 }
 
 fn start() -> Three {
+    start_with(options)
+}
+
+fn start_with(options: impl Fn(usize) -> SentinelOptions) -> Three {
     let mut cluster = Cluster::new(Setup::default());
-    (0..3).for_each(|node| turn_on(&mut cluster, node, None));
+    (0..3).for_each(|node| cluster.drive(node).expect("it is up").0.set_sentinel(options(node)));
     Three::of(cluster)
 }
 
@@ -93,7 +105,7 @@ fn a_node_that_is_cut_off_never_names_itself_after_it_has_noticed() {
         three.isolate(node);
         let mut answers: Vec<String> = (0..300).map(|_| three.say(client, ADDRESS)).collect();
         answers.dedup();
-        assert_eq!(answers, [&first, "*-1"]);
+        assert_eq!(answers, [&first, UNKNOWN]);
         assert!(three.heard(listener, 0).contains(&format!("+sdown master mymaster {first}")));
         three.cluster.heal();
         three.cluster.advance(Millis(3000));
@@ -148,7 +160,7 @@ fn a_node_that_has_never_had_a_leader_keeps_its_clients() {
     let client = three.wait(1, "GET a");
     assert!(three.heard(client, 5000).starts_with('-'));
     assert!(!three.cluster.is_closed(client));
-    assert_eq!(ask(&mut three, 1, ADDRESS), "*-1");
+    assert_eq!(ask(&mut three, 1, &format!("PING\r\n{ADDRESS}")), format!("+PONG {UNKNOWN}"));
 }
 
 #[test]
@@ -182,4 +194,87 @@ fn the_port_needs_no_login_and_leaves_most_places_to_clients() {
     assert_eq!(three.say(clients[49], ADDRESS), leader(&three));
     assert_eq!(clients.iter().filter(|client| !three.cluster.is_closed(**client)).count(), 10);
     assert_eq!(three.ask(0, "AUTH sesame\r\nPING"), "+OK +PONG");
+}
+
+#[test]
+fn a_restarted_sentinel_announces_its_first_leader() {
+    let mut three = start();
+    three.isolate(1);
+    three.restart(1);
+    turn_on(&mut three.cluster, three.nodes[1], None);
+    let listener = subscribe(&mut three, 1, "+switch-master");
+    three.cluster.heal();
+    let (heard, own) = (three.heard(listener, 3000), address(three.nodes[1]));
+    assert_eq!(heard, format!("message +switch-master mymaster {own} {}", leader(&three)));
+}
+
+#[test]
+fn sentinels_are_listed_with_their_published_ports() {
+    let published =
+        |node| SentinelOptions { announced_port: Some(31_000 + node as u16), ..options(node) };
+    let mut three = start_with(published);
+    let ([own, second, third], listener) = (three.nodes, subscribe(&mut three, 0, "+sdown"));
+    let listed = ask(&mut three, 0, "SENTINEL SENTINELS mymaster");
+    assert!(
+        [second, third].iter().all(|node| listed.contains(&format!("port {} ", 31_000 + node))),
+        "{listed}"
+    );
+    assert!(ask(&mut three, 0, "INFO").contains(&format!("tcp_port:{} ", FIRST_PORT + own)));
+    three.cluster.crash(second);
+    assert!(three.heard(listener, 1000).contains(&format!(" 127.0.0.1 {} @ ", 31_000 + second)));
+}
+
+/// What ROLE, INFO and HELLO say on the main port.
+fn roles(three: &mut Three, node: usize) -> String {
+    let after = |text: String, name: &str| {
+        text.split_once(name)
+            .and_then(|(_, rest)| rest.split(' ').next())
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let (info, hello) = (three.ask(node, "INFO replication"), three.ask(node, "HELLO"));
+    format!(
+        "{} {} {}",
+        after(three.ask(node, "ROLE"), ""),
+        after(info, "role:"),
+        after(hello, "role ")
+    )
+}
+
+const MASTER: &str = "master master master";
+const REPLICA: &str = "slave slave replica";
+
+#[test]
+fn a_node_is_no_master_while_it_is_cut_off() {
+    for node in 0..2 {
+        let mut three = Three::new();
+        assert_eq!(roles(&mut three, node), MASTER);
+        three.isolate(node);
+        for _ in 0..50 {
+            assert_eq!(roles(&mut three, 2), MASTER, "also during the election");
+        }
+        assert_eq!(roles(&mut three, node), REPLICA);
+        assert!(three.ask(node, "INFO replication").contains("master_link_status:down"));
+        three.restart(node);
+        three.cluster.advance(Millis(3000));
+        assert_eq!(roles(&mut three, node), REPLICA);
+        three.cluster.heal();
+        three.cluster.advance(Millis(3000));
+        assert_eq!(roles(&mut three, node), MASTER);
+    }
+}
+
+#[test]
+fn the_listed_replicas_say_that_they_are_and_serve() {
+    let mut three = start_with(|node| SentinelOptions { lists_replicas: true, ..options(node) });
+    let listed = ask(&mut three, 1, "SENTINEL REPLICAS mymaster");
+    for node in 0..3 {
+        let is_listed =
+            listed.contains(&format!("ip 127.0.0.1 port {} ", 9000 + three.nodes[node]));
+        let expected = if node == 0 { (false, MASTER) } else { (true, REPLICA) };
+        assert_eq!((is_listed, &*roles(&mut three, node)), expected);
+        assert_eq!(three.ask(node, "INCR a"), format!(":{}", node + 1));
+    }
+    let master = format!("slave 127.0.0.1 :{} connected :0", 9000 + three.nodes[0]);
+    assert_eq!(three.ask(1, "ROLE"), master);
 }

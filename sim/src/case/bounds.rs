@@ -2,7 +2,7 @@
 //! files; these mirror them, and the compiler checks that no field is missing.
 
 use base::{
-    limits::{Limits, Timing},
+    limits::{Limits, OutputLimit, Timing},
     time::Millis,
 };
 use serde::{Deserialize, Serialize};
@@ -46,6 +46,11 @@ pub(super) struct LimitsShape {
     requests_size_max: usize,
     #[serde(with = "MillisShape")]
     output_stall: Millis,
+    /// Not varied by cases, nor is the next one.
+    #[serde(skip)]
+    unread_replies: OutputLimit,
+    #[serde(skip)]
+    unread_messages: OutputLimit,
     buffers_total: usize,
     clients_max: usize,
     outbox_size_max: usize,

@@ -21,7 +21,8 @@ const SCRIPT: &str = "local\treplies,words={},{}\t\
     end\t\
     return\treplies";
 /// Errors after which a request has had no effect.
-const REFUSALS: [&str; 6] = ["EXECABORT", "LOADING", "MOVED", "NOREPLICAS", "NOSCRIPT", "OOM"];
+const REFUSALS: [&str; 7] =
+    ["CLUSTERDOWN", "EXECABORT", "LOADING", "MOVED", "NOREPLICAS", "NOSCRIPT", "OOM"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {

@@ -32,6 +32,9 @@ const ERROR_CODES: [&str; 23] = [
     "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN",
     "UNBLOCKED", "WRONGPASS", "WRONGTYPE",
 ];
+/// The same for errors of the cluster port and the sentinel port. None of them stands where a value could in plain
+/// text, so a value may begin with these words.
+const DISCOVERY_CODES: [&str; 4] = ["CLUSTERDOWN", "IDONTKNOW", "MOVED", "NOQUORUM"];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
@@ -181,8 +184,7 @@ impl<'a> ReplyWriter<'a> {
         let written = write!(OneLine(out), "{error}");
         debug_assert!(written.is_ok(), "writing to memory does not fail");
         debug_assert!(
-            out.get(start..)
-                .is_some_and(|line| starts_with_code(line) || line.starts_with(b"MOVED ")),
+            out.get(start..).and_then(code_in_resp).is_some(),
             "an error starts with a code"
         );
         match self.style {
@@ -362,20 +364,19 @@ fn is_printable(value: &[u8]) -> bool {
 #[inline]
 pub fn error_code(reply: &[u8], style: Style) -> Option<&'static str> {
     match style {
-        Style::Plain => code_at_start(reply),
+        Style::Plain => code_at_start(&ERROR_CODES, reply),
         Style::Resp | Style::Resp3 => code_in_resp(reply.strip_prefix(b"-")?),
     }
 }
 
-/// MOVED is never said in plain text, so a value may begin with it there.
 #[cold]
 fn code_in_resp(line: &[u8]) -> Option<&'static str> {
-    code_at_start(line).or_else(|| line.starts_with(b"MOVED ").then_some("MOVED"))
+    code_at_start(&ERROR_CODES, line).or_else(|| code_at_start(&DISCOVERY_CODES, line))
 }
 
 #[cold]
-fn code_at_start(line: &[u8]) -> Option<&'static str> {
-    ERROR_CODES.into_iter().find(|code| {
+fn code_at_start(codes: &[&'static str], line: &[u8]) -> Option<&'static str> {
+    codes.iter().copied().find(|code| {
         let rest = line.strip_prefix(code.as_bytes());
         rest.is_some_and(|rest| matches!(rest.first(), None | Some(b' ' | b'\n' | b'\r')))
     })

@@ -10,7 +10,7 @@ use data::command::{
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
 /// The flag, its name for CONFIG, the name of its value, and its help.
-pub(super) const PARAMETERS: [[&str; 4]; 15] = [
+pub(super) const PARAMETERS: [[&str; 4]; 16] = [
     [
         "max-memory",
         "maxmemory",
@@ -35,6 +35,12 @@ pub(super) const PARAMETERS: [[&str; 4]; 15] = [
         "maxmemory-clients",
         "SIZE",
         "Close the largest client when the buffers of all take more, like 1gb, or 10% of max-memory; 0 is up to 3gb",
+    ],
+    [
+        "client-output-buffer-limit",
+        "client-output-buffer-limit",
+        "LIMITS",
+        "Close a client that leaves more unread, like 'pubsub 256mb 64mb 60': at once, or after so many seconds",
     ],
     [
         "proto-max-bulk-len",

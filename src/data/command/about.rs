@@ -12,12 +12,12 @@ use base::proto::{Args, reply::ReplyWriter};
 /// The version of Redis whose commands these are.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// `role` is what the node is for a client of its cluster port.
+/// Answers HELLO. `mode` and `role` are in the words of Redis.
 pub fn hello(
     version: i64,
     id: i64,
     says_redis: bool,
-    role: Option<&str>,
+    (mode, role): (&str, &str),
     reply: &mut ReplyWriter<'_>,
 ) {
     reply.map(7);
@@ -30,9 +30,9 @@ pub fn hello(
     reply.bulk(b"id");
     reply.integer(id);
     reply.bulk(b"mode");
-    reply.bulk(if role.is_some() { b"cluster" } else { b"standalone" });
+    reply.bulk(mode.as_bytes());
     reply.bulk(b"role");
-    reply.bulk(role.unwrap_or("master").as_bytes());
+    reply.bulk(role.as_bytes());
     reply.bulk(b"modules");
     reply.array(0);
 }

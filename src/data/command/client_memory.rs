@@ -1,13 +1,21 @@
-//! The value of `maxmemory-clients`: the limit on the buffers of all clients.
+//! The values of `maxmemory-clients` and `client-output-buffer-limit`: the limits on the buffers of all clients, and
+//! on those of one.
 
 use std::fmt;
 
 use super::tuning::{self, Reason};
-use base::proto::integer;
+use base::{
+    limits::{Limits, OutputLimit},
+    proto::integer,
+};
 
 /// A lower limit counts as this one, as in Redis, so that a client can still connect and raise it.
 const LIMIT_MIN: usize = 128 * 1024;
 const NOT_A_SHARE: &str = "argument must be a memory or percent value";
+const WRONG_COUNT: &str = "Wrong number of arguments in buffer limit configuration.";
+const WRONG_CLASS: &str = "Invalid client class specified in buffer limit configuration.";
+const WRONG_LIMIT: &str =
+    "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
 
 /// Zero stands for the node's default limit. In Redis it stands for no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,5 +51,55 @@ impl fmt::Display for ClientMemory {
             Self::Bytes(bytes) => write!(f, "{bytes}"),
             Self::Percent(percent) => write!(f, "{percent}%"),
         }
+    }
+}
+
+/// The value of `client-output-buffer-limit`, by Redis' classes of clients.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OutputLimits {
+    pub(super) normal: OutputLimit,
+    pub(super) pubsub: OutputLimit,
+    /// Only shown again, because members are no clients.
+    replica: OutputLimit,
+}
+
+impl OutputLimits {
+    pub(super) const fn new(limits: &Limits) -> Self {
+        Self {
+            normal: limits.unread_replies,
+            pubsub: limits.unread_messages,
+            replica: OutputLimit { hard: 256 << 20, soft: 64 << 20, soft_seconds: 60 },
+        }
+    }
+
+    /// Parses groups of `CLASS HARD SOFT SECONDS`. The classes that `value` does not name keep their limits.
+    pub(super) fn changed_by(mut self, value: &[u8]) -> Result<Self, Reason> {
+        let value = String::from_utf8_lossy(value).to_ascii_lowercase();
+        let words: Vec<&str> = value.split_ascii_whitespace().collect();
+        let (groups @ [_, ..], []) = words.as_chunks() else { return Err(WRONG_COUNT.into()) };
+        for [class, hard, soft, seconds] in groups {
+            let limit = match *class {
+                "normal" => &mut self.normal,
+                "pubsub" => &mut self.pubsub,
+                "replica" | "slave" => &mut self.replica,
+                _ => return Err(WRONG_CLASS.into()),
+            };
+            let size = |text: &str| tuning::bytes(text.as_bytes()).ok_or(WRONG_LIMIT);
+            *limit = OutputLimit {
+                hard: size(hard)? as usize,
+                soft: size(soft)? as usize,
+                soft_seconds: seconds.parse().map_err(|_| WRONG_LIMIT)?,
+            };
+        }
+        Ok(self)
+    }
+}
+
+impl fmt::Display for OutputLimits {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let classes = [("normal", self.normal), (" slave", self.replica), (" pubsub", self.pubsub)];
+        classes.into_iter().try_for_each(|(class, OutputLimit { hard, soft, soft_seconds })| {
+            write!(f, "{class} {hard} {soft} {soft_seconds}")
+        })
     }
 }

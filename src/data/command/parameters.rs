@@ -7,7 +7,7 @@
 use std::{fmt, net::SocketAddr};
 
 use super::{
-    client_memory::ClientMemory,
+    client_memory::{ClientMemory, OutputLimits},
     eviction::{Caches, Policy},
     glob,
     tuning::{self, Knob, NOT_AN_INTEGER, Reason, Tuning, within},
@@ -63,6 +63,7 @@ pub struct Settings {
     /// Bytes of a request or a transaction: client-query-buffer-limit.
     pub request_size_max: usize,
     pub client_memory: ClientMemory,
+    pub output_limits: OutputLimits,
     /// HELLO names the server `redis`.
     pub says_redis: bool,
     /// By Redis' name. The driver applies it.
@@ -97,6 +98,7 @@ impl Settings {
             },
             request_size_max: limits.request_size_max,
             client_memory: ClientMemory::Bytes(0),
+            output_limits: OutputLimits::new(limits),
             says_redis: false,
             log_level: "notice",
             has_file: false,
@@ -116,6 +118,8 @@ impl Settings {
             request_size_max: self.request_size_max,
             reply_size_max,
             buffers_total: self.client_memory.limit(self.memory_max).unwrap_or(usual),
+            unread_replies: self.output_limits.normal,
+            unread_messages: self.output_limits.pubsub,
             ..*initial
         }
     }
@@ -142,6 +146,7 @@ impl Settings {
         match parameter {
             Parameter::BulkSize => self.requests.value_size_max = size(STRONG_VALUE_SIZE_MAX)?,
             Parameter::ClientMemory => self.client_memory = ClientMemory::parse(value)?,
+            Parameter::OutputLimits => self.output_limits = self.output_limits.changed_by(value)?,
             Parameter::ReplySize => {
                 self.requests.reply_size_max = size(RequestLimits::REPLY_SIZE_CEILING)?;
             }
@@ -204,6 +209,7 @@ impl Settings {
             Parameter::Bind => address.ip().to_string(),
             Parameter::BulkSize => self.requests.value_size_max.to_string(),
             Parameter::ClientMemory => self.client_memory.to_string(),
+            Parameter::OutputLimits => self.output_limits.to_string(),
             Parameter::ReplySize => self.requests.reply_size_max.to_string(),
             Parameter::RequestSize => self.request_size_max.to_string(),
             Parameter::ScriptTimeout => self.requests.time_max.0.to_string(),
@@ -318,6 +324,7 @@ enum Parameter {
     MaxMemory,
     /// Redis can't change it at runtime either.
     Never(&'static str),
+    OutputLimits,
     /// Of the default user.
     Password,
     Policy,
@@ -339,12 +346,13 @@ impl Parameter {
     }
 }
 
-static TABLE: [(&str, Parameter); 33] = [
+static TABLE: [(&str, Parameter); 34] = [
     ("acllog-max-len", Parameter::AclLogMaxLen),
     ("activedefrag", Parameter::Set("no")),
     ("appendfsync", Parameter::AppendFsync),
     ("appendonly", Parameter::Set("yes")),
     ("bind", Parameter::Bind),
+    ("client-output-buffer-limit", Parameter::OutputLimits),
     ("client-query-buffer-limit", Parameter::RequestSize),
     ("cluster-enabled", Parameter::Never("no")),
     ("daemonize", Parameter::Never("no")),
@@ -396,6 +404,7 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
                 | Parameter::LatencyMonitorThreshold
                 | Parameter::BulkSize
                 | Parameter::ClientMemory
+                | Parameter::OutputLimits
                 | Parameter::ReplySize
                 | Parameter::RequestSize
                 | Parameter::ScriptTimeout

@@ -334,7 +334,7 @@ const ROWS: &[Spec] = &specs! {
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
         |_, _| Ok(Command::Time) => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
-        "ROLE" "Return master: every node accepts writes"
+        "ROLE" "Return master if this node serves: every node accepts writes"
         |_, _| Ok(Command::Fact(Fact::Role));
     "slowlog" -2 Server [] "" ""
         "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply"

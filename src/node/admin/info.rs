@@ -65,7 +65,7 @@ fn server(view: &View<'_>, text: &mut String) {
     let me = members.name(members.me());
     line(text, format_args!("redis_version:{REDIS_VERSION}"));
     line(text, format_args!("quorate_version:{}", env!("CARGO_PKG_VERSION")));
-    let mode = if view.role.is_some() { "cluster" } else { "standalone" };
+    let mode = if view.speaks_cluster { "cluster" } else { "standalone" };
     line(text, format_args!("redis_mode:{mode}"));
     line(text, format_args!("arch_bits:{}", usize::BITS));
     stats.load.write_process(text);
@@ -125,7 +125,7 @@ fn memory(view: &View<'_>, text: &mut String) {
 }
 
 fn cluster(view: &View<'_>, text: &mut String) {
-    line(text, format_args!("cluster_enabled:{}", u8::from(view.role.is_some())));
+    line(text, format_args!("cluster_enabled:{}", u8::from(view.speaks_cluster)));
 }
 
 fn persistence(view: &View<'_>, text: &mut String) {
@@ -165,6 +165,11 @@ fn stats(view: &View<'_>, text: &mut String) {
     stats.traffic.write(text);
     line(text, format_args!("rejected_connections:{}", stats.turned_away));
     line(text, format_args!("stalled_connections:{}", stats.stalled));
+    line(
+        text,
+        format_args!("client_output_buffer_limit_disconnections:{}", stats.over_output_limit),
+    );
+    line(text, format_args!("evicted_clients:{}", stats.evicted_clients));
     line(text, format_args!("expired_keys:{}", expired.saturating_sub(stats.expired_before)));
     for (reason, count) in observer.acl_log.counts() {
         line(text, format_args!("acl_access_denied_{reason}:{count}"));
@@ -189,15 +194,18 @@ fn load(view: &View<'_>, text: &mut String) {
 }
 
 fn replication(view: &View<'_>, text: &mut String) {
-    if let Some(Role::Replica { host, port, is_linked }) = &view.role {
+    if let Role::Replica { host, port, is_linked } = &view.role {
         let link = if *is_linked { "up" } else { "down" };
         line(text, format_args!("role:slave"));
         line(text, format_args!("master_host:{host}"));
         line(text, format_args!("master_port:{port}"));
         line(text, format_args!("master_link_status:{link}"));
-        line(text, format_args!("connected_slaves:0"));
     } else {
         line(text, format_args!("role:master"));
+    }
+    if view.speaks_cluster && view.role != Role::Master {
+        line(text, format_args!("connected_slaves:0"));
+    } else {
         replicas(view, text);
     }
     line(text, format_args!("members:{}", view.members.len()));

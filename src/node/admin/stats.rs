@@ -19,6 +19,9 @@ pub(crate) struct Stats {
     pub(crate) expired_before: u64,
     /// Clients that were closed because they did not read.
     pub(crate) stalled: u64,
+    /// Clients that were closed by `client-output-buffer-limit`, and by `max-memory-clients`.
+    pub(crate) over_output_limit: u64,
+    pub(crate) evicted_clients: u64,
     /// Disaster recovery starts that this node took part in.
     pub(crate) cold_starts: u64,
     /// How often the outbox to a peer overflowed.
@@ -30,7 +33,7 @@ pub(crate) struct Stats {
     /// In the order of the peers.
     pub(super) lags: Vec<Lag>,
     /// Since when this node has a majority, but no leader that could take its requests.
-    pub(super) leaderless_since: Option<Instant>,
+    pub(crate) leaderless_since: Option<Instant>,
     pub(crate) problem_log: ProblemLog,
 }
 
@@ -53,6 +56,7 @@ impl Stats {
     /// CONFIG RESETSTAT. The number of connections stays: it is the ID of the last one.
     pub(crate) fn reset(&mut self, expired: u64) {
         (self.turned_away, self.stalled, self.expired_before) = (0, 0, expired);
+        (self.over_output_limit, self.evicted_clients) = (0, 0);
         self.traffic.reset();
         (self.behind, self.ahead) = (0, 0);
     }

@@ -36,8 +36,9 @@ pub(crate) struct View<'a> {
     pub(crate) clients: Census,
     pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,
-    /// None unless a client of the cluster port asks.
-    pub(crate) role: Option<Role>,
+    /// For INFO: the role on the port of the client that asks, and whether that is the cluster port.
+    pub(crate) role: Role,
+    pub(crate) speaks_cluster: bool,
     /// None if the cluster was never given a shard, and for INFO, which goes by the log alone.
     pub(crate) shards: Option<&'a Shards>,
     /// The number of operations in progress, and their bytes.

@@ -6,8 +6,8 @@ use crate::{
         inquiry::About,
     },
     cluster::{Question, keys::KeysInSlot, public_shard_id},
-    conn::{Done, Role},
-    directory::{Mode, public_id},
+    conn::Done,
+    directory::public_id,
     failover::Target,
 };
 use base::{
@@ -68,13 +68,5 @@ impl Executor<'_> {
 
     fn ask_topology(&mut self, place: Place, question: Question) -> Done {
         self.inquire_alone(place.ticket, About::Topology(question))
-    }
-
-    /// None unless the client has come to the cluster port.
-    pub(super) fn role_in_cluster(&self) -> Option<Role> {
-        let reached = self.client_info.addresses.to;
-        let is_at_port = self.directory.own_port(Mode::Cluster) == Some(reached.port());
-        let port = self.cluster_port.filter(|_| is_at_port)?;
-        Some(port.role(self.members, self.directory, reached.ip().to_canonical()))
     }
 }

@@ -4,6 +4,9 @@
 //! A connection that is closed here is gone from the table at once. The node learns of it from
 //! [`Connections::poll_closed`], and then tells its other parts and the driver.
 
+mod closing;
+mod unread;
+
 use std::collections::VecDeque;
 
 use crate::{
@@ -26,12 +29,8 @@ use data::{
 
 /// Connections to the port for HTTP, each of which lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
-/// Unread bytes at which a monitor is closed: some seconds of a busy node.
-const MONITOR_UNREAD_MAX: usize = 1 << 20;
 /// Slices of long replies that one turn writes, for all clients together.
 const SLICES_PER_TURN: usize = 2;
-/// Unread bytes at which a subscriber is closed, as in Redis.
-const SUBSCRIBER_UNREAD_MAX: usize = 32 << 20;
 /// How often a client that does not read is looked at.
 const WATCH: Millis = Millis(1000);
 
@@ -55,6 +54,7 @@ pub(crate) struct Connections {
     dropped: Vec<Excerpt>,
     slow_readers: Vec<Watch>,
     overfull: Vec<Overfull>,
+    unread: unread::Unread,
     closed: VecDeque<LinkId>,
 }
 
@@ -152,6 +152,7 @@ impl Connections {
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
         self.sliced.retain(|other| *other != link);
+        self.unread.forget(link);
         self.dropped.extend(client.connection.into_excerpts());
     }
 
@@ -187,6 +188,11 @@ impl Connections {
     /// Another node carries out a write of this client in database 1 or 2.
     pub(crate) fn note_relayed_write(&mut self, link: LinkId) {
         self.change(link, |client| client.wrote.is_relayed = true);
+    }
+
+    /// See [`Connection::stop_replica_reads`].
+    pub(crate) fn stop_replica_reads(&mut self) {
+        self.change_all(|_, client| client.connection.stop_replica_reads());
     }
 
     /// Changes a client, if it is still connected.
@@ -284,38 +290,6 @@ impl Connections {
         });
     }
 
-    /// Sends the lines of MONITOR. A monitor that does not read fast enough is closed, so that its output can't grow
-    /// without limit.
-    #[inline]
-    pub(crate) fn feed_monitors(&mut self, Admin { observer, stats }: &mut Admin) {
-        observer.feed.take_lines(|link, lines| {
-            self.write(link, |client| client.connection.push_message(lines));
-            if self
-                .get(link)
-                .is_some_and(|client| client.connection.unwritten() > MONITOR_UNREAD_MAX)
-            {
-                tracing::warn!(link = link.0, "MONITOR client closed: it reads too slowly");
-                stats.stalled += 1;
-                self.close(link);
-            }
-        });
-    }
-
-    /// A change that sends what the client has not asked for. One that has left too much unread is closed instead.
-    #[inline]
-    pub(super) fn push(&mut self, link: LinkId, push: impl FnOnce(&mut Connection)) {
-        let Some(client) = self.table.get_mut(link) else { return };
-        if client.connection.unwritten() > SUBSCRIBER_UNREAD_MAX {
-            tracing::warn!(link = link.0, "subscriber closed: it reads too slowly");
-            return self.close(link);
-        }
-        counting(&mut self.buffered, client, |client| push(&mut client.connection));
-        self.table.mark_dirty(link);
-        if self.buffered > self.limits.buffers_total {
-            self.free_buffers();
-        }
-    }
-
     /// Releases replies whose wait for the disk is over.
     pub(crate) fn release(&mut self, now: Now, is_over: impl Fn(Wait) -> bool) {
         self.held.retain(|link| {
@@ -396,6 +370,7 @@ impl Connections {
             }
             self.watch(now, link);
         }
+        self.apply_soft_limits(now.mono, stats);
         while let Some(link) = self.answered.pop() {
             self.change(link, |Client { connection, client_info, .. }| {
                 connection.take_ended(|note, words, name| {
@@ -426,9 +401,8 @@ impl Connections {
             connection.may_stall()
         });
         for link in stalled {
-            tracing::warn!(link = link.0, "client closed: it does not read its replies");
             stats.stalled += 1;
-            self.close(link);
+            self.close_with_warning(link, "client closed: it does not read its replies");
         }
     }
 
@@ -464,23 +438,9 @@ impl Connections {
         self.closed.pop_front()
     }
 
-    /// While the buffers of all clients together are over their limit, closes the client with the
-    /// largest ones.
-    fn free_buffers(&mut self) {
-        while self.buffered > self.limits.buffers_total {
-            let sizes = self.iter().map(|(link, client)| (client.connection.buffered(), link));
-            let Some((bytes, link)) = sizes.max() else { return };
-            tracing::warn!(
-                link = link.0,
-                bytes,
-                "client closed: the buffers of all clients are full (max-memory-clients), and it holds most of them"
-            );
-            self.close(link);
-        }
-    }
-
     /// Watches a client whose requests wait until it reads its replies.
     fn watch(&mut self, now: Now, link: LinkId) {
+        self.limit_replies(link);
         if let Some(Client { connection, .. }) = self.table.get(link)
             && connection.may_stall()
             && self.slow_readers.iter().all(|watched| watched.link != link)

@@ -211,7 +211,11 @@ impl Host for Executor<'_> {
     }
 
     fn role(&self) -> Role {
-        self.role_in_cluster().unwrap_or(Role::Master)
+        self.role_at_port()
+    }
+
+    fn is_cluster_replica(&self) -> bool {
+        self.cluster_port.is_some_and(ClusterPort::is_replica)
     }
 
     fn refusal_of_hello(&self) -> Option<&'static str> {
@@ -506,7 +510,8 @@ impl Executor<'_> {
             links: self.links,
             admission: &self.accounts.admission,
             scripts: self.scripts.len(),
-            role: self.role_in_cluster(),
+            role: self.role_at_port(),
+            speaks_cluster: self.is_at_cluster_port(),
             shards: None,
             in_progress: (strong.0 + quorum.0, strong.1 + quorum.1),
         };

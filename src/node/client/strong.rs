@@ -1,6 +1,6 @@
 //! Between connections and the Raft engine: requests go in with their scripts, and replies come out and are counted.
 
-use std::{borrow::Cow, sync::Arc};
+use std::{borrow::Cow, ops::Range, sync::Arc};
 
 use super::{entrance::NO_USERS, executor::Executor};
 use crate::{
@@ -264,7 +264,7 @@ fn count_commands(
     (observer, stats): (&mut Observer, &mut Stats),
     now: Now,
     note: &Note,
-    (batch, replies, some): (&Batch, &Replies, std::ops::Range<usize>),
+    (batch, replies, some): (&Batch, &Replies, Range<usize>),
 ) {
     let mut times = note.times;
     let is_compound = note.called.is_compound;
@@ -313,7 +313,13 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
     match batch.after {
         After::Finish => {
             let reply = replies.bytes(0, 1);
-            return connection.on_executed(reply, is_carried_out(reply, batch), limits);
+            let renamed = connection.renamed_refusal(reply, batch.requests.context.style);
+            let is_carried_out = is_carried_out(reply, batch);
+            return connection.on_executed(
+                renamed.as_deref().unwrap_or(reply),
+                is_carried_out,
+                limits,
+            );
         }
         After::Select(db) if is_carried_out(replies.bytes(0, 1), batch) => {
             connection.select_strong(db)
@@ -325,20 +331,46 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
     for place in &batch.places {
         let end = replies.len().min(place.end - batch.first);
         while let Some((at, apart)) = apart.next_if(|(at, _)| *at < end) {
-            connection.give(replies.bytes(given, *at));
+            give_range(connection, batch, replies, given..*at);
             match apart {
                 Apart::Excerpts(all) => connection.give_long(replies.bytes(*at, at + 1), all),
                 Apart::Value(value) => connection.give_value(value),
             }
             given = at + 1;
         }
-        connection.give(replies.bytes(given, end));
+        give_range(connection, batch, replies, given..end);
         given = end;
         connection.end_place(batch.first + end == place.end && !place.goes_on, limits);
         if given == replies.len() {
             break;
         }
     }
+}
+
+/// Gives replies that have nothing apart.
+#[inline(always)]
+fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, range: Range<usize>) {
+    let mut given = range.start;
+    if connection.speaks_cluster() {
+        for at in range.clone() {
+            let reply = replies.bytes(at, at + 1);
+            if let Some(renamed) = connection.renamed_refusal(reply, batch.requests.context.style)
+                && !is_from_script(batch.requests.called(batch.first + at), reply)
+            {
+                connection.give(replies.bytes(given, at));
+                connection.give(&renamed);
+                given = at + 1;
+            }
+        }
+    }
+    connection.give(replies.bytes(given, range.end));
+}
+
+/// Whether a script has returned this error itself. It may have written, so its client must not repeat it.
+fn is_from_script(called: &Spec, error: &[u8]) -> bool {
+    let outcomes = ["; not written", "; not read", "; nothing read"];
+    called.runs_script()
+        && !outcomes.iter().any(|end| error.trim_ascii_end().ends_with(end.as_bytes()))
 }
 
 /// Whether the reply to EXEC is a list.

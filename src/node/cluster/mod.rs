@@ -6,6 +6,9 @@
 //! election waits for the new leader, and a node that is cut off closes its clients and refuses the question
 //! and HELLO.
 //!
+//! READONLY has an effect only at a replica. It ends when the node is elected or cut off, and does not come back when
+//! the node follows again: a client that took the node for the master may still do so.
+//!
 //! | file | owns |
 //! |---|---|
 //! | [`topology`] | shards, their slots and their nodes, as a plain value |
@@ -14,11 +17,9 @@
 //!
 //! It knows nothing of Raft and peers: the node hands it an [`Outlook`] and its [`Directory`].
 
-use std::net::IpAddr;
-
 use crate::{
     LinkId,
-    conn::{Role, Ticket},
+    conn::Ticket,
     directory::{Directory, Mode},
     sentinel::{Outlook, Watch},
 };
@@ -41,19 +42,42 @@ pub(crate) struct Asked {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ClusterPort {
     watch: Watch,
+    /// Whether this node follows a leader that has a cluster port, or did so before the present election.
+    is_replica: bool,
     /// One of a connection at most, for it begins nothing else meanwhile.
     waiting: Vec<Asked>,
 }
 
 impl ClusterPort {
     pub(crate) fn new(me: NodeId, timing: &Timing) -> Self {
-        Self { watch: Watch::new(me, timing), waiting: Vec::new() }
+        Self { watch: Watch::new(me, timing), is_replica: false, waiting: Vec::new() }
     }
 
     /// Takes what the node knows now. Returns whether it is time to close the clients that need a leader.
     pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> bool {
         self.watch.look(now, outlook, members);
         self.watch.poll_cut_off(now)
+    }
+
+    pub(crate) const fn is_replica(&self) -> bool {
+        self.is_replica
+    }
+
+    /// Follows [`ClusterPort::look`]. Returns whether this node has just ceased to be a replica. `is_elected` is true
+    /// before the node serves as the leader, and so before any node names it.
+    pub(crate) fn poll_replica_ended(
+        &mut self,
+        is_elected: bool,
+        members: &Members,
+        directory: &Directory,
+    ) -> bool {
+        let was_replica = self.is_replica;
+        self.is_replica = !is_elected
+            && match self.watch.outlook.leader {
+                Some(leader) => directory.door(leader, Mode::Cluster, members).is_some(),
+                None => was_replica && self.watch.named().is_some(),
+            };
+        was_replica && !self.is_replica
     }
 
     pub(crate) const fn next_timer(&self) -> Option<Instant> {
@@ -96,17 +120,10 @@ impl ClusterPort {
         Shard { id: members.cluster_id(), slots: Vec::new(), epoch: term, leader, nodes }
     }
 
-    /// What this node is, for a client that has `reached` it at that address.
-    pub(crate) fn role(&self, members: &Members, directory: &Directory, reached: IpAddr) -> Role {
+    /// The member of this shard that clients are sent to. None without a leader.
+    pub(crate) fn master(&self, members: &Members, directory: &Directory) -> Option<NodeId> {
         let shard = self.own_shard(members, directory);
-        match shard.master().map(|master| &master.contact) {
-            Some(master) if master.member != members.me() => Role::Replica {
-                host: master.host(reached),
-                port: master.address.port(),
-                is_linked: shard.leader.is_some(),
-            },
-            Some(_) | None => Role::Master,
-        }
+        shard.leader.and_then(|_| shard.master()).map(|master| master.contact.member)
     }
 }
 

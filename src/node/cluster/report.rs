@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use super::topology::{Peer, Shard, Topology};
 use base::proto::reply::ReplyWriter;
 
-/// Clients take an error as the sign to ask the next node.
+/// Clients take an error as the sign to ask the next node. In RESP they get it as CLUSTERDOWN, like every refusal.
 pub(super) const CUT_OFF: &str =
     "NOREPLICAS this node reaches no leader, and can't name one that serves; ask another node";
 /// Bytes of an unknown ID that an error repeats.
@@ -38,11 +38,10 @@ impl Report<'_> {
     pub(crate) fn answer(&self, question: &Question, reply: &mut ReplyWriter<'_>) {
         match question {
             Question::Info => reply.lines(&self.info()),
+            // Each of the other replies names a master, and clients take the slots from any of them.
+            _ if self.topology.own.leader.is_none() => reply.error(CUT_OFF),
             Question::Nodes => reply.lines(&self.nodes()),
             Question::Replicas(id) => self.replicas(id, reply),
-            Question::Shards | Question::Slots if self.topology.own.leader.is_none() => {
-                reply.error(CUT_OFF);
-            }
             Question::Shards => self.shards(reply),
             Question::Slots => self.slots(reply),
         }

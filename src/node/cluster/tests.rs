@@ -108,7 +108,7 @@ fn only_the_own_shard_decides_the_state() {
     assert!(ask(&topology, &Question::Slots).starts_with("*4 *4 :0 :99 *4 a0"));
     topology.own.leader = None;
     assert!(ask(&topology, &Question::Info).starts_with("cluster_state:fail "));
-    for question in [Question::Slots, Question::Shards] {
+    for question in [Question::Nodes, Question::replicas(b"a"), Question::Shards, Question::Slots] {
         assert!(ask(&topology, &question).starts_with("-NOREPLICAS "));
     }
 }

@@ -1,6 +1,6 @@
-//! What differs for a connection that came to the cluster port.
+//! What differs for a connection that came to the cluster port, and the replies that tell the node's role.
 
-use super::{Connection, Host, Role};
+use super::{Connection, Host, Role, cluster_down::as_cluster_down};
 use base::proto::Style;
 use data::{
     command::{Fact, facts},
@@ -10,22 +10,32 @@ use data::{
 impl Connection {
     /// The connection came to the cluster port. That holds for all its life.
     pub fn speak_cluster(&mut self) {
-        (self.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
+        (self.replies.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
     }
 
     pub const fn speaks_cluster(&self) -> bool {
-        self.speaks_cluster
+        self.replies.speaks_cluster
     }
 
-    /// The role in the reply to HELLO; none on any other port.
-    pub(super) fn role_name(&self, host: &impl Host) -> Option<&'static str> {
-        self.speaks_cluster.then(|| match host.role() {
-            Role::Master => "master",
-            Role::Replica { .. } => "replica",
-        })
+    /// What this client gets in place of a whole reply, if that is a refusal and the client speaks cluster.
+    #[inline]
+    pub(crate) fn renamed_refusal(&self, reply: &[u8], style: Style) -> Option<Vec<u8>> {
+        as_cluster_down(reply, style).filter(|_| self.speaks_cluster())
     }
 
-    /// ROLE on the cluster port.
+    /// Ends READONLY on the cluster port, because the client may take this node for a master. Some clients send
+    /// READONLY to every node, and a master of Redis Cluster ignores it. Only a master gets writes.
+    pub(crate) const fn stop_replica_reads(&mut self) {
+        self.readonly &= !self.speaks_cluster();
+    }
+
+    /// For the reply to HELLO.
+    pub(super) fn mode_and_role(&self, host: &impl Host) -> (&'static str, &'static str) {
+        let mode = if self.speaks_cluster() { "cluster" } else { "standalone" };
+        (mode, if host.role() == Role::Master { "master" } else { "replica" })
+    }
+
+    /// Answers ROLE.
     pub(super) fn tell_role(&mut self, role: &Role, style: Style) {
         self.replies.say(style, |reply| match role {
             Role::Master => facts::answer(Fact::Role, reply),

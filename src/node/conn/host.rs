@@ -59,11 +59,11 @@ pub enum After {
     Watch,
 }
 
-/// What a node is for the clients of its cluster port.
+/// What a node is for the clients of one of its ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     Master,
-    /// Of the node with this cluster port.
+    /// Of the node with this address.
     Replica {
         host: String,
         port: u16,
@@ -129,9 +129,14 @@ pub trait Host {
         false
     }
 
-    /// What the node is for a connection that [speaks cluster](Connection::speaks_cluster).
+    /// What the node is on the port of this connection.
     fn role(&self) -> Role {
         Role::Master
+    }
+
+    /// Whether READONLY has an effect on a connection that [speaks cluster](Connection::speaks_cluster).
+    fn is_cluster_replica(&self) -> bool {
+        false
     }
 
     /// Why HELLO is refused to such a connection, if so. Some clients look for another node only if they can't

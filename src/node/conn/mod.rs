@@ -53,6 +53,7 @@ use data::{
 
 mod chosen;
 mod cluster;
+mod cluster_down;
 mod direct;
 mod dropping;
 mod finish;
@@ -129,8 +130,6 @@ pub struct Connection {
     login: Login,
     /// It came to the port for HTTP.
     only_pages: bool,
-    /// It came to the cluster port.
-    speaks_cluster: bool,
     db: Db,
     strong: Chosen,
     /// Set by READONLY and READWRITE.
@@ -189,7 +188,6 @@ impl Connection {
             dialect: Dialect::Detect,
             login: Login::Default,
             only_pages: false,
-            speaks_cluster: false,
             db: Db::STRONG,
             strong: Chosen::default(),
             readonly: false,

@@ -112,7 +112,7 @@ impl Connection {
     /// Carries out a command that concerns only this connection, and hands others to the host.
     pub(super) fn carry_out(&mut self, command: Command<'_>, style: Style, host: &mut impl Host) {
         match command {
-            Command::Ask(Ask::Cluster(args)) if !self.speaks_cluster => {
+            Command::Ask(Ask::Cluster(args)) if !self.speaks_cluster() => {
                 self.say_error(cluster::off(args), style);
             }
             Command::Auth { user, password } => self.auth(user, password, style, host),
@@ -128,7 +128,7 @@ impl Connection {
                 self.replies.say(style, |reply| reply.bulk(message));
             }
             Command::Exec => self.exec(style, host),
-            Command::Fact(Fact::Role) if self.speaks_cluster => self.tell_role(&host.role(), style),
+            Command::Fact(Fact::Role) => self.tell_role(&host.role(), style),
             Command::Fact(fact) => self.replies.say(style, |reply| facts::answer(fact, reply)),
             Command::Hello { version, login, name } => {
                 if login.is_none_or(|(user, password)| {
@@ -154,7 +154,7 @@ impl Connection {
                 self.replies.ok(style);
             }
             Command::ReadOnly { on } => {
-                self.readonly = on;
+                self.readonly = on && (!self.speaks_cluster() || host.is_cluster_replica());
                 self.replies.ok(style);
             }
             Command::Reset => {
@@ -213,6 +213,7 @@ impl Connection {
     ) {
         let (db, strong_db, readonly) = (self.db, self.strong.context.db, self.readonly);
         let (ticket, user) = (self.replies.next(), self.limited_user());
+        let speaks_cluster = self.speaks_cluster();
         self.replies.answer(style, |reply| {
             host.execute(Request {
                 db,
@@ -222,7 +223,7 @@ impl Connection {
                 reply,
                 ticket,
                 readonly,
-                speaks_cluster: self.speaks_cluster,
+                speaks_cluster,
                 user,
                 transaction,
             })
@@ -354,7 +355,7 @@ impl Connection {
         if self.login == Login::Nobody {
             return self.replies.say(style, |reply| reply.error(NO_LOGIN_HELLO));
         }
-        if let Some(refusal) = host.refusal_of_hello().filter(|_| self.speaks_cluster) {
+        if let Some(refusal) = host.refusal_of_hello().filter(|_| self.speaks_cluster()) {
             return self.replies.say(style, |reply| reply.error(refusal));
         }
         if let Some(version) = version {
@@ -366,7 +367,7 @@ impl Connection {
         // This reply is in the new version already.
         let style = if style == Style::Plain { style } else { self.spoken(Style::Resp) };
         let (version, id) = (if self.resp3 { 3 } else { 2 }, self.id as i64);
-        let (says_redis, role) = (host.says_redis(), self.role_name(host));
+        let (says_redis, role) = (host.says_redis(), self.mode_and_role(host));
         self.replies.say(style, |reply| about::hello(version, id, says_redis, role, reply));
     }
 

@@ -32,6 +32,9 @@ impl Connection {
         host: &mut impl Host,
     ) -> bool {
         let Parsed { called, args, command, style, .. } = *request;
+        if self.readonly && called.is_some_and(|called| called.may_write) {
+            self.stop_replica_reads();
+        }
         if let Some(called) = called
             && let Some(is_taken) = self.take_strong((called, args), style, limits, host)
         {
@@ -101,7 +104,7 @@ impl Connection {
     }
 
     pub(super) fn say_error(&mut self, error: CommandError<'_>, style: Style) {
-        let error = if self.speaks_cluster { cluster::explained(error) } else { error };
+        let error = if self.speaks_cluster() { cluster::explained(error) } else { error };
         self.replies.say(style, |reply| error.write(reply));
     }
 

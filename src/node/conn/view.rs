@@ -78,6 +78,11 @@ impl Connection {
         }
     }
 
+    /// Bytes of replies that the client could read, or that wait only for the disk.
+    pub const fn unread(&self) -> usize {
+        self.replies.unread()
+    }
+
     /// Shows the requests whose replies had to wait and need not any more: each note, its words, and
     /// the client's name.
     pub fn take_ended(&mut self, mut show: impl FnMut(&Note, &[u8], &[u8])) {

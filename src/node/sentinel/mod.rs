@@ -67,7 +67,7 @@ impl Sentinel {
             for (link, session) in self.sessions.iter_mut() {
                 let (name, watch) = (&*self.name, &self.watch);
                 let report = Report { name, directory, watch, members, reached: session.reached };
-                if let Some((channel, message)) = report.event(event) {
+                for (channel, message) in report.messages(event) {
                     links.extend(session.publish(channel, &message).then_some(link));
                 }
             }

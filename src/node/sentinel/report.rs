@@ -1,13 +1,14 @@
 //! What the sentinel port tells one client, in the words of Redis Sentinel.
 //!
-//! No replicas are listed: every node says that it is a master, and clients check that.
+//! Replicas are listed only if followers say on their main port that they are replicas, because clients check that.
 //!
-//! When nobody can be named, each question gets the reply that makes its clients try the next sentinel: a null for
-//! the address, the flag `s_down` in the list of masters, and an error for a single master and for HELLO.
+//! When nobody can be named, each question gets the reply that makes its clients try the next sentinel: the flag
+//! `s_down` in lists, and the error IDONTKNOW for the address, a single master and HELLO. A null would mean that there
+//! is no master of that name, and clients would give up.
 
 use std::net::IpAddr;
 
-use super::watch::{Event, Watch};
+use super::watch::{Event, Outlook, Watch};
 use crate::directory::{Directory, Mode, public_id};
 use base::{
     members::Members,
@@ -17,7 +18,8 @@ use base::{
 use data::command::about::REDIS_VERSION;
 
 pub(super) const NOBODY: &str =
-    "NOREPLICAS this node reaches no leader, and can't name one that serves; ask another sentinel";
+    "IDONTKNOW this node reaches no leader, and can't name one that serves; ask another sentinel";
+const NO_QUORUM: &str = "NOQUORUM this node reaches no leader, and no majority that elects one";
 const QUESTIONS: &str = "ERR this port answers SENTINEL MASTERS and MYID, and with a name MASTER, \
     GET-MASTER-ADDR-BY-NAME, SENTINELS, REPLICAS, CKQUORUM and FAILOVER; the nodes elect their leader by themselves";
 
@@ -35,6 +37,15 @@ impl Report<'_> {
         self.watch.named().is_none()
     }
 
+    /// Whether `words`, which follow SENTINEL, ask for an address that this node can't give.
+    pub(super) fn lacks_address(&self, words: Args<'_>) -> bool {
+        let asks =
+            words.get(0).is_some_and(|word| word.eq_ignore_ascii_case(b"get-master-addr-by-name"));
+        asks && words.len() == 2
+            && words.get(1) == Some(self.name.as_bytes())
+            && self.names_nobody()
+    }
+
     /// Answers SENTINEL. `words` follow that word.
     pub(super) fn answer(&self, words: Args<'_>, reply: &mut ReplyWriter<'_>) {
         let question = words.get(0).unwrap_or_default().to_ascii_lowercase();
@@ -45,14 +56,15 @@ impl Report<'_> {
                 self.master(reply);
             }
             (b"myid", 1) => reply.bulk(self.id(self.members.me()).as_bytes()),
-            (b"get-master-addr-by-name", 2) => match self.watch.named().filter(|_| is_ours) {
+            (b"get-master-addr-by-name", 2) if !is_ours => reply.null_list(),
+            (b"get-master-addr-by-name", 2) => match self.watch.named() {
                 Some(member) => {
                     let (host, port) = self.address(member);
                     reply.array(2);
                     reply.bulk(host.as_bytes());
                     reply.bulk(port.to_string().as_bytes());
                 }
-                None => reply.null_list(),
+                None => reply.error(NOBODY),
             },
             (b"ckquorum" | b"failover" | b"master" | b"replicas" | b"sentinels" | b"slaves", 2)
                 if !is_ours =>
@@ -60,10 +72,11 @@ impl Report<'_> {
                 let hint = format_args!("this cluster's is {}", self.name);
                 reply.error_with_hint("ERR No such master with that name", hint);
             }
-            (b"ckquorum" | b"master", 2) if self.names_nobody() => reply.error(NOBODY),
+            (b"ckquorum", 2) if self.names_nobody() => reply.error(NO_QUORUM),
+            (b"master", 2) if self.names_nobody() => reply.error(NOBODY),
             (b"ckquorum", 2) => reply.simple("OK a majority of the nodes is in reach"),
             (b"master", 2) => self.master(reply),
-            (b"replicas" | b"slaves", 2) => reply.array(0),
+            (b"replicas" | b"slaves", 2) => self.replicas(reply),
             (b"sentinels", 2) => self.sentinels(reply),
             _ => reply.error(QUESTIONS),
         }
@@ -77,39 +90,51 @@ impl Report<'_> {
     }
 
     pub(super) fn info(&self) -> String {
-        let (name, count) = (self.name, self.members.len());
+        let (name, count, replicas) = (self.name, self.members.len(), self.replica_ids().count());
         let (host, port) = self.address(self.watch.last_named());
         let status = if self.names_nobody() { "sdown" } else { "ok" };
         format!(
             "# Server\r\nredis_version:{REDIS_VERSION}\r\nredis_mode:sentinel\r\nrun_id:{}\r\ntcp_port:{}\r\n\r\n\
              # Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
-             master0:name={name},status={status},address={host}:{port},slaves=0,sentinels={count}\r\n",
+             master0:name={name},status={status},address={host}:{port},slaves={replicas},sentinels={count}\r\n",
             self.id(self.members.me()),
-            self.port(self.members.me()).unwrap_or_default(),
+            self.directory.own_port(Mode::Sentinel).unwrap_or_default(),
         )
     }
 
-    /// The channel and the message of an event. A member that is no sentinel comes and goes without one.
-    pub(super) fn event(&self, event: Event) -> Option<(&'static str, String)> {
+    /// The channels and messages of an event. A member that is no sentinel comes and goes without one.
+    pub(super) fn messages(&self, event: Event) -> Vec<(&'static str, String)> {
         let name = self.name;
         let channel = |is_up| if is_up { "-sdown" } else { "+sdown" };
         let at = |member| {
             let (host, port) = self.address(member);
             format!("{host} {port}")
         };
-        Some(match event {
+        let of_master = format!("@ {name} {}", at(self.watch.last_named()));
+        let replica =
+            |member| format!("slave {} {} {of_master}", self.replica_name(member), at(member));
+        match event {
             Event::Leader { member, is_up } => {
-                (channel(is_up), format!("master {name} {}", at(member)))
+                vec![(channel(is_up), format!("master {name} {}", at(member)))]
             }
             Event::Peer { member, is_up } => {
-                let (port, host) = (self.port(member)?, self.address(member).0);
-                let (id, master) = (self.id(member), at(self.watch.last_named()));
-                (channel(is_up), format!("sentinel {id} {host} {port} @ {name} {master}"))
+                let (id, host) = (self.id(member), self.address(member).0);
+                let sentinel = self
+                    .port(member)
+                    .map(|port| format!("sentinel {id} {host} {port} {of_master}"));
+                let replica = self.replica_ids().find(|id| *id == member).map(replica);
+                sentinel
+                    .into_iter()
+                    .chain(replica)
+                    .map(|message| (channel(is_up), message))
+                    .collect()
             }
             Event::Switch { from, to } => {
-                ("+switch-master", format!("{name} {} {}", at(from), at(to)))
+                let switch = ("+switch-master", format!("{name} {} {}", at(from), at(to)));
+                let replicas = self.replica_ids().map(|member| ("+slave", replica(member)));
+                std::iter::once(switch).chain(replicas).collect()
             }
-        })
+        }
     }
 
     fn master(&self, reply: &mut ReplyWriter<'_>) {
@@ -124,11 +149,49 @@ impl Report<'_> {
             ("flags", flags),
             ("role-reported", "master"),
             ("config-epoch", &self.watch.outlook.term.to_string()),
-            ("num-slaves", "0"),
+            ("num-slaves", &self.replica_ids().count().to_string()),
             ("num-other-sentinels", &self.members.peers().count().to_string()),
             ("quorum", &self.members.quorum().to_string()),
         ];
         write_fields(&fields, reply);
+    }
+
+    /// Without a leader all count as down: during an election every node says that it is the master.
+    fn replicas(&self, reply: &mut ReplyWriter<'_>) {
+        let Outlook { leader, in_reach, .. } = self.watch.outlook;
+        let (master_host, master_port) = self.address(self.watch.last_named());
+        reply.array(self.replica_ids().count());
+        for member in self.replica_ids() {
+            let is_up =
+                leader.is_some() && (member == self.members.me() || in_reach.contains(member));
+            let (host, port) = self.address(member);
+            let fields = [
+                ("name", &*self.replica_name(member)),
+                ("ip", &host),
+                ("port", &port.to_string()),
+                ("runid", &self.id(member)),
+                ("flags", if is_up { "slave" } else { "s_down,slave,disconnected" }),
+                ("role-reported", "slave"),
+                ("master-link-status", if is_up { "ok" } else { "err" }),
+                ("master-host", &master_host),
+                ("master-port", &master_port.to_string()),
+                ("slave-priority", "100"),
+                ("slave-repl-offset", "0"),
+            ];
+            write_fields(&fields, reply);
+        }
+    }
+
+    /// The setting is this node's. A member without a sentinel port can't have it.
+    fn replica_ids(&self) -> impl Iterator<Item = NodeId> {
+        let is_replica =
+            |member: &NodeId| *member != self.watch.last_named() && self.port(*member).is_some();
+        self.members.ids().filter(|_| self.directory.followers_are_replicas).filter(is_replica)
+    }
+
+    fn replica_name(&self, member: NodeId) -> String {
+        let (host, port) = self.address(member);
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
     }
 
     fn sentinels(&self, reply: &mut ReplyWriter<'_>) {

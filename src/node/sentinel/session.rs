@@ -45,6 +45,9 @@ pub(super) struct Session {
     tail: Vec<u8>,
     progress: Progress,
     is_resp3: bool,
+    /// The client has sent nothing but AUTH and CLIENT SETNAME, in RESP, so it may be redis-rb 4. That library takes
+    /// every error of a sentinel as final, and asks the next one only after a null or a closed connection.
+    may_be_redis_rb: bool,
     /// That of the last request, which events have too.
     style: Style,
     subscriptions: BTreeSet<(Topic, Box<[u8]>)>,
@@ -68,6 +71,7 @@ impl Session {
             tail: Vec::new(),
             progress: Progress::default(),
             is_resp3: false,
+            may_be_redis_rb: true,
             style: Style::Resp,
             subscriptions: BTreeSet::new(),
         }
@@ -142,7 +146,11 @@ impl Session {
     fn answer(&mut self, args: Args<'_>, report: &Report<'_>, failover: &mut BeginFailover<'_>) {
         let word = |at| args.get(at).unwrap_or_default();
         let (command, rest) = (word(0).to_ascii_lowercase(), args.from(1));
+        let is_setup = command == b"auth" || word(1).eq_ignore_ascii_case(b"setname");
+        let may_be_redis_rb = self.may_be_redis_rb && self.style != Style::Plain;
+        self.may_be_redis_rb &= is_setup;
         match (&command[..], rest.len()) {
+            (b"sentinel", _) if may_be_redis_rb && report.lacks_address(rest) => self.is_closing = true,
             (b"auth", count @ (1 | 2)) => {
                 self.credentials.on_auth((count == 2).then(|| word(1)), word(count));
                 self.reply().ok();

@@ -39,7 +39,7 @@ impl Bench {
         let members = Members::form(names[0], &names.map(str::to_owned)).expect("valid");
         let mut sentinel = Sentinel::new("jobs".into(), members.me(), &Timing::DEFAULT);
         let mut directory = Directory::default();
-        directory.set_own(Mode::Sentinel, Door { port: 26379, advertise: None });
+        directory.set_own(Mode::Sentinel, 26379, Door { port: 26379, advertise: None });
         directory.insert((NodeId(1), 7), Mode::Sentinel, Door { port: 26380, advertise: None });
         [CLIENT, LISTENER]
             .into_iter()
@@ -111,12 +111,41 @@ fn a_leader_that_is_back_is_a_switch_only_if_a_client_was_sent_elsewhere() {
 fn without_a_majority_each_question_leads_to_the_next_sentinel() {
     let mut bench = Bench::new();
     assert!(bench.look(None, &[]).ends_with("+sdown master jobs db2 9000"));
-    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME jobs\r\n"), "*-1");
+    let opening = "PING\r\nSENTINEL GET-MASTER-ADDR-BY-NAME jobs\r\n";
+    assert!(bench.ask(opening).starts_with("+PONG -IDONTKNOW "));
+    assert_eq!(bench.ask("SENTINEL GET-MASTER-ADDR-BY-NAME other\r\n"), "*-1");
+    assert!(bench.ask("SENTINEL CKQUORUM jobs\n").starts_with("NOQUORUM "));
     assert!(bench.ask("SENTINEL MASTERS\n").contains("flags s_down,master,disconnected"));
     assert!(bench.ask("INFO\n").contains("name=jobs,status=sdown,address=db2:9000"));
-    for request in ["SENTINEL MASTER jobs\n", "SENTINEL CKQUORUM jobs\n", "HELLO 3\n"] {
-        assert!(bench.ask(request).starts_with("NOREPLICAS "), "{request}");
+    for request in ["SENTINEL MASTER jobs\n", ADDRESS, "HELLO 3\n"] {
+        assert!(bench.ask(request).starts_with("IDONTKNOW "), "{request}");
     }
+}
+
+#[test]
+fn a_client_that_asks_like_redis_rb_is_closed_in_place_of_an_error() {
+    let mut bench = Bench::new();
+    bench.look(None, &[]);
+    let opening = "AUTH a\r\nCLIENT SETNAME b\r\nsentinel get-master-addr-by-name jobs\r\n";
+    assert_eq!(bench.ask(opening), "+OK +OK");
+    assert_eq!(bench.sentinel.poll_action(), Some(Action::HangUp(CLIENT)));
+}
+
+#[test]
+fn followers_are_listed_as_replicas_if_the_setting_says_so() {
+    let mut bench = Bench::new();
+    assert_eq!(bench.ask("SENTINEL REPLICAS jobs\r\n"), "*0");
+    bench.directory.followers_are_replicas = true;
+    let own = "name db1:9000 ip db1 port 9000 runid flags slave role-reported slave master-link-status ok \
+        master-host db2 master-port 9000 slave-priority 100 slave-repl-offset 0";
+    assert_eq!(bench.ask("SENTINEL REPLICAS jobs\n"), own, "db3 has no sentinel port");
+    assert!(bench.ask("SENTINEL MASTER jobs\n").contains("num-slaves 1 "));
+    bench.look(None, &[1, 2]);
+    assert!(bench.ask("SENTINEL SLAVES jobs\n").contains("flags s_down,slave,disconnected"));
+    let replica = "slave db2:9000 db2 9000 @ jobs db1 9000";
+    assert!(bench.look(Some(0), &[1, 2]).ends_with(&format!("db1 9000 +slave {replica}")));
+    assert!(bench.look(Some(0), &[2]).ends_with(&format!("+sdown {replica}")));
+    assert!(bench.ask("SENTINEL REPLICAS jobs\n").contains("master-link-status err"));
 }
 
 #[test]
@@ -130,7 +159,7 @@ fn a_long_time_without_a_leader_sends_clients_away_until_there_is_one() {
         bench.sentinel.poll_cut_off(bench.now)
     });
     assert_eq!(due, [false, true, false, true]);
-    assert!(bench.ask("SENTINEL MASTER jobs\n").starts_with("NOREPLICAS "));
+    assert!(bench.ask("SENTINEL MASTER jobs\n").starts_with("IDONTKNOW "));
     bench.look(Some(2), &[2]);
     assert_eq!(bench.sentinel.next_timer(), None);
     bench.look(None, &[2]);

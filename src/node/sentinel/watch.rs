@@ -101,21 +101,21 @@ impl Watch {
             (is_up != before.in_reach.contains(member)).then_some(Event::Peer { member, is_up })
         };
         let leader = match (before.leader, outlook.leader) {
-            (_, Some(leader)) if before.leader != Some(leader) => self.on_leader(leader),
+            (_, Some(leader)) if before.leader != Some(leader) => Some(self.on_leader(leader)),
             (Some(member), None) => Some(Event::Leader { member, is_up: false }),
             (_, Some(_)) | (None, None) => None,
         };
         members.peers().filter_map(peer).chain(leader).collect()
     }
 
-    fn on_leader(&mut self, to: NodeId) -> Option<Event> {
+    fn on_leader(&mut self, to: NodeId) -> Event {
         self.is_cut_off = false;
         let stood_in = std::mem::take(&mut self.has_named_itself) && to != self.me;
         match self.announced.replace(to) {
-            Some(from) if from != to => Some(Event::Switch { from, to }),
-            _ if stood_in => Some(Event::Switch { from: self.me, to }),
-            Some(member) => Some(Event::Leader { member, is_up: true }),
-            None => None,
+            Some(from) if from != to => Event::Switch { from, to },
+            Some(member) if !stood_in => Event::Leader { member, is_up: true },
+            // The first leader after a start is announced too. A subscriber may still use one from before the start.
+            Some(_) | None => Event::Switch { from: self.me, to },
         }
     }
 

@@ -12,6 +12,7 @@ use std::{collections::VecDeque, mem};
 
 use super::{
     Done, Gate, Note, Ticket, Wait,
+    cluster_down::rename_refusal,
     hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
     notes::Notes,
     spliced::Spliced,
@@ -70,6 +71,8 @@ pub(super) struct Replies {
     notes: Notes,
     /// [`Limits::reply_size_max`], as it was when the last request began.
     pub(super) size_max: usize,
+    /// The connection came to the cluster port.
+    pub(super) speaks_cluster: bool,
 }
 
 /// What became of a reply.
@@ -151,6 +154,9 @@ impl Replies {
             reply.is_empty() || matches!(done, Done::Now(_)),
             "a deferred reply is written later"
         );
+        if failed.is_some() && self.speaks_cluster {
+            rename_refusal(out, before, style);
+        }
         match done {
             Done::Now(_) if framed => {
                 let size = out.len() - before;
@@ -304,6 +310,9 @@ impl Replies {
         if let Some(note) = &place.note {
             self.notes
                 .on_given(note, error_code(out.pending().get(before..).unwrap_or_default(), style));
+        }
+        if self.speaks_cluster {
+            rename_refusal(out, before, style);
         }
         if framed {
             let size = out.len() - before;
