@@ -36,6 +36,12 @@ pub(super) fn at_least<'a>(
     number.filter(|number| *number >= least).ok_or(Fixed(error))
 }
 
+/// The word at `index` as a number whose sign is an option, so that it must have an absolute value.
+pub(super) fn signed<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
+    let error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+    Some(number(args, index)?).filter(|number| *number != i64::MIN).ok_or(Fixed(error))
+}
+
 /// A number as C's `strtod` reads it, but neither NaN nor one that is too large or too small for a double.
 pub(super) fn float(text: &[u8]) -> Option<f64> {
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;

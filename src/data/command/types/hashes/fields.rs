@@ -14,7 +14,7 @@ use crate::{
         parse::wrong_count,
         types::{
             members::{self, Members},
-            words::{Checked, Done, Reply, count, is, key, number, value_or_null, word},
+            words::{Checked, Done, Reply, count, is, key, number, signed, value_or_null, word},
         },
     },
     store::{Key, strong::Kind::Hash},
@@ -116,7 +116,7 @@ pub(super) fn hrandfield<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     if args.len() == 2 {
         return members::random_one(tx, (key, Hash), reply);
     }
-    let (count, with_values) = (members::repeated_count(args)?, args.len() > 3);
+    let (count, with_values) = (signed(args, 2)?, args.len() > 3);
     if args.len() > 4 || (with_values && !is(word(args, 3), "withvalues")) {
         return Err(CommandError::Syntax);
     } else if with_values && count.abs() > i64::MAX / 2 {

@@ -5,7 +5,7 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         types::words::{
-            Checked, Done, Reply, at_least, count, is, key, number, ranks, share_of, value,
+            Checked, Done, Reply, at_least, count, is, key, number, ranks, share_of, signed, value,
             value_or_null, word,
         },
     },
@@ -21,8 +21,6 @@ use base::proto::Args;
 
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
     negative to start from the end of the list";
-const RANK_OUT_OF_RANGE: &str =
-    "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
 
 /// An absent list has no elements.
 fn read<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
@@ -102,9 +100,8 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                 most = at_least(args, at + 1, 0, "ERR MAXLEN can't be negative")?
             }
             option if is(option, "rank") => {
-                nth = match number(args, at + 1)? {
+                nth = match signed(args, at + 1)? {
                     0 => return Err(Fixed(RANK_IS_ZERO)),
-                    i64::MIN => return Err(Fixed(RANK_OUT_OF_RANGE)),
                     nth => nth,
                 }
             }
@@ -151,7 +148,7 @@ pub(super) fn linsert<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 }
 
 pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (most, key, mut edit) = (number(args, 2)?, key(tx, args, 1)?, Edit::new());
+    let (most, key, mut edit) = (signed(args, 2)?, key(tx, args, 1)?, Edit::new());
     let len = to_change(tx, key)?.len();
     let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
     let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken);

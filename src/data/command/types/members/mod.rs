@@ -20,5 +20,5 @@ mod read;
 mod write;
 
 pub(super) use layout::Members;
-pub(super) use read::{all, card, random, random_one, repeated_count, scan};
+pub(super) use read::{all, card, random, random_one, scan};
 pub(super) use write::{build, distinct, put, remove, remove_ranks};

@@ -2,12 +2,9 @@
 
 use super::layout::{Members, Pair, split};
 use crate::{
-    command::{
-        error::CommandError::Fixed,
-        types::{
-            hashed::{RandomRanks, Scan},
-            words::{Checked, Done, Reply, count, key, number},
-        },
+    command::types::{
+        hashed::{RandomRanks, Scan},
+        words::{Done, Reply, count, key},
     },
     store::{Key, strong::Kind},
     tx::Tx,
@@ -76,13 +73,7 @@ pub(in crate::command::types) fn random_one<'a>(
     Ok(())
 }
 
-/// The count of SRANDMEMBER and HRANDFIELD. A negative one lets members repeat.
-pub(in crate::command::types) fn repeated_count<'a>(args: Args<'_>) -> Checked<'a, i64> {
-    let error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
-    Some(number(args, 2)?).filter(|count| *count != i64::MIN).ok_or(Fixed(error))
-}
-
-/// SRANDMEMBER and HRANDFIELD with such a count.
+/// SRANDMEMBER and HRANDFIELD with a count. A negative one lets members repeat.
 pub(in crate::command::types) fn random<'a>(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),

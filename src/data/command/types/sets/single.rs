@@ -8,7 +8,7 @@ use crate::{
         types::{
             hashed::distinct_ranks,
             members::{self, Members},
-            words::{Done, NOT_POSITIVE, Reply, at_least, count, key, word},
+            words::{Done, NOT_POSITIVE, Reply, at_least, count, key, signed, word},
         },
     },
     store::{Key, strong::Kind::Set},
@@ -94,7 +94,7 @@ pub(super) fn srandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     let key = key(tx, args, 1)?;
     match args.len() {
         2 => members::random_one(tx, (key, Set), reply),
-        3 => members::random(tx, (key, Set), (members::repeated_count(args)?, false), reply),
+        3 => members::random(tx, (key, Set), (signed(args, 2)?, false), reply),
         _ => Err(CommandError::Syntax),
     }
 }

@@ -92,8 +92,8 @@ fn score_cut(text: &[u8], is_max: bool) -> Option<Cut<f64>> {
 
 fn lex_cut(text: &[u8], is_max: bool) -> Option<Cut<&[u8]>> {
     match (text, is_max) {
-        (b"-", _) => Some(Cut::Start),
-        (b"+", _) => Some(Cut::End),
+        ([b'-'] | [b'-', 0, ..], _) => Some(Cut::Start),
+        ([b'+'] | [b'+', 0, ..], _) => Some(Cut::End),
         ([b'[', bound @ ..], false) | ([b'(', bound @ ..], true) => Some(Cut::Before(bound)),
         ([b'(', bound @ ..], false) | ([b'[', bound @ ..], true) => Some(Cut::After(bound)),
         _ => None,

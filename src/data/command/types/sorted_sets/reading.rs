@@ -11,15 +11,12 @@ use crate::{
         room::FRAMING_SIZE,
         types::{
             hashed::{RandomRanks, Scan},
-            words::{Checked, Done, Reply, count, is, key, number, value_or_null, word},
+            words::{Checked, Done, Reply, count, is, key, signed, value_or_null, word},
         },
     },
     tx::Tx,
 };
 use base::proto::Args;
-
-const COUNT_OUT_OF_RANGE: &str =
-    "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
 
 pub(super) fn zcard<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     count(SortedSet::read(tx, key(tx, args, 1)?)?.len(), reply)
@@ -82,8 +79,8 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
         value_or_null(rank.map(|rank| SortedSet::again(tx, key).at(rank).0), reply);
         return Ok(());
     }
-    let wanted = number(args, 2)?;
-    let most = wanted.checked_abs().ok_or(Fixed(COUNT_OUT_OF_RANGE))?;
+    let wanted = signed(args, 2)?;
+    let most = wanted.abs();
     let with_scores = ends_with(args, "withscores")?;
     if with_scores && most > i64::MAX / 2 {
         return Err(Fixed("ERR value is out of range"));

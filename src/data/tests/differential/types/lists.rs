@@ -28,7 +28,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "option" => of("COUNT <count>|count 3|other", rng),
         "seconds" => of("0|0.01|1|5|-1|x|1e100|0x1|-0x.8|0x|0x7FFFFFFFFFFFFF", rng),
         "side" => of("BEFORE|after|beside", rng),
-        "small" => of("0|1|2|-1|-3|x", rng),
+        "small" => of("0|1|2|-1|-3|x|-9223372036854775808", rng),
         _ => unreachable!("{name}"),
     }
 }

@@ -51,7 +51,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "key" => "<k>",
         "keys" => "1 <k>|2 <k> <k>|3 <k> <k> <k>|0|x <k>|9 <k>",
         "limit" => "LIMIT <count>|limit 3|WITHSCORES",
-        "name" => "-|-|+|+|[|(|m1|+x",
+        "name" => "-|-|+|+|[|(|m1|+x|-\0|+\0x",
         "none" => "0|x|-9223372036854775808",
         "odd" => "<score>|<score>|<score>|inf|-inf|nan|x||1e999|1e-999|+1|1.|.5|nx",
         "pair" => "<score> <m>",
