@@ -247,6 +247,23 @@ impl Person {
 }
 
 #[test]
+fn a_session_runs_all_pasted_lines() {
+    let nodes = Nodes::start(1);
+    let (history, mut client) = (nodes.data.path().join("history"), nodes.client(0));
+    let mut person = Person::sit_down(nodes.ports[0], &history, false);
+    // The lines are more than the editor reads at a time.
+    let lines = "INCR counter\r".repeat(100);
+    person.say(&lines, "(integer) 100\r\n");
+    person
+        .say(&format!("\x1b[200~{lines}AUTH secret\rINCR counter\x1b[201~\r"), "(integer) 201\r\n");
+    person.say("\x1b[200~DEL counter\rGET \"a\x1b[201~\r", "error in pasted line 2: unbalanced");
+    assert_eq!(client.ask("GET counter"), "201");
+    person.leave("\x04");
+    let kept = fs::read_to_string(&history).expect("the history is kept");
+    assert!(kept.contains("INCR counter\n") && !kept.contains("secret"), "{kept}");
+}
+
+#[test]
 fn a_session_has_completion_and_a_history() {
     let nodes = Nodes::start(1);
     let port = nodes.ports[0];

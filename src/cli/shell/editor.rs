@@ -1,4 +1,7 @@
 //! Line editing with history, completion and hints, by rustyline.
+//!
+//! A terminal that marks a paste delivers it as one text of several lines. Otherwise the lines come as if they were
+//! typed, and rustyline keeps those behind the first only with its feature `buffer-redux`.
 
 use std::{env, path::PathBuf};
 
@@ -33,7 +36,8 @@ pub(super) enum Typed {
     End,
     /// Ctrl-C, which drops the line.
     Interrupted,
-    Line(String),
+    /// One line, or several that were pasted.
+    Lines(String),
 }
 
 impl LineEditor {
@@ -57,11 +61,13 @@ impl LineEditor {
 
     pub(super) fn read(&mut self, prompt: &str) -> Result<Typed, ReadlineError> {
         match self.editor.readline(prompt) {
-            Ok(line) => {
-                if !line.trim().is_empty() && !assist::is_secret(&line) {
-                    self.editor.add_history_entry(line.as_str())?;
+            Ok(text) => {
+                for line in text.lines() {
+                    if !line.trim().is_empty() && !assist::is_secret(line) {
+                        self.editor.add_history_entry(line)?;
+                    }
                 }
-                Ok(Typed::Line(line))
+                Ok(Typed::Lines(text))
             }
             Err(ReadlineError::Eof) => Ok(Typed::End),
             Err(ReadlineError::Interrupted) => Ok(Typed::Interrupted),

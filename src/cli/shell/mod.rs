@@ -14,6 +14,7 @@ mod session;
 mod words;
 
 use std::{
+    collections::VecDeque,
     env,
     ffi::OsString,
     io::{self, IsTerminal as _, Read as _},
@@ -199,54 +200,78 @@ fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
         Failure::Refused(format!("can't read from the terminal: {error}"))
     };
     let mut editor = LineEditor::new(colours).map_err(failed)?;
+    let mut pending = VecDeque::new();
     loop {
-        match session.connect() {
-            Ok(None) => {}
-            Ok(Some(refusal)) => complain(&refusal),
-            Err(error) => complain(&error),
-        }
-        session.learn_levels();
-        match editor.read(&session.prompt()).map_err(failed)? {
-            Typed::End => break,
-            Typed::Interrupted => {}
-            Typed::Line(line) => match words::split(line.as_bytes()) {
+        let Some(words) = pending.pop_front() else {
+            match session.connect() {
+                Ok(None) => {}
+                Ok(Some(refusal)) => complain(&refusal),
                 Err(error) => complain(&error),
-                Ok(words) if words.is_empty() => {}
-                Ok(words) => match own(&words) {
-                    Some(Own::Clear) => editor.clear().map_err(failed)?,
-                    Some(Own::Exit) => break,
-                    Some(Own::Say(text)) => _ = print(text.as_bytes()),
-                    Some(Own::TurnTo(target)) => {
-                        if let Err(error) = session.turn_to(target) {
-                            complain(&error.to_string());
-                        }
-                    }
-                    None => answer(session, look, &words),
+            }
+            session.learn_levels();
+            match editor.read(&session.prompt()).map_err(failed)? {
+                Typed::End => return Ok(()),
+                Typed::Interrupted => {}
+                Typed::Lines(text) => match commands_of(&text) {
+                    Ok(commands) => pending = commands,
+                    Err(error) => complain(&error),
                 },
-            },
+            }
+            editor.save();
+            continue;
+        };
+        let outcome = match own(&words) {
+            Some(Own::Clear) => editor.clear().map_err(|error| failed(error).to_string()),
+            Some(Own::Exit) => return Ok(()),
+            Some(Own::Say(text)) => {
+                print(text.as_bytes());
+                Ok(())
+            }
+            Some(Own::TurnTo(target)) => session.turn_to(target).map_err(|error| error.to_string()),
+            None => answer(session, look, &words),
+        };
+        if let Err(error) = outcome {
+            complain(&error);
+            // On a new connection they would run outside of their transaction, or at the wrong server.
+            if !pending.is_empty() {
+                complain(&format!(
+                    "error: the rest of the paste was not sent ({} more)",
+                    pending.len()
+                ));
+                pending.clear();
+            }
         }
-        editor.save();
     }
-    editor.save();
-    Ok(())
+}
+
+/// The words of each line that has some. Like a file, a paste is sent only if all its lines are valid.
+fn commands_of(text: &str) -> Result<VecDeque<Vec<Vec<u8>>>, String> {
+    let is_paste = text.lines().nth(1).is_some();
+    let mut commands = VecDeque::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        match words::split(line.as_bytes()) {
+            Ok(words) => commands.extend((!words.is_empty()).then_some(words)),
+            Err(error) if is_paste => {
+                return Err(format!("error in pasted line {number}: {error}; no line was sent"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(commands)
 }
 
 fn complain(error: &str) {
     print(format!("{error}\n").as_bytes());
 }
 
-fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) {
-    match session.ask(words) {
-        Ok(answer) => {
-            print(&look.render(&answer));
-            if session.is_listening()
-                && let Err(error) = listen(session, look)
-            {
-                complain(&error.to_string());
-            }
-        }
-        Err(lost) => complain(&lost.to_string()),
+/// Prints the reply to a command. Fails if the connection does.
+fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), String> {
+    let answer = session.ask(words).map_err(|lost| lost.to_string())?;
+    print(&look.render(&answer));
+    if session.is_listening() {
+        listen(session, look).map_err(|error| error.to_string())?;
     }
+    Ok(())
 }
 
 /// A command of the session itself, which is not sent to the node.
