@@ -52,6 +52,16 @@ fn the_port_of_clients_shows_pages_by_the_rules_of_users() {
         );
     }
     assert!(admin.info("stats").contains("acl_access_denied_auth:5"));
+    assert_eq!(admin.ask("ACL SETUSER app on >word ~* +@all -@dangerous"), "OK");
+    assert_eq!(get(port, "/status.json", "app:word").0, 403);
+    for request in ["CLIENT SETNAME billing", "CONFIG SET slowlog-log-slower-than 0", "SET a 1"] {
+        assert_eq!(admin.ask(request), "OK");
+    }
+    for (rule, names_clients) in [("+info", false), ("+client|list", true)] {
+        assert_eq!(admin.ask(&format!("ACL SETUSER app {rule}")), "OK");
+        let (status, page) = get(port, "/status.json", "app:word");
+        assert_eq!((status, page.contains("billing")), (200, names_clients), "{page}");
+    }
     assert_eq!(admin.ask("GET smuggled"), "Not Found");
 }
 

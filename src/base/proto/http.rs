@@ -24,12 +24,12 @@ pub enum Page {
 }
 
 impl Page {
-    /// A user may see it who may run this command.
-    pub const fn command(self) -> &'static str {
+    /// A user may see it who may run all these commands.
+    pub const fn commands(self) -> &'static [&'static str] {
         match self {
-            Self::Home | Self::Script | Self::Status => "status",
-            Self::Metrics => "info",
-            Self::Health | Self::Ready => "ping",
+            Self::Home | Self::Script | Self::Status => &["status", "info"],
+            Self::Metrics => &["info"],
+            Self::Health | Self::Ready => &["ping"],
         }
     }
 
@@ -60,6 +60,8 @@ impl Page {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Get {
     pub page: Page,
+    /// The page must not show the addresses and names of clients.
+    pub hides_clients: bool,
     /// HEAD.
     without_body: bool,
 }
@@ -145,7 +147,11 @@ pub fn parse(bytes: &[u8]) -> Option<Request> {
         Ok(_) if !matches!(head.method, Some("GET" | "HEAD")) => Err(Refusal::METHOD),
         Ok(_) => head.path.and_then(Page::at).ok_or(Refusal::NO_PAGE),
     };
-    let get = Get { page: page.unwrap_or(Page::Home), without_body: head.method == Some("HEAD") };
+    let get = Get {
+        page: page.unwrap_or(Page::Home),
+        hides_clients: false,
+        without_body: head.method == Some("HEAD"),
+    };
     let login =
         head.headers.iter().find(|header| header.name.eq_ignore_ascii_case("authorization"));
     Some(Request { get, refusal: page.err(), login: login.and_then(|header| basic(header.value)) })

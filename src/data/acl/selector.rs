@@ -198,7 +198,9 @@ impl Selector {
         if !allowed || !self.may_use_named(called, request) {
             return Err(Denied::Database);
         }
-        if matches!(scope, Scope::Database | Scope::Everything) && self.keys.is_some() {
+        let has_all_keys =
+            || self.may_access_all() || (called.is("readonly") && self.may_read_all());
+        if matches!(scope, Scope::Database | Scope::Everything) && !has_all_keys() {
             return Err(Denied::Key(0, b"*"));
         }
         let denied = keys.iter().position(|(key, access)| !self.may_access(key, *access));

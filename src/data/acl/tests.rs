@@ -120,6 +120,34 @@ fn a_user_who_is_limited_gets_only_the_databases_that_its_rules_name() {
 }
 
 #[test]
+fn a_copy_of_all_keys_needs_only_the_right_to_read_them() {
+    for request in ["SNAPSHOT", "RECORDS 0 0 0"] {
+        assert_eq!(check(&user("+@all %R~*"), 0, request), "ok");
+        for rules in ["+@all %W~*", "+@all %R~a*", "+@all ~a* (+get %R~*)"] {
+            assert_ne!(check(&user(rules), 0, request), "ok", "{rules}");
+        }
+    }
+    for request in ["FLUSHDB", "FLUSHALL", "SWAPDB 0 3", "MONITOR"] {
+        assert_ne!(check(&user("+@all %R~*"), 0, request), "ok", "{request}");
+    }
+}
+
+#[test]
+fn statusjson_needs_the_commands_whose_figures_it_shows() {
+    for (rules, is_allowed) in [
+        ("+@all", true),
+        ("+@all -@dangerous +info +client|list", true),
+        ("+statusjson +info (+client)", true),
+        ("+@all -@dangerous", false),
+        ("+@all -info", false),
+        ("+@all -client|list", false),
+        ("+@all -statusjson", false),
+    ] {
+        assert_eq!(check(&user(rules), 0, "STATUSJSON") == "ok", is_allowed, "{rules}");
+    }
+}
+
+#[test]
 fn names_are_shown_by_the_rules_for_their_database() {
     let user = user("+@all ~* db=0 (+keys ~public:*)");
     assert!(user.sees_all(0) && user.sees(0, b"secret"));

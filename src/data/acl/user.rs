@@ -213,11 +213,21 @@ impl User {
         let mut closest = Denied::Command;
         for selector in self.all_selectors() {
             match selector.check(called, request, db, &keys) {
-                Ok(()) => return Ok(()),
+                Ok(()) => return self.check_implied(called, db),
                 Err(denied) => closest = closest.max(denied),
             }
         }
         Err(closest)
+    }
+
+    /// STATUSJSON shows the figures of INFO and the addresses and names of clients, so it needs those commands too.
+    fn check_implied(&self, called: &Spec, db: u8) -> Result<(), Denied<'static>> {
+        if called.name != "statusjson" {
+            return Ok(());
+        }
+        ["info", "client|list"].into_iter().try_for_each(|name| {
+            self.check(Spec::named(name.as_bytes()).expect("the table has it"), Args::NONE, db)
+        })
     }
 
     /// Whether the names of all keys of a database may be shown to this user.

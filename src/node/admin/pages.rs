@@ -31,7 +31,7 @@ impl View<'_> {
             _ if self.admission.refuses() && !is_open => Err(NO_USERS.to_owned()),
             Page::Home => Ok(include_str!("status.html").to_owned()),
             Page::Script => Ok(include_str!("status.js").to_owned()),
-            Page::Status => Ok(self.status_json(displacement)),
+            Page::Status => Ok(self.json_for(displacement, get.hides_clients)),
             Page::Metrics => Ok(self.metrics(displacement)),
             Page::Ready => self
                 .unready(&self.problems(displacement))
@@ -44,6 +44,10 @@ impl View<'_> {
     }
 
     pub(crate) fn status_json(&self, displacement: Option<&str>) -> String {
+        self.json_for(displacement, false)
+    }
+
+    fn json_for(&self, displacement: Option<&str>, hides_clients: bool) -> String {
         let problems = self.problems(displacement);
         let (store, load, settings) =
             (&self.replica.store, &self.stats.load, &self.observer.settings);
@@ -94,7 +98,7 @@ impl View<'_> {
                 "resident_bytes": load.resident(),
             },
             "disk": { "free_bytes": free, "total_bytes": total },
-            "slow": self.observer.slow_log.latest().take(SLOW_SHOWN).collect::<Value>(),
+            "slow": self.observer.slow_log.latest(hides_clients).take(SLOW_SHOWN).collect::<Value>(),
         });
         if let Some(report) = self.shard_report() {
             status["shards"] = report.json();

@@ -79,15 +79,16 @@ impl SlowLog {
     }
 
     /// For the status page, which shows no keys or values.
-    pub(super) fn latest(&self) -> impl Iterator<Item = serde_json::Value> {
-        self.entries.iter().map(|entry| {
+    pub(super) fn latest(&self, hides_clients: bool) -> impl Iterator<Item = serde_json::Value> {
+        self.entries.iter().map(move |entry| {
+            let shown = |text: String| if hides_clients { String::new() } else { text };
             let command = unpack(&entry.words).next().unwrap_or_default().to_ascii_uppercase();
             serde_json::json!({
                 "at": entry.at,
                 "took_us": entry.micros,
                 "command": String::from_utf8_lossy(&command),
-                "client": entry.asker.address.to_string(),
-                "client_name": String::from_utf8_lossy(&entry.asker.name),
+                "client": shown(entry.asker.address.to_string()),
+                "client_name": shown(String::from_utf8_lossy(&entry.asker.name).into_owned()),
             })
         })
     }

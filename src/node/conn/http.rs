@@ -9,7 +9,7 @@ use base::{
     },
 };
 use data::{
-    acl::{Context, DEFAULT_USER, Denial, Login},
+    acl::{Context, DEFAULT_USER, Denial, Denied, Login},
     command::Spec,
 };
 
@@ -32,13 +32,14 @@ impl Connection {
     /// incomplete.
     pub(super) fn take_http(&mut self, bytes: &[u8], host: &mut impl Host) -> Option<usize> {
         self.need = bytes.len() + 1;
-        let Request { get, refusal, login } = http::parse(bytes)?;
+        let Request { mut get, refusal, login } = http::parse(bytes)?;
         self.shut();
         let ticket = self.replies.next();
         let is_open = self.only_pages || host.refusal().is_some();
         if let Some(refusal) = refusal {
             self.refuse_page(get, refusal);
         } else if is_open || self.may_see(get, login, host) {
+            get.hides_clients = !is_open && self.refusal_of("client|list").is_some();
             self.replies.answer(Style::Resp, |mut reply| host.page(get, ticket, &mut reply));
         }
         Some(bytes.len())
@@ -63,20 +64,23 @@ impl Connection {
             };
             self.login = login;
         }
-        let called = Spec::named(get.page.command().as_bytes()).expect("the table has it");
-        let checked = match &self.login {
-            Login::Default => Ok(()),
-            Login::User(user) => user.check(called, Args::NONE, self.db_number()),
-            Login::Nobody => {
-                self.refuse_page(get, Refusal::LOGIN);
-                return false;
-            }
-        };
-        let Err(denied) = checked else { return true };
+        if matches!(self.login, Login::Nobody) {
+            self.refuse_page(get, Refusal::LOGIN);
+            return false;
+        }
+        let refusal = get.page.commands().iter().find_map(|command| self.refusal_of(command));
+        let Some((called, denied)) = refusal else { return true };
         host.deny(self, Denial::new(denied, Context::Alone, called.name, self.login.name()));
         let why = format!("this page is for users who may run {}", called.title());
         self.refuse_page(get, Refusal::forbidden(&why));
         false
+    }
+
+    /// Why the user who has logged in may not run a command, if so.
+    fn refusal_of(&self, command: &str) -> Option<(&'static Spec, Denied<'static>)> {
+        let Login::User(user) = &self.login else { return None };
+        let called = Spec::named(command.as_bytes()).expect("the table has it");
+        Some((called, user.check(called, Args::NONE, self.db_number()).err()?))
     }
 
     fn refuse_page(&mut self, get: Get, refusal: Refusal<'_>) {
