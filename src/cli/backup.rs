@@ -11,7 +11,7 @@ use super::{
     backup_from,
     login::Login,
     merged_copy::{MEMORY_MAX, MergedCopy, Strong},
-    output::{count, duration, now_ms, say, size},
+    output::{count, duration, now_ms, say, size, warn},
     output_file::OutputFile,
     progress::Progress,
     resp::Targets,
@@ -36,6 +36,9 @@ use std::{
     time::{Instant, SystemTime},
 };
 
+/// The ACL rules that allow all requests of `--from`.
+const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
+
 const EXAMPLES: &str = "\
 Examples:
   quorate backup --from localhost:9000 monday.backup   copy the data of a running cluster
@@ -47,7 +50,8 @@ With --from, any node of the cluster will do: it names the others. The file has 
 acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15, are
 of one moment. They and database 1 need a majority of the nodes, database 2 needs all. If too many are
 down, no file is written and the exit code is 1. With several shards the file has them all, each slot
-of its own moment, also while slots move.
+of its own moment, also while slots move. The user needs the rules
+%R~* alldbs +info +status +select +snapshot +records.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
 acknowledged. The strong databases go as far as its log knows them to be committed. The output says
@@ -113,11 +117,8 @@ impl Backup {
                 let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
                 (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
             } else {
-                let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-                let wanted = DbFlag::wanted(&self.db);
                 let push = |entry: Entry<'_>| push(entry).map_err(failed);
-                let shards = backup_from::gather(&from, &self.login.access()?, &wanted, push)?;
-                (completeness_of_cluster(&from, shards), true, None, None)
+                (self.copy_cluster(push)?, true, None, None)
             };
         contents.finish().map_err(failed)?;
         let (_, Sizes { written, uncompressed }) = writer.finish().map_err(failed)?;
@@ -151,6 +152,29 @@ impl Backup {
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
         Ok(())
+    }
+
+    /// Passes on the entries of the cluster of `--from`, and returns how complete they are.
+    fn copy_cluster(
+        &self,
+        push: impl FnMut(Entry<'_>) -> Result<(), Failure>,
+    ) -> Result<String, Failure> {
+        let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
+        // A refusal would end the nightly backups of those who pass the URL of their application.
+        if let Some(db) = from.database().filter(|db| *db != 0) {
+            warn(format_args!(
+                "the backup is not limited to database {db} of the URL; `quorate restore --only-db {db}` restores \
+                 that one alone"
+            ));
+        }
+        match backup_from::gather(&from, &self.login.access()?, &DbFlag::wanted(&self.db), push) {
+            Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
+            // A node names only the first permission that is missing.
+            Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
+                "{why}\nThe user of a backup needs these rules: {USER_RULES}"
+            ))),
+            Err(failure) => Err(failure),
+        }
     }
 }
 

@@ -3,6 +3,8 @@
 use base::record::Db;
 use data::store::strong::StrongDb;
 
+use super::{failure::Failure, resp::Targets};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Destination {
     /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
@@ -21,6 +23,33 @@ impl Destination {
             Some(Db::STRONG) => Some(Self::STRONG),
             Some(level) => Some(Self::Level(level)),
             None => StrongDb::new(word.parse().ok()?).map(|db| Self::Numbered(db.number())),
+        }
+    }
+
+    /// The database in the URLs of `--to`. Database 0 counts as no choice, because most URLs of Redis end in `/0`.
+    pub(super) fn of_url(to: &Targets) -> Result<Option<Self>, Failure> {
+        let parse = |number: u16| {
+            Self::parse(&number.to_string()).ok_or_else(|| {
+                Failure::Refused(format!(
+                    "--to names database {number}, but there are only 0 to 15"
+                ))
+            })
+        };
+        to.database().filter(|number| *number != 0).map(parse).transpose()
+    }
+
+    /// The database that a flag names, or else that of the URLs. Fails if the two differ.
+    pub(super) fn either(
+        of_flag: Option<Self>,
+        of_url: Option<Self>,
+    ) -> Result<Option<Self>, Failure> {
+        match of_flag.zip(of_url) {
+            Some((flag, url)) if flag != url => Err(Failure::Refused(format!(
+                "--to names database {}, but keys are to go into database {}; leave out one of the two",
+                url.number(),
+                flag.number()
+            ))),
+            Some(_) | None => Ok(of_flag.or(of_url)),
         }
     }
 

@@ -19,10 +19,10 @@ use super::{
     destination::Destination,
     failure::Failure,
     input_file::InputFile,
-    output::{count, plain, warn},
+    output::{count, keys, plain, warn},
     pipeline::{Content, Pipeline},
     progress::Progress,
-    resp::{Access, Targets},
+    resp::{Access, Targets, Value},
 };
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -32,7 +32,7 @@ const RESUME_FILE_SIZE_MAX: u64 = 128;
 
 #[derive(Debug, Args)]
 pub(super) struct ResumeFlags {
-    /// Go on where an interrupted run with the same file, --to and --db stopped
+    /// Go on where an interrupted run with the same file, --to and databases stopped
     #[arg(long)]
     pub(super) resume: bool,
 
@@ -105,6 +105,51 @@ impl Loader {
         }
         self.note = Some((path, head));
         Ok(())
+    }
+
+    /// Whether this run goes on after keys that an earlier one has written.
+    pub(super) const fn is_resumed(&self) -> bool {
+        self.resumed_at > 0
+    }
+
+    /// Warns if these databases have keys already, and returns how many. `consequence` ends the warning.
+    pub(super) fn warn_of_keys(
+        &mut self,
+        databases: impl IntoIterator<Item = Destination>,
+        consequence: &str,
+    ) -> Result<u64, Failure> {
+        let (mut total, mut parts) = (0_u64, Vec::new());
+        for db in databases {
+            match self.ask_in(db, &["DBSIZE"])? {
+                Value::Integer(size @ 1..) => {
+                    total = total.saturating_add(size as u64);
+                    parts.push(format!("{} in database {}", keys(size as u64), db.number()));
+                }
+                // The cluster is unavailable. The writes will report that, and each further count would wait in vain.
+                Value::Error(error) if !error.starts_with("NOPERM") => break,
+                _ => {}
+            }
+        }
+        if total > 0 {
+            let parts = parts.join(", ");
+            warn(format_args!("{} is not empty: it already has {parts}. {consequence}", self.to));
+        }
+        Ok(total)
+    }
+
+    /// Sends a request that must succeed to a database.
+    pub(super) fn run_in(&mut self, db: Destination, request: &[&str]) -> Result<(), Failure> {
+        let Value::Error(error) = self.ask_in(db, request)? else { return Ok(()) };
+        let (node, command) = (&self.pipeline.node, request.first().unwrap_or(&""));
+        Err(Failure::Remote(format!(
+            "{node} refused {command} in database {}: {}",
+            db.number(),
+            plain(error)
+        )))
+    }
+
+    fn ask_in(&mut self, db: Destination, request: &[&str]) -> Result<Value, Failure> {
+        self.pipeline.ask_in(db, request).map_err(|error| self.pipeline.node.unreachable(&error))
     }
 
     /// Counts a key that is left out.

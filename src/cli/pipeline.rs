@@ -157,17 +157,32 @@ impl Pipeline {
         Ok(self.connection.ask(&[b"EXISTS", key])? == Value::Integer(0))
     }
 
-    /// Not pipelined: if it is refused, the requests behind it would go to the wrong database.
+    /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
+    pub(super) fn ask_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
+        self.finish()?;
+        match self.try_select(db)? {
+            Some(error) => Ok(Value::Error(error)),
+            None => self.connection.ask(request),
+        }
+    }
+
     fn select(&mut self, db: Destination) -> io::Result<()> {
+        self.try_select(db)?.map_or(Ok(()), |error| {
+            Err(io::Error::other(format!("SELECT {}: {}", db.number(), plain(error))))
+        })
+    }
+
+    /// Returns the node's error, if any. SELECT is not pipelined: if it is refused, the requests behind it would go to
+    /// the wrong database.
+    fn try_select(&mut self, db: Destination) -> io::Result<Option<String>> {
         if db != self.db {
             self.finish()?;
-            let number = db.number().to_string();
-            if let Some(error) = self.connection.ask(&["SELECT", &number])?.error() {
-                return Err(io::Error::other(format!("SELECT {number}: {}", plain(error))));
+            if let Value::Error(error) = self.connection.ask(&["SELECT", &db.number()])? {
+                return Ok(Some(error));
             }
             self.db = db;
         }
-        Ok(())
+        Ok(None)
     }
 
     fn set_large(

@@ -20,7 +20,7 @@ use os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{
-    backup_file::BackupFile,
+    backup_file::{BackupFile, Contents},
     destination::Destination,
     failure::Failure,
     image_values::ImageValues,
@@ -29,7 +29,7 @@ use super::{
     output::{keys, now_ms, plain, say, warn},
     pipeline::Content,
     progress::Progress,
-    resp::Targets,
+    resp::{Access, Targets},
     shard_part::ShardPart,
 };
 
@@ -46,6 +46,8 @@ Examples:
   quorate 9000 --peers ... --data ./new-9000           cluster with it; the other nodes start empty
   quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
   quorate restore monday.backup --to localhost:9000 --db 0,2
+  quorate restore monday.backup --to localhost:9000 --only-db 3        restore database 3 and no other
+  quorate restore monday.backup --to localhost:9000 --only-db 0=5      look at the old database 0 in 5
   quorate restore monday.backup --to localhost:9000 --resume    go on after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
 
@@ -58,7 +60,8 @@ A restored node refuses nodes that still have their old data; to restore into a 
 use --to.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
-same name. Deleted and expired keys are left out.
+same name. Deleted and expired keys are left out. If the URL names another database than 0, the keys
+go there; a backup with keys in several databases then needs --only-db.
 The default --timeout is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
@@ -86,6 +89,11 @@ pub(crate) struct Restore {
         conflicts_with = "data"
     )]
     db: Vec<DbFlag>,
+
+    /// Restore only these single databases, each into database TO, that of the URL, or its own; needs --to
+    #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
+    #[arg(requires = "to", conflicts_with_all = ["data", "db"])]
+    only_db: Vec<(Destination, Option<Destination>)>,
 
     #[command(flatten)]
     resume: ResumeFlags,
@@ -123,6 +131,14 @@ impl DbFlag {
             Self::Eventual => Db::EVENTUAL,
         }
     }
+}
+
+/// A database of the backup, and the one that its keys are written to.
+#[derive(Clone, Copy, Debug)]
+struct Route {
+    from: Destination,
+    to: Destination,
+    keys: u64,
 }
 
 impl Restore {
@@ -186,28 +202,92 @@ impl Restore {
         Ok(())
     }
 
+    /// The databases that are to be restored. No two of them go into the same one.
+    fn routes(
+        &self,
+        contents: &Contents,
+        of_url: Option<Destination>,
+    ) -> Result<Vec<Route>, Failure> {
+        let all = unchanged_routes(contents, &DbFlag::wanted(&self.db));
+        let filled = Vec::from_iter(all.iter().copied().filter(|route| route.keys > 0));
+        let names = Vec::from_iter(filled.iter().map(|route| route.from.number())).join(", ");
+        if self.only_db.is_empty() {
+            return match of_url {
+                None => Ok(all),
+                Some(to) if filled.len() > 1 => Err(Failure::Refused(format!(
+                    "--to names database {}, but the backup has keys in the databases {names}; choose one with \
+                     --only-db, or leave the number out of the URL",
+                    to.number()
+                ))),
+                Some(to) => Ok(filled.into_iter().map(|route| Route { to, ..route }).collect()),
+            };
+        }
+        let mut routes = Vec::<Route>::new();
+        for (from, to) in &self.only_db {
+            let is_meant = |route: &&Route| {
+                route.from == *from || (!contents.are_all_strong() && route.from.may_be(*from))
+            };
+            let route = filled.iter().find(is_meant).ok_or_else(|| {
+                let others = if filled.is_empty() {
+                    "any other".to_owned()
+                } else {
+                    format!("any but {names}")
+                };
+                Failure::Refused(format!(
+                    "the backup has no keys in database {}, nor in {others}",
+                    from.number()
+                ))
+            })?;
+            let to = Destination::either(*to, of_url)?.unwrap_or(*from);
+            if routes.iter().any(|other| other.from == route.from || other.to.may_be(to)) {
+                return Err(Failure::refused(
+                    "--only-db names a database twice, or puts two into one; restore them one after the other",
+                ));
+            }
+            routes.push(Route { to, ..*route });
+        }
+        Ok(routes)
+    }
+
+    fn connect(
+        &self,
+        to: &Targets,
+        access: &Access,
+        backup: &BackupFile,
+        routes: &[Route],
+    ) -> Result<Loader, Failure> {
+        let mut loader = Loader::connect(to, access, routes.iter().map(|route| route.keys).sum())?;
+        let mut job = format!("{} {:?}", backup.contents.digest, DbFlag::wanted(&self.db));
+        if !self.only_db.is_empty() || routes.iter().any(|route| route.from != route.to) {
+            job += &format!(" {routes:?}");
+        }
+        loader.resumable(&self.resume, &backup.input, &job)?;
+        if !loader.is_resumed() {
+            let filled = routes.iter().filter(|route| route.keys > 0).map(|route| route.to);
+            loader.warn_of_keys(
+                filled,
+                "Keys that the backup lacks stay, and the others are overwritten",
+            )?;
+        }
+        Ok(loader)
+    }
+
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
-        let (access, wanted) = (self.login.access()?.to_all(to)?, DbFlag::wanted(&self.db));
+        let (access, of_url) = (self.login.access()?.to_all(to)?, Destination::of_url(to)?);
         let (begun, backup) = (Instant::now(), self.check()?);
         let contents = &backup.contents;
-        let total = wanted.iter().map(|db| contents.keys(*db)).sum();
-        let mut loader = Loader::connect(to, &access, total)?;
-        loader.resumable(
-            &self.resume,
-            &backup.input,
-            &format!("{} {wanted:?}", contents.digest),
-        )?;
+        let routes =
+            self.routes(contents, of_url).map_err(|failure| failure.and("nothing was restored"))?;
+        let mut loader = self.connect(to, &access, &backup, &routes)?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
-        let mut set = |to: Destination, record: Record<'_>, collection: Option<&Value>| {
+        let mut set = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
             let Record { db, key, version, expires_at_ms, value, .. } = record;
-            if !wanted.contains(&db) {
-                return Ok(());
-            }
+            let Some(route) = routes.iter().find(|route| route.from == from) else { return Ok(()) };
             if value.is_none() || Some(version) <= contents.flushed[db.index()] {
                 deleted += 1;
             } else if let Some(value) = record.visible(wall_ms) {
                 let content = collection.map_or(Content::String(value), Content::Collection);
-                return loader.set(to, key, content, expires_at_ms);
+                return loader.set(route.to, key, content, expires_at_ms);
             } else {
                 expired += 1;
             }
@@ -239,6 +319,32 @@ impl Restore {
     }
 }
 
+/// The databases of a backup that have these levels, each with itself as its destination.
+fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
+    let by_name = contents.are_all_strong();
+    let is_strong = |number| by_name || Db::new(number).is_none_or(|db| db == Db::STRONG);
+    let strong = (0..).zip(contents.strong_keys());
+    let strong = strong.filter(|(number, _)| wanted.contains(&Db::STRONG) && is_strong(*number));
+    let strong = strong.map(|(number, keys)| (Destination::Numbered(number), keys));
+    let levels = wanted.iter().filter(|db| **db != Db::STRONG).map(|db| {
+        let from =
+            if by_name { Destination::Level(*db) } else { Destination::Numbered(db.number()) };
+        (from, contents.keys(*db))
+    });
+    strong.chain(levels).map(|(from, keys)| Route { from, to: from, keys }).collect()
+}
+
+fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {
+    let parse = |word| {
+        Destination::parse(word)
+            .ok_or("it must be a database from 0 to 15, and perhaps = and another, like 0=5")
+    };
+    match text.split_once('=') {
+        Some((from, to)) => Ok((parse(from)?, Some(parse(to)?))),
+        None => Ok((parse(text)?, None)),
+    }
+}
+
 /// Shows the record of each key with its database, and the value of a collection.
 fn walk_keys(
     backup: &BackupFile,
@@ -247,6 +353,8 @@ fn walk_keys(
     let (by_name, mut image) = (backup.contents.are_all_strong(), ImageValues::new());
     let mut reader = BackupReader::default();
     let mut take = |entry: Entry<'_>| match entry {
+        // Users are stored as records too.
+        Entry::Record(record) if !Db::ALL.contains(&record.db) => Ok(()),
         Entry::Record(record) if by_name && record.db != Db::STRONG => {
             visit(Destination::Level(record.db), record, None)
         }

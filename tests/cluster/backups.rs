@@ -20,6 +20,7 @@ use super::{
         Strings, all_strings, changed_strings, fixture, image, record, records_of, strong,
         write_backup,
     },
+    shard_backups::sharded,
 };
 
 pub(super) const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
@@ -406,6 +407,29 @@ fn a_terminal_gets_progress_and_no_backup() {
     assert!(shown.contains("checking: 9") && shown.contains("\r\x1b[Kbackup  "), "{shown:?}");
     assert_eq!(run(&["verify", &file]).stderr, "");
     assert!(on_terminal(&["backup", "data", "-"]).contains("standard output is a terminal"));
+}
+
+#[test]
+fn the_rules_that_the_manual_and_a_refusal_name_allow_a_backup() {
+    let [first, _second] = sharded::<2>(&[]);
+    for nodes in [&Nodes::start(1), &first] {
+        let mut admin = nodes.client(0);
+        for db in [0, 1, 2, 5] {
+            assert_eq!([admin.ask(&format!("SELECT {db}")), admin.ask("SET a 1")], ["OK"; 2]);
+        }
+        assert_eq!(admin.ask("ACL SETUSER saver on >sesame +snapshot +records"), "OK");
+        let (from, file) =
+            (format!("redis://saver:sesame@{}", address(nodes)), path(nodes, "copy"));
+        let refused = quorate(&["backup", "--from", &from, &file]);
+        expect_refusal(&refused, 1, &["NOPERM"]);
+        let (_, rules) =
+            refused.stderr.trim_end().split_once("needs these rules: ").expect("advice");
+        assert!(
+            rules.starts_with("%R~* ") && include_str!("../../docs/backups.md").contains(rules)
+        );
+        assert_eq!(admin.ask(&format!("ACL SETUSER saver reset on >sesame {rules}")), "OK");
+        assert_eq!(json_of(&["backup", "--from", &from, &file])["records"], 4);
+    }
 }
 
 #[test]

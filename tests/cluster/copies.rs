@@ -463,19 +463,20 @@ fn a_restore_reports_failed_writes() {
     nodes.client(0).pipeline(&requests);
     let file = nodes.data.path().join("backup").display().to_string();
     run(&["backup", &nodes.directory(0).display().to_string(), &file]);
+    // The replies to HELLO, to DBSIZE and to the writes.
     for (replies, printed, parts) in [
         (
-            &b"+HELLO\r\n+OK\r\n-OOM no room\r\n+OK\r\n"[..],
+            &b"+HELLO\r\n:0\r\n+OK\r\n-OOM no room\r\n+OK\r\n"[..],
             "2 records written",
             ["1 records were refused", "database 0, key ", ": OOM no room"],
         ),
         (
-            b"+HELLO\r\n+OK\r\n",
+            b"+HELLO\r\n:0\r\n+OK\r\n",
             "1 records written",
             ["closed the connection", "2 more records may", ""],
         ),
         (
-            b"+HELLO\r\n+OK\r\n+",
+            b"+HELLO\r\n:0\r\n+OK\r\n+",
             "1 records written",
             ["closed the connection", "2 more records may", ""],
         ),

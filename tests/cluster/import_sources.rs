@@ -209,3 +209,64 @@ fn all_primaries_of_a_redis_cluster_are_imported_into_several_shards() {
     let values = Vec::from_iter((0..200).map(|at| (at / 2).to_string()));
     assert_eq!(shards[0].client(0).pipeline(&reads), values);
 }
+
+#[test]
+fn a_second_import_warns_of_old_keys_or_deletes_them() {
+    if !installed("redis-server") {
+        return;
+    }
+    let nodes = Nodes::start(1);
+    let (redis, mut client) = (Redis::start(nodes.data.path(), ""), nodes.client(0));
+    let (source, to, dump) = (redis.url(""), address(&nodes), path(&nodes, "dump.rdb"));
+    redis.ask("MSET ann 1 bob 1\nSELECT 5\nRPUSH jobs charge");
+    assert_eq!(run(&["import", &source, "--to", &to]).stderr, "");
+    redis.ask("DEL bob\nSELECT 5\nLPOP jobs\nSAVE");
+    let mut sizes = || {
+        [0, 5]
+            .map(|db| client.pipeline(&[format!("SELECT {db}\n"), "DBSIZE\n".to_owned()]).remove(1))
+    };
+    for source in [&source, &dump] {
+        let warning = run(&["import", source, "--to", &to]).stderr;
+        for part in ["2 keys in database 0, 1 key in database 5", "--replace-all"] {
+            assert!(warning.contains(part), "{warning}");
+        }
+    }
+    // A source that can't be read, and a rehearsal, delete nothing.
+    let cut = path(&nodes, "cut.rdb");
+    fs::write(&cut, &fs::read(&dump).unwrap()[..30]).unwrap();
+    expect_refusal(
+        &quorate(&["import", &cut, "--to", &to, "--replace-all"]),
+        2,
+        &["nothing was imported"],
+    );
+    run(&["import", &source, "--to", &to, "--replace-all", "--dry-run"]);
+    let own = format!("redis://localhost:{}", nodes.ports[0]);
+    expect_refusal(
+        &quorate(&["import", &own, "--to", &to, "--replace-all"]),
+        2,
+        &["is the cluster of --to"],
+    );
+    assert_eq!(sizes(), ["2", "1"]);
+    assert_eq!(run(&["import", &dump, "--to", &to, "--db", "0", "--replace-all"]).stderr, "");
+    assert_eq!(sizes(), ["1", "1"]);
+    assert_eq!(run(&["import", &source, "--to", &to, "--replace-all"]).stderr, "");
+    assert_eq!(sizes(), ["1", "0"]);
+}
+
+#[test]
+fn the_function_libraries_of_a_server_are_counted() {
+    if !installed("redis-server") {
+        return;
+    }
+    let folder = tempfile::tempdir().unwrap();
+    let redis = Redis::start(folder.path(), "");
+    redis.ask(
+        "FUNCTION LOAD \"#!lua name=shop\\nredis.register_function('one', function() return 1 end)\"\nSET a 1\n\
+         ACL SETUSER lister on >sesame ~* +@read +function|list\nACL SETUSER reader on >sesame ~* +@read",
+    );
+    let import = |user| run(&["import", &redis.url(user), "--dry-run"]);
+    for user in ["", "lister"] {
+        assert!(import(user).stdout.contains("libraries of functions: 1"), "{user}");
+    }
+    assert!(import("reader").stderr.contains("may have libraries of functions"));
+}

@@ -62,3 +62,4 @@ mod tools;
 mod traffic;
 mod transactions;
 mod upgrade;
+mod url_databases;

@@ -235,10 +235,21 @@ impl Bench {
         let own = Subject::find(&self.nodes, &self.login.access()?, None)?;
         let mut levels = self.level.clone();
         levels.dedup();
+        if own.db != "0" && levels != [Level::Strong] {
+            return Err(Failure::Refused(format!(
+                "the URL names database {}, and --level names others; leave out one of the two",
+                own.db
+            )));
+        }
         let own = |level: &Level| {
             // The numbers 1 and 2 may name strong databases. Other servers than quorate know only numbers.
-            let db = if *level == Level::Strong { "0" } else { level.name() };
-            let (name, db) = (level.name().to_owned(), db.to_owned());
+            let (name, db) = match level {
+                Level::Strong if own.db == "0" => (level.name().to_owned(), own.db.clone()),
+                Level::Strong => (format!("database {}", own.db), own.db.clone()),
+                Level::Quorum | Level::Eventual => {
+                    (level.name().to_owned(), level.name().to_owned())
+                }
+            };
             Subject { name, db, ..own.clone() }
         };
         let mut subjects: Vec<Subject> = levels.iter().map(own).collect();

@@ -111,6 +111,12 @@ impl<'k> Client<'k> {
         let (target, access) = &self.nodes[self.at];
         let mut connection = Connection::enter(target, access, LOGIN_TIMEOUT).ok()?;
         connection.wait_at_most(access.timeout().unwrap_or(TIMEOUT)).ok()?;
+        if let Some(db) = target.database {
+            connection
+                .ask(&["SELECT", &db.to_string()])
+                .ok()
+                .filter(|reply| reply.error().is_none())?;
+        }
         Some(connection)
     }
 }

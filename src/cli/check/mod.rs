@@ -28,9 +28,9 @@ use serde_json::{Value as Json, json};
 use super::{
     failure::Failure,
     login::Login,
-    output::say,
+    output::{plain, say},
     progress::Progress,
-    resp::{Access, Connection, Target, Targets},
+    resp::{Access, Connection, Target, Targets, Value},
 };
 use client::Client;
 use workload::Keys;
@@ -44,8 +44,8 @@ Kill, stop and restart nodes while it runs: the answers must still be those of a
 data, in which each command and transaction is one step. Exit code 0: they are. Exit code 1: they
 are not, or no node answered.
 
-It writes keys named check:... to database 0 and leaves them there. The default --timeout is 5
-seconds, and 1 to connect; after it, a client goes to the next node.";
+It writes keys named check:... to database 0, or to the one of the URL, and leaves them there. The
+default --timeout is 5 seconds, and 1 to connect; after it, a client goes to the next node.";
 
 /// The pause of a client that reached no node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -124,12 +124,20 @@ impl Check {
     fn nodes(&self) -> Result<Vec<(Target, Access)>, Failure> {
         let targets = Targets::parse_with(&self.nodes, None)?;
         let access = self.login.access()?.to_all(&targets)?;
-        let nodes = targets.iter().map(|target| Ok((target.clone(), access.to(target)?)));
+        let database = targets.database().filter(|db| *db != 0);
+        let in_database = |target: &Target| {
+            let mut target = target.clone();
+            target.database = database;
+            target
+        };
+        let nodes = targets.iter().map(|target| Ok((in_database(target), access.to(target)?)));
         let nodes = nodes.collect::<Result<Vec<_>, Failure>>()?;
         let mut refusal = None;
         for (target, access) in &nodes {
             match Connection::enter(target, access, LOGIN_TIMEOUT) {
-                Ok(_) => return Ok(nodes),
+                Ok(mut connection) => {
+                    return check_database(target, &mut connection).map(|()| nodes.clone());
+                }
                 Err(error) if is_for_later(&error) => {}
                 Err(error) => refusal = refusal.or(Some(target.unreachable(&error))),
             }
@@ -169,6 +177,27 @@ impl Check {
             events.flatten().collect()
         })
     }
+}
+
+/// Fails unless the database of the URL can be selected and is strong. The others promise no linearizability.
+fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Failure> {
+    let Some(db) = target.database else { return Ok(()) };
+    let mut ask =
+        |request: [&str; 2]| connection.ask(&request).map_err(|error| target.unreachable(&error));
+    if let Some(error) = ask(["SELECT", &db.to_string()])?.error() {
+        return Err(Failure::Refused(format!("{target} refused database {db}: {}", plain(error))));
+    }
+    let is_all_strong = |info: Value| {
+        String::from_utf8_lossy(info.text().unwrap_or_default())
+            .lines()
+            .any(|line| line == "strong_databases:all")
+    };
+    if matches!(db, 1 | 2) && !is_all_strong(ask(["INFO", "strong"])?) {
+        return Err(Failure::Refused(format!(
+            "database {db} is not known to be strong at {target}, so it need not be linearizable; choose 0, or 3 to 15"
+        )));
+    }
+    Ok(())
 }
 
 /// Whether the node may just be down.

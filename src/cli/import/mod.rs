@@ -8,6 +8,7 @@ mod source_state;
 
 use std::{
     collections::BTreeMap,
+    hash::{BuildHasher as _, RandomState},
     io::BufReader,
     path::{Path, PathBuf},
     slice,
@@ -46,6 +47,7 @@ Examples:
   quorate import dump.rdb --dry-run                 check the file, and list what would be left out
   quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
+  quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
   redis-cli -h db1 --rdb - | quorate import -       a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and replace
@@ -53,6 +55,9 @@ keys of the same name. What does not exist here is left out and listed. Database
 strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
 levels and only strings unless the nodes run with --strong-databases all. A file is checked to its end
 before the first key is written.
+
+Keys that the cluster already has and the source lacks stay, with a warning. --replace-all first deletes
+all keys of the databases that are imported into.
 
 Any node of a Redis Cluster stands for all its primaries.
 
@@ -65,6 +70,7 @@ The flags for login are for the cluster. The source has its password in the URL 
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
+#[expect(clippy::struct_excessive_bools, reason = "flags are independent of each other")]
 pub(crate) struct Import {
     /// Import this RDB file (- is standard input), or the server at this redis:// or rediss:// URL
     source: PathBuf,
@@ -73,10 +79,14 @@ pub(crate) struct Import {
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these databases of Redis, each into database TO (0 to 15), or 0
+    /// Import these databases of Redis, each into database TO (0 to 15), that of --to, or 0
     /// [default: that of the URL, or all that are strong here]
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
-    db: Vec<(u64, Destination)>,
+    db: Vec<(u64, Option<Destination>)>,
+
+    /// First delete all keys of the databases that are imported into, so that they have only those of the source
+    #[arg(long)]
+    replace_all: bool,
 
     /// Only read the source and report; no cluster is needed
     #[arg(long, conflicts_with_all = ["resume", "resume_file"])]
@@ -124,6 +134,8 @@ struct Run {
     all_are_strong: Option<bool>,
     /// None in a dry run.
     loader: Option<Loader>,
+    /// Keys that the cluster had in these databases, and has kept.
+    kept: u64,
     /// Keys that can be imported.
     taken: u64,
     /// Keys that servers have shown.
@@ -147,19 +159,18 @@ impl Import {
         let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
         let server = url.map(Target::parse).transpose()?;
         let to = Targets::parse(&self.to)?;
-        if to.database().is_some_and(|db| db != 0) {
-            return Err(Failure::Refused("--to takes no database; use --db FROM=TO".to_owned()));
-        }
-        let of_url = server.as_ref().and_then(|server| server.database);
-        let databases = self.databases(of_url)?;
+        let of_source = server.as_ref().and_then(|server| server.database);
+        let of_to = Destination::of_url(&to)?;
+        let databases = self.databases(of_source, of_to)?;
         let left_out = LeftOut::new(self.left_out.as_deref())?;
         let run = Run {
             begun: Instant::now(),
             to,
             databases,
-            has_default_databases: self.db.is_empty() && of_url.is_none(),
+            has_default_databases: self.db.is_empty() && of_source.is_none() && of_to.is_none(),
             all_are_strong: self.dry_run.then_some(false),
             loader: None,
+            kept: 0,
             taken: 0,
             seen: 0,
             denied: 0,
@@ -171,11 +182,17 @@ impl Import {
         }
     }
 
-    fn databases(&self, of_url: Option<u16>) -> Result<BTreeMap<u64, Destination>, Failure> {
+    /// `of_source` and `of_to` are the databases that the URLs of the two sides name.
+    fn databases(
+        &self,
+        of_source: Option<u16>,
+        of_to: Option<Destination>,
+    ) -> Result<BTreeMap<u64, Destination>, Failure> {
         let mut databases = BTreeMap::new();
         for (from, to) in &self.db {
+            let to = Destination::either(*to, of_to)?.unwrap_or(Destination::STRONG);
             if databases.values().any(|taken| to.may_be(*taken))
-                || databases.insert(*from, *to).is_some()
+                || databases.insert(*from, to).is_some()
             {
                 let text = "--db names a database twice, and keys could overwrite each other; give \
                             each its own, as in --db 0,5=5, or import them one after the other";
@@ -183,9 +200,12 @@ impl Import {
             }
         }
         if databases.is_empty() {
-            match of_url {
-                Some(db) => databases.extend([(db.into(), Destination::STRONG)]),
-                None => databases.extend(same_numbers().filter(|(_, to)| to.is_strong().is_some())),
+            match (of_source, of_to) {
+                (None, None) => {
+                    databases.extend(same_numbers().filter(|(_, to)| to.is_strong().is_some()))
+                }
+                (from, to) => databases
+                    .extend([(from.unwrap_or(0).into(), to.unwrap_or(Destination::STRONG))]),
             }
         }
         Ok(databases)
@@ -251,10 +271,12 @@ impl Import {
         let mut read = Ok(());
         if !self.dry_run {
             self.connect(&mut run)?.total = total;
-            let job = format!("{checksum} {:?}", run.databases);
+            let mode = if self.replace_all { " replace-all" } else { "" };
+            let job = format!("{checksum} {:?}{mode}", run.databases);
             run.loader
                 .iter_mut()
                 .try_for_each(|loader| loader.resumable(&self.resume, &input, &job))?;
+            run.prepare(self.replace_all)?;
             read = read_file(&input, |key, _| run.take(key)).map(drop);
         }
         run.finish(&input.name, read, self.json)
@@ -285,10 +307,16 @@ impl Import {
             self.judge_server(target, state.why_stale())?;
             state.warnings().for_each(|text| warn(format_args!("{target} {text}")));
         }
+        run.left_out.libraries =
+            states.iter().filter_map(|state| state.libraries).max().unwrap_or(0);
         if !self.dry_run {
             self.connect(&mut run)?;
         }
         let total = run.plan(&mut first, &states)?;
+        if self.replace_all && states.iter().any(SourceState::is_quorate) {
+            run.refuse_same_cluster(&mut first)?;
+        }
+        run.prepare(self.replace_all)?;
         // The connection to a primary is made when its turn comes, for an idle one may be closed.
         let mut only = cluster.is_none().then_some(first);
         let read = targets.iter().zip(&states).try_for_each(|(target, before)| {
@@ -360,6 +388,42 @@ impl Run {
         }
         self.loader.iter_mut().for_each(|loader| loader.total = total);
         Ok(total)
+    }
+
+    /// Empties the databases that are imported into, or else warns of the keys that they have.
+    fn prepare(&mut self, replace_all: bool) -> Result<(), Failure> {
+        let Some(loader) = self.loader.as_mut().filter(|loader| !loader.is_resumed()) else {
+            return Ok(());
+        };
+        let mut databases = self.databases.values().copied();
+        if replace_all {
+            return databases.try_for_each(|db| loader.run_in(db, &["FLUSHDB"]));
+        }
+        let consequence = "Keys that the source lacks stay, also those that it has deleted since an earlier import; \
+                           to delete all keys of these databases first, import with --replace-all";
+        self.kept = loader.warn_of_keys(databases, consequence)?;
+        Ok(())
+    }
+
+    /// Fails if `--replace-all` would empty a database that is to be read. Two addresses may lead to one cluster, so
+    /// this writes a key and looks for it at the source.
+    fn refuse_same_cluster(&mut self, source: &mut Server) -> Result<(), Failure> {
+        let is_read = |db: &Destination| {
+            same_numbers()
+                .find(|(from, same)| self.databases.contains_key(from) && same.may_be(*db))
+        };
+        let shared = self.databases.values().find_map(is_read);
+        let Some((loader, (number, db))) = self.loader.as_mut().zip(shared) else { return Ok(()) };
+        let key = format!("quorate-import:{:016x}", RandomState::new().hash_one(number));
+        loader.run_in(db, &["SET", &key, "", "EX", "60"])?;
+        let is_same = source.has(number, &key)?;
+        loader.run_in(db, &["DEL", &key])?;
+        if is_same {
+            return Err(Failure::Refused(format!(
+                "the source is the cluster of --to, so --replace-all would delete database {number} before it is read"
+            )));
+        }
+        Ok(())
     }
 
     /// Takes the keys of a server, and returns how many it has shown. All servers have about `total`.
@@ -448,7 +512,7 @@ impl Run {
         if json {
             let told = json!({
                 "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
-                "written": written, "written_before": before, "refused": refused,
+                "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
                 "seconds": took.as_secs_f64(),
             });
@@ -498,8 +562,10 @@ fn unchosen(db: u64) -> String {
     format!("database {db} not in --db")
 }
 
-fn mapping(text: &str) -> Result<(u64, Destination), &'static str> {
-    let (from, to) = text.split_once('=').unwrap_or((text, "0"));
-    let pair = from.parse().ok().zip(Destination::parse(to));
+fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
+    let pair = match text.split_once('=') {
+        Some((from, to)) => from.parse().ok().zip(Destination::parse(to).map(Some)),
+        None => text.parse().ok().map(|from| (from, None)),
+    };
     pair.ok_or("it must be a database of Redis, and perhaps = and one from 0 to 15, like 5=5")
 }

@@ -102,10 +102,34 @@ impl Server {
             return Err(self.failure(LOADING));
         }
         Ok(SourceState {
+            libraries: self.libraries(info.as_deref())?,
             info,
             is_replica: says("role", b"replica"),
             is_cluster: says("mode", b"cluster"),
+            says_quorate: says("server", b"quorate"),
         })
+    }
+
+    /// The number of function libraries, by INFO or else by FUNCTION LIST. None if the user may run neither.
+    fn libraries(&mut self, info: Option<&str>) -> Result<Option<u64>, Failure> {
+        let count = |line: &str| line.strip_prefix("number_of_libraries:")?.parse().ok();
+        if let Some(count) = info.and_then(|info| info.lines().find_map(count)) {
+            return Ok(Some(count));
+        }
+        Ok(
+            match self.connection.ask(&["FUNCTION", "LIST"]).map_err(|error| self.failure(error))? {
+                Value::Array(libraries) => Some(libraries.len() as u64),
+                Value::Error(why) if why.starts_with("NOPERM") => None,
+                // Functions came with Redis 7.0.
+                _ => Some(0),
+            },
+        )
+    }
+
+    /// Whether a database has this key.
+    pub(super) fn has(&mut self, db: u64, key: &str) -> Result<bool, Failure> {
+        self.must_select(db)?;
+        Ok(self.ask(&[b"GET", key.as_bytes()])? != Value::Null)
     }
 
     /// The reply to a subcommand of CLUSTER. None if the user may not run it.
@@ -126,12 +150,17 @@ impl Server {
         Ok(db == self.db)
     }
 
-    pub(super) fn scan(&mut self, db: u64, visit: &mut Visit<'_>) -> Result<(), Failure> {
+    fn must_select(&mut self, db: u64) -> Result<(), Failure> {
         // A server with only one database may refuse SELECT.
         if db != self.db {
             self.ask(&[b"SELECT", db.to_string().as_bytes()])?;
             self.db = db;
         }
+        Ok(())
+    }
+
+    pub(super) fn scan(&mut self, db: u64, visit: &mut Visit<'_>) -> Result<(), Failure> {
+        self.must_select(db)?;
         let mut cursor = b"0".to_vec();
         loop {
             let reply = self.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;

@@ -12,6 +12,9 @@ pub(super) struct SourceState {
     /// By HELLO.
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
+    pub(super) says_quorate: bool,
+    /// How many function libraries it has. None if the user may not ask.
+    pub(super) libraries: Option<u64>,
 }
 
 impl SourceState {
@@ -71,6 +74,11 @@ impl SourceState {
         self.is_cluster || self.field("cluster_enabled") == Some("1")
     }
 
+    /// A node may be told to call itself Redis in HELLO.
+    pub(super) fn is_quorate(&self) -> bool {
+        self.says_quorate || self.field("quorate_version").is_some()
+    }
+
     /// What the user should know, though the import goes on.
     pub(super) fn warnings(&self) -> impl Iterator<Item = &'static str> {
         let warnings = [
@@ -78,6 +86,10 @@ impl SourceState {
             (
                 self.info.is_none() && self.is_replica,
                 "is a replica, and may be stale: only INFO tells whether it is in sync",
+            ),
+            (
+                self.libraries.is_none(),
+                "refuses FUNCTION LIST, so it may have libraries of functions; those are not imported",
             ),
         ];
         warnings.into_iter().filter_map(|(applies, text)| applies.then_some(text))
@@ -93,6 +105,8 @@ mod tests {
             info: Some(fields.replace(' ', "\r\n")),
             is_replica: false,
             is_cluster: false,
+            says_quorate: false,
+            libraries: Some(0),
         }
     }
 
