@@ -34,6 +34,8 @@ macro_rules! outlook {
             all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
             all_are_here: $node.peers.iter().all(|peer| peer.votes_in_reach() && peer.is_whole())
                 || flawed(Flaw::JoinsWithoutMember),
+            in_reach: $node.peers.in_reach(),
+            is_cut_off: !$node.peers.have_quorum(),
             has_busy_member: $node.admin.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
             all_know_shards: $node.peers.all_know_shards,

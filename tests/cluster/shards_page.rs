@@ -65,12 +65,16 @@ fn the_commands_of_the_page_print_what_it_shows() {
     let mut commands = 0;
     for section in page.split("\n## ") {
         let is_failure = section.starts_with("Failures");
+        let (one_lost, rest) =
+            section.split_once("A shard without a majority").unwrap_or(("", section));
         if is_failure {
-            second.kill_all(&[0, 1]);
+            second.kill(2);
+            commands += replay(one_lost);
+            second.kill(1);
         }
-        commands += replay(section);
+        commands += replay(rest);
         if is_failure {
-            second.restart_all(&[0, 1]);
+            second.restart_all(&[1, 2]);
         }
     }
     assert_eq!(commands, PAGE.matches("\n$ ").count());
@@ -97,4 +101,15 @@ fn the_demo_has_shards_and_top_finds_all_their_nodes() {
     assert_eq!(Vec::from_iter(shards), [0, 0, 0, 1, 1, 1], "{top}");
     demo.signal("INT");
     assert_eq!(demo.wait().code(), Some(0));
+}
+
+#[test]
+fn an_add_can_be_repeated_with_another_name_of_the_node() {
+    let flags = ["--listen", "127.0.0.2", "--advertise", "localhost"];
+    let (first, second) = (Nodes::start(1), Nodes::start_with(1, &flags));
+    let (at, new) = (first.ports[0].to_string(), format!("127.0.0.2:{}", second.ports[0]));
+    for _ in 0..2 {
+        let list = json(&["shards", "add", &new, "--wait", "--json", "--at", &at]);
+        assert_eq!(list["shards"][1]["slots"], 8192, "{list}");
+    }
 }

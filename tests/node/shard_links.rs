@@ -1,7 +1,7 @@
 //! How nodes find the leaders of other shards, and the plan (`docs/protocol.md#links-between-shards`).
 
 use crate::{shard_rules::shows, stage::Stage};
-use base::probe::Flaw;
+use base::{probe::Flaw, shards::ShardId};
 
 #[test]
 fn a_shard_that_is_added_again_under_another_address_keeps_its_links() {
@@ -60,4 +60,65 @@ fn a_shard_that_misses_a_plan_gets_it_from_the_one_that_gives_it_slots() {
         }
     };
     shows(scene, "1 move", &[(Flaw::KeepsPlanToItself, "no end")]);
+}
+
+/// The nodes of other shards still reach the old leader, which never learns of the new one.
+#[test]
+fn a_leader_that_is_cut_off_from_its_shard_holds_no_clients_of_the_others() {
+    for (nodes, minority) in [(3, 1), (5, 2)] {
+        let mut stage = Stage::balanced(2, nodes);
+        stage.run(1000);
+        let old = stage.leader(1);
+        let members = Vec::from_iter((0..nodes).map(|ahead| nodes + (old + ahead) % nodes));
+        let (few, many) = members.split_at(minority);
+        for (a, b) in few.iter().flat_map(|a| many.iter().map(move |b| (*a, *b))) {
+            stage.cluster.stall(a, b);
+            stage.cluster.stall(b, a);
+        }
+        let [writer, reader] = ["INCR K2n", "GET K3"].map(|request| stage.send(0, request));
+        let is_led = |node: &usize, stage: &Stage| {
+            stage.cluster.leader_beside(*node).is_some_and(|it| many.contains(&it))
+        };
+        assert!(stage.run_until(1000, |stage| is_led(&many[0], stage)));
+        // One heartbeat for the next ping, and one to spare.
+        let are_answered = |stage: &Stage| {
+            [writer, reader].iter().all(|client| stage.cluster.peek_received(*client) > 0)
+        };
+        assert!(stage.run_until(180, are_answered), "{nodes} nodes");
+        assert_eq!([stage.heard(writer), stage.heard(reader)], [":1", "old"]);
+    }
+}
+
+#[test]
+fn a_cluster_that_agrees_too_late_can_be_added_again() {
+    for is_removed in [false, true] {
+        let mut stage = Stage::new(2, 3);
+        assert_eq!(stage.ask_in(2, 0, "SET K3 weak"), "+OK");
+        (3..6).for_each(|node| stage.cluster.stall_disk(node, true));
+        stage.add(1);
+        stage.run(if is_removed { 300 } else { 12_000 });
+        if is_removed {
+            assert_eq!(stage.ask(0, "SHARDS REMOVE 1"), "+OK");
+        }
+        (3..6).for_each(|node| stage.cluster.stall_disk(node, false));
+        stage.run(3000);
+        assert_eq!(stage.layout(0).unwrap().plan.shards.len(), 1);
+        assert_eq!(stage.layout(3).unwrap().me, ShardId(1));
+
+        assert_eq!(stage.ask(0, "SHARDS ADD localhost:9003"), ":2");
+        stage.until_owned(4, 3);
+        stage.run(1000);
+        for node in 0..6 {
+            assert_eq!(stage.ask(node, "MGET K0 K3;SET K2 new"), "old old +OK");
+            assert_eq!(stage.ask_in(2, node, "GET K3"), "weak");
+        }
+
+        // Once it has had slots, others may still send it what is meant for that number.
+        assert_eq!(stage.ask(0, "SHARDS REMOVE 2"), "+OK");
+        stage.run(12_000);
+        assert_eq!(stage.ask(0, "SHARDS ADD localhost:9003"), ":3");
+        stage.run(300);
+        let refusal = &stage.layout(0).unwrap().plan.refusal;
+        assert!(refusal.contains("was a shard"), "{refusal}");
+    }
 }

@@ -132,12 +132,36 @@ fn status_tells_of_moves_and_of_a_shard_without_a_leader() {
     shards.0.crash(shards.leader(1));
     for _ in 0..20 {
         shards.0.advance(Millis(100));
-        assert_eq!(problems(&mut shards, 0), [""; 0], "an election is no problem");
+        let found = problems(&mut shards, 0);
+        assert!(
+            found.iter().all(|name| name == "shard_member_down"),
+            "an election is no problem: {found:?}"
+        );
     }
     shards.0.crash(shards.leader(1));
     shards.0.advance(Millis(3000));
     assert_eq!(problems(&mut shards, 0), ["shard_down"]);
     assert!(json(&mut shards, 0, "STATUSJSON")["shards"]["shards"][1]["leader"].is_null());
+}
+
+#[test]
+fn every_node_tells_of_a_dead_member_of_any_shard() {
+    let mut shards = Shards::new(2);
+    let dead = 3 + (shards.leader(1) + 1) % 3;
+    let name = format!("localhost:{}", 9000 + dead);
+    shards.0.crash(dead);
+    shards.0.advance(Millis(1000));
+    assert_eq!(problems(&mut shards, 0), ["shard_member_down"]);
+    let leader = shards.leader(1);
+    assert_eq!(problems(&mut shards, leader), ["member_down"]);
+    assert!(shards.ask(0, "STATUS").contains(&format!("shard 1 can't reach {name}")));
+    for node in [0, leader] {
+        assert!(shards.ask(node, "SHARDS").contains(&format!("{name} (unreachable)")));
+        assert_eq!(json(&mut shards, node, "SHARDS JSON")["shards"][1]["unreachable"][0], name);
+    }
+    shards.0.restart(dead);
+    shards.0.advance(Millis(2000));
+    assert_eq!(problems(&mut shards, 0), [""; 0]);
 }
 
 #[test]

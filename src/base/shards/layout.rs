@@ -57,6 +57,14 @@ impl Holding {
         self.owners.slots_of(shard).without(&released)
     }
 
+    /// Whether the shard has never taken or given away a slot, of any database.
+    #[must_use]
+    pub fn is_unchanged(&self) -> bool {
+        [&self.owners, &self.levels.owners]
+            .into_iter()
+            .all(|all| *all == Owners::first(all.slots()))
+    }
+
     pub fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
         let add = |out, Release { slots, to }: &Release| {
             encode_slots(slots, out).u16(to.shard.0).u32(to.epoch)
@@ -104,9 +112,8 @@ impl Layout {
     /// and 2 are those of its own clients then.
     #[must_use]
     pub fn is_unused(&self) -> bool {
-        let Holding { owners, levels, .. } = &self.holding;
         self.plan.get(self.me).is_none_or(|own| own.phase == Phase::Joining)
-            && [owners, &levels.owners].into_iter().all(|all| *all == Owners::first(all.slots()))
+            && self.holding.is_unchanged()
     }
 
     #[inline]

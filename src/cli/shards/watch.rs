@@ -50,9 +50,29 @@ impl Watch {
     pub(in crate::cli) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
         let request = ["SHARDS", "ADD", address].into_iter().chain(yes.then_some("YES"));
         let id = self.ask(&Vec::from_iter(request))?.parse().unwrap_or_default();
+        if self.has_joined(id)? {
+            return Ok(());
+        }
+        let refusal =
+            self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile").to_owned();
+        // An earlier run has added the cluster, and the list names its members otherwise than `address` does.
+        let earlier = refusal
+            .rsplit_once("it is shard ")
+            .and_then(|(_, rest)| rest.strip_suffix(" already")?.parse().ok());
+        match earlier {
+            Some(id @ 1..)
+                if self.has_joined(id)? && state_of(&self.list, id) == Some("active") =>
+            {
+                Ok(())
+            }
+            Some(_) | None => Err(Failure::Refused(refusal)),
+        }
+    }
+
+    /// Waits until a shard is no longer joining, and returns whether it is still listed.
+    fn has_joined(&mut self, id: u16) -> Result<bool, Failure> {
         self.until(|list| has_heard_of(list, id) && state_of(list, id) != Some("joining"))?;
-        let refusal = self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile");
-        state_of(&self.list, id).map(drop).ok_or_else(|| Failure::refused(refusal))
+        Ok(state_of(&self.list, id).is_some())
     }
 
     /// Returns when the shard has begun to leave.

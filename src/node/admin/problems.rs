@@ -26,11 +26,12 @@ pub(crate) enum Kind {
     ShardDown,
     MoveStuck,
     ShardBehind,
+    ShardMemberDown,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 19] = [
+    pub(super) const NAMES: [&str; 20] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -50,6 +51,7 @@ impl Kind {
         "shard_down",
         "move_stuck",
         "shard_behind",
+        "shard_member_down",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -65,7 +67,9 @@ impl Kind {
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
             Self::DatabasesDiffer => Some("databases"),
-            Self::ShardDown | Self::MoveStuck | Self::ShardBehind => Some("shards"),
+            Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
+                Some("shards")
+            }
             Self::ClockWrong => Some("clock"),
             Self::DiskLow | Self::DiskFull => Some("disk"),
             Self::MemoryLow | Self::MemoryFull => Some("memory"),

@@ -52,13 +52,13 @@ function showShards(list) {
   document.querySelector("section").hidden = !list;
   if (!list) return;
   fill("moves", [movesOf(list)]);
-  fill("shards", list.shards.map(({ id, state, leader, slots, keys, bytes: size }) => row([
+  fill("shards", list.shards.map(({ id, state, leader, unreachable, slots, keys, bytes: size }) => row([
     [String(id), small(id === list.shard ? `${state}, this node's` : state)],
-    leader ?? NONE,
+    [leader ?? NONE, small(unreachable.length ? `unreachable: ${unreachable.join(", ")}` : "")],
     count(slots),
     keys == null ? NONE : count(keys),
     bytes(size),
-  ], leader || state === "joining" ? "" : "critical")));
+  ], (leader && !unreachable.length) || state === "joining" ? "" : "critical")));
 }
 
 function show(status, before) {

@@ -2,7 +2,7 @@
 
 use super::{
     channel::Channel,
-    message::{Answer, Role, State},
+    message::{Answer, Reach, Role, State},
 };
 use crate::{LinkId, strong::Guest};
 use base::{
@@ -103,6 +103,10 @@ impl Guests {
         visit.has_keepalive = is_keepalive;
         if is_keepalive {
             self.old.remove(&guest);
+            // The states that it has got so far lack the reach.
+            if self.role.reach != Reach::default() {
+                self.on_ping(guest);
+            }
         } else {
             self.old.insert(guest);
         }
@@ -152,9 +156,15 @@ impl Guests {
         if self.pinged.is_empty() {
             return;
         }
-        let state = Answer::State(state(role));
+        let state = state(role);
+        let for_old = (state.role.reach != Reach::default()).then(|| {
+            let role = Role { reach: Reach::default(), ..state.role.clone() };
+            Answer::State(State { role, ..state.clone() })
+        });
+        let state = Answer::State(state);
         for guest in std::mem::take(&mut self.pinged) {
-            self.say(guest, &state);
+            let may_be_old = self.all.get(&guest).is_some_and(|visit| !visit.has_keepalive);
+            self.say(guest, for_old.as_ref().filter(|_| may_be_old).unwrap_or(&state));
             let Some((visit, layout)) = self.all.get_mut(&guest).zip(layout) else { continue };
             let Layout { me, holding, plan, .. } = &**layout;
             if visit.cluster != plan.cluster {
@@ -181,5 +191,32 @@ impl Guests {
             (visit.channel.last_sign(now) + patience <= now).then_some(*guest)
         });
         silent.collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A guest of protocol 18 closes a link whose state has bytes that it does not know.
+    #[test]
+    fn a_guest_hears_of_unreachable_members_only_when_it_has_said_its_protocol() {
+        let (mut guests, guest) = (Guests::default(), Guest(1));
+        let reach = Reach { missed: 0b110, is_cut_off: true };
+        let told = |guests: &mut Guests| {
+            guests.tell(Role { reach, ..Role::default() }, None, |role| State {
+                role,
+                ..State::default()
+            });
+            let channel = &mut guests.get_mut(guest).unwrap().channel;
+            let answer = Answer::decode(&channel.out.pending()[size_of::<u32>()..]);
+            channel.consume(channel.out.len());
+            let Some(Answer::State(state)) = answer else { panic!("{answer:?}") };
+            state.role.reach
+        };
+        guests.insert(Instant::ZERO, (guest, LinkId(1)), (7, 0));
+        assert_eq!(told(&mut guests), Reach::default());
+        guests.on_question(guest, true);
+        assert_eq!(told(&mut guests), reach);
     }
 }

@@ -121,6 +121,17 @@ pub(super) struct Role {
     pub(super) lacks_users: bool,
     /// It is sent as an obstacle between the shard and itself.
     pub(super) setback: Option<Setback>,
+    /// It is sent at the end of the state unless it is the default, and only to guests of protocol 19.
+    pub(super) reach: Reach,
+}
+
+/// Which members of its own shard a node can't reach.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Reach {
+    /// A bit for each of them, by its place among the members.
+    pub(super) missed: u64,
+    /// The rest is no majority.
+    pub(super) is_cut_off: bool,
 }
 
 impl State {
@@ -235,9 +246,25 @@ impl State {
         self.members.get(usize::from(self.role.leader?))
     }
 
+    /// The members that the node can't reach.
+    pub(super) fn unreachable(&self) -> impl Iterator<Item = &MemberAddress> {
+        let places = self.members.iter().zip(0..u64::BITS);
+        places.filter(|(_, at)| self.role.reach.missed >> at & 1 == 1).map(|(member, _)| member)
+    }
+
     fn encode(&self, out: Body<'_>) {
-        let Role { cluster, shard, token, hosts, leader, is_held_up, spread, lacks_users, setback } =
-            self.role;
+        let Role {
+            cluster,
+            shard,
+            token,
+            hosts,
+            leader,
+            is_held_up,
+            spread,
+            lacks_users,
+            setback,
+            reach,
+        } = self.role;
         let obstacle = match setback {
             Some(Setback::Orphans) => Some((shard, Obstacle::Misfit)),
             Some(Setback::Unsure) => Some((shard, Obstacle::Incomplete)),
@@ -253,7 +280,12 @@ impl State {
             .u64(self.bytes)
             .u64(self.memory_max);
         let out = out.flag(self.all_are_strong).flag(self.all_know_shards).flag(obstacle.is_some());
-        obstacle.iter().fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
+        let out = obstacle
+            .iter()
+            .fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
+        if reach != Reach::default() {
+            out.u64(reach.missed).flag(reach.is_cut_off);
+        }
     }
 
     fn decode(fields: &mut Fields<'_>) -> Option<Self> {
@@ -267,6 +299,7 @@ impl State {
             spread: Spread { others: fields.u8()?, is_synced: fields.flag()? },
             lacks_users: fields.flag()?,
             setback: None,
+            reach: Reach::default(),
         };
         let mut state = Self {
             role,
@@ -284,6 +317,9 @@ impl State {
                 None
             },
         };
+        if !fields.is_empty() {
+            state.role.reach = Reach { missed: fields.u64()?, is_cut_off: fields.flag()? };
+        }
         let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
         state.role.setback = own.map(|(_, obstacle)| match obstacle {
             Obstacle::Misfit => Setback::Orphans,

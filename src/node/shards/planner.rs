@@ -92,8 +92,8 @@ impl Planner<'_> {
     /// The clusters that may be asked to become a shard now. They will need the addresses of the first shard.
     pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
         let is_fit = |shard: &&Shard| {
-            self.candidate(shard.id)
-                .is_some_and(|state| state.role.cluster == 0 && !state.role.lacks_users)
+            self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
+                && self.is_free(plan, shard.id)
                 && self.objection(plan, shard).is_none()
         };
         let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
@@ -108,6 +108,17 @@ impl Planner<'_> {
     /// The state of the leader of a cluster that is to join.
     fn candidate(&self, shard: ShardId) -> Option<&State> {
         self.relays.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
+    }
+
+    /// Whether the cluster that is to join is no shard. It may have agreed to be one in an attempt that was given up
+    /// before it got slots.
+    fn is_free(&self, plan: &Plan, shard: ShardId) -> bool {
+        let is_unused =
+            self.relays.get(&shard).is_some_and(|relay| relay.has_had_slots == Some(false));
+        self.candidate(shard).is_some_and(|State { role, .. }| {
+            role.cluster == 0
+                || (role.cluster == plan.cluster && plan.get(role.shard).is_none() && is_unused)
+        })
     }
 
     /// Why a cluster can't become a shard, as far as that is known.
@@ -126,7 +137,8 @@ impl Planner<'_> {
             others.filter_map(|other| Some(self.relays.get(&other.id)?.state.as_ref()?.bytes));
         let share = bytes.fold(self.own.bytes, u64::saturating_add)
             / (plan.those(Phase::Active).count() as u64 + 1);
-        Some(match state.role.cluster {
+        let cluster = if self.is_free(plan, shard.id) { 0 } else { state.role.cluster };
+        Some(match cluster {
             0 if state.keys > 0 => format!(
                 "it holds {} keys, which would be lost; start it with empty directories",
                 state.keys
@@ -158,6 +170,7 @@ impl Planner<'_> {
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
                 format!("it is shard {} already", state.role.shard)
             }
+            own if own == plan.cluster && relay.has_had_slots.is_none() && !is_late => return None,
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })
     }

@@ -40,6 +40,8 @@ pub(super) struct Relay {
     /// What it has last told. The number is that of its plan.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
+    /// Whether a cluster that is to join has owned slots under an earlier number. None until it has told that.
+    pub(super) has_had_slots: Option<bool>,
     /// Why TLS has failed with one of its members, since a leader was last reached.
     pub(super) refusal: Option<String>,
     pub(super) finding: Finding,
@@ -74,7 +76,7 @@ struct Link {
     is_probe: bool,
     /// Parts for databases 1 and 2 that are not back.
     parts: usize,
-    /// Its member has named another one as the leader. It ends when these parts are back.
+    /// Its member has named another one as the leader, or is cut off. It ends when these parts are back.
     is_given_up: bool,
 }
 
@@ -128,6 +130,7 @@ impl Relay {
             deadlines: Deadlines::default(),
             state: None,
             holding: None,
+            has_had_slots: None,
             refusal: None,
             finding: Finding::default(),
             open: BTreeMap::new(),
@@ -334,7 +337,7 @@ impl Relay {
             }
         }
         if state.role.hosts.is_none()
-            && state.leader().is_some_and(|leader| self.search.on_named(now, leader))
+            && self.moves_on(now, &state, timing)
             && let Line::Open(link) = &mut self.line
         {
             (link.until, link.is_given_up) = (link.until.min(now + timing.heartbeat), true);
@@ -344,6 +347,22 @@ impl Relay {
             self.search.told.clone_from(&state.members);
             self.state = Some(state);
         }
+    }
+
+    /// Whether to dial another member than this one, which does not lead. One that reaches a majority will soon name
+    /// a leader, but one that is cut off never does. When all have been tried the link stays, because even such a
+    /// member serves database 2.
+    fn moves_on(&mut self, now: Instant, state: &State, timing: &Timing) -> bool {
+        if let Some(leader) = state.leader() {
+            return self.search.on_named(now, leader);
+        }
+        let is_useless = state.role.reach.is_cut_off
+            && !self.search.has_tried_all()
+            && matches!(self.line, Line::Open(Link { is_known: true, is_given_up: false, .. }));
+        if is_useless {
+            self.search.on_failed(now, timing);
+        }
+        is_useless
     }
 
     fn hang_up_if_given_up(&mut self, now: Instant) {

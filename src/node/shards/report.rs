@@ -71,11 +71,31 @@ impl Report<'_> {
         told.or_else(|| self.own.filter(|_| shard == self.me))
     }
 
-    /// Only one that this node reaches.
-    fn leader(&self, shard: ShardId) -> Option<String> {
+    /// Unless it may be outdated, because this node reaches no leader of the shard.
+    fn current_state(&self, shard: ShardId) -> Option<&State> {
         let is_reached =
             self.relays.get(&shard).map_or(shard == self.me, |relay| relay.term().is_some());
-        self.state(shard).filter(|_| is_reached)?.leader().map(ToString::to_string)
+        self.state(shard).filter(|_| is_reached)
+    }
+
+    fn leader(&self, shard: ShardId) -> Option<String> {
+        self.current_state(shard)?.leader().map(ToString::to_string)
+    }
+
+    /// The members that the leader of a shard can't reach.
+    fn unreachable(&self, shard: ShardId) -> Vec<String> {
+        self.current_state(shard)
+            .into_iter()
+            .flat_map(State::unreachable)
+            .map(ToString::to_string)
+            .collect()
+    }
+
+    fn member_problem(&self, id: ShardId) -> Option<(Kind, String)> {
+        let down = self.unreachable(id).join(", ");
+        let text =
+            format!("shard {id} can't reach {down}; start what is down, or check the network");
+        (!down.is_empty()).then_some((Kind::ShardMemberDown, text))
     }
 
     fn setback(&self, shard: ShardId) -> Option<Setback> {
@@ -118,8 +138,8 @@ impl Report<'_> {
         ((all - left) * 100 / all, Some(seconds).filter(|_| !self.plan.is_stopped))
     }
 
-    /// What keeps slots from being served or from moving, and what to do. Only the list of shards names this node's own
-    /// shard for lack of a leader, and one that is still joining.
+    /// What keeps slots from being served or from moving, which members are down, and what to do. Only the list of
+    /// shards names this node's own shard for lack of a leader or a member, and one that is still joining.
     pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
         let is_down = |shard: &&Shard| {
             let lost_for = self.relays.get(&shard.id).and_then(|relay| relay.lost_for(self.now));
@@ -151,10 +171,19 @@ impl Report<'_> {
         if stuck.is_empty() && is_unexplained {
             stuck.extend(self.standstill());
         }
+        let is_listed =
+            |shard: &&Shard| is_for_list || (shard.id != self.me && shard.phase != Phase::Joining);
+        let members = self
+            .plan
+            .shards
+            .iter()
+            .filter(is_listed)
+            .filter_map(|shard| self.member_problem(shard.id));
         behind
             .into_iter()
             .chain(down)
             .chain(stuck.into_iter().map(|text| (Kind::MoveStuck, text)))
+            .chain(members)
             .take(PROBLEMS_MAX)
             .collect()
     }
@@ -212,8 +241,11 @@ impl Report<'_> {
         let mut text = row(["shard", "state", "slots", "keys", "bytes", "members"]);
         for shard in &self.plan.shards {
             let (state, leader) = (self.state(shard.id), self.leader(shard.id));
-            let marked = |name: String| {
-                if Some(&name) == leader.as_ref() { name + " (leader)" } else { name }
+            let unreachable = self.unreachable(shard.id);
+            let marked = |name: String| match name {
+                _ if Some(&name) == leader.as_ref() => name + " (leader)",
+                _ if unreachable.contains(&name) => name + " (unreachable)",
+                _ => name,
             };
             text += &row([
                 &shard.id.to_string(),
@@ -250,6 +282,7 @@ impl Report<'_> {
                 "leader": self.leader(shard.id),
                 "behind": self.setback(shard.id).map(Setback::name),
                 "members": self.members(shard),
+                "unreachable": self.unreachable(shard.id),
             })
         });
         let left = slots_left(self.plan, [self.owners, self.level_owners]);

@@ -10,7 +10,7 @@ use super::{
     findings::Review,
     guests::Guests,
     levels::Mail,
-    message::{Role, State},
+    message::{Reach, Role, State},
     relay::Relay,
     relays::Relays,
     report::{Pace, Report},
@@ -27,7 +27,7 @@ use crate::{
 };
 use base::{
     limits::{Limits, Timing},
-    members::{self, MemberAddress, Members},
+    members::{self, MemberAddress, Members, Votes},
     record::NodeId,
     shards::{self, Layout, Owners, Phase, Plan, ShardId, SlotSet},
     time::{Earliest, Instant},
@@ -111,6 +111,10 @@ pub(crate) struct Outlook<'a> {
     pub(crate) all_have_users: bool,
     /// All members are in reach, and have compared their keys with this one.
     pub(crate) all_are_here: bool,
+    /// The other members that this one reaches.
+    pub(crate) in_reach: Votes,
+    /// They are too few for a majority.
+    pub(crate) is_cut_off: bool,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
     /// A shard that takes no keys of databases 1 and 2.
@@ -142,6 +146,17 @@ impl Outlook<'_> {
             lacks_users: layout
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
             setback: strong.setback(),
+            reach: self.reach(),
+        }
+    }
+
+    fn reach(&self) -> Reach {
+        let is_missed =
+            |member: NodeId| member != self.members.me() && !self.in_reach.contains(member);
+        let missed = self.members.ids().enumerate().filter(|(_, member)| is_missed(*member));
+        Reach {
+            missed: missed.fold(0, |bits, (at, _)| bits | 1 << at),
+            is_cut_off: self.is_cut_off,
         }
     }
 

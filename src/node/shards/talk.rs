@@ -285,6 +285,9 @@ impl Shards {
                     self.remind(now, shard);
                 }
             }
+            Answer::Holding(_, holding) if !relay.is_known() => {
+                (relay.has_had_slots, self.has_news) = (Some(!holding.is_unchanged()), true);
+            }
             // An address may lead to another shard by now.
             _ if !relay.is_known() => {}
             Answer::Commons(reply) if shard == ShardId::FIRST => {

@@ -96,6 +96,9 @@ impl Shards {
             .map(|(id, plan)| Layout::new(id, turn.rng.bits(), plan));
         strong.change_layout(turn, |layout| {
             let Some(layout) = layout else { return joined };
+            if let Some(again) = joined.filter(|next| may_join_again(layout, &next.plan)) {
+                return Some(Layout { lift: layout.lift, ..again });
+            }
             let plan = if layout.me == ShardId::FIRST {
                 invited = planner.invited(&layout.plan);
                 planner.next(&layout.plan)
@@ -237,4 +240,13 @@ impl Shards {
             stays || is_retiring
         });
     }
+}
+
+/// Whether a cluster that has agreed to be a shard may follow an invitation with this plan, and take a new number. Its
+/// old number must be off the plan, and must never have owned a slot: no other shard can be waiting for it then.
+fn may_join_again(own: &Layout, plan: &Plan) -> bool {
+    plan.cluster == own.plan.cluster
+        && plan.number >= own.plan.number
+        && plan.get(own.me).is_none()
+        && own.holding.is_unchanged()
 }
