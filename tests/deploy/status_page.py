@@ -43,7 +43,7 @@ def check_healthy(browser: Browser, node: Node) -> None:
 
 
 def check_login(browser: Browser, node: Node) -> None:
-    node.ask("ACL SETUSER viewer on >sesame +status", "CONFIG SET requirepass secret")
+    node.ask("ACL SETUSER viewer on >sesame +status +info", "CONFIG SET requirepass secret")
     for login in ("", "viewer:wrong@"):
         answer = browser.ask("Page.navigate", url=f"http://{login}127.0.0.1:{node.port}/")
         assert "AUTH" in answer.get("errorText", ""), answer
