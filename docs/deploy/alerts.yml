@@ -110,6 +110,14 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full, and it refuses writes"
           runbook: docs/operations.md#disk-full
 
+      - alert: QuorateDiskStalled
+        expr: quorate_problem{problem="disk_stalled"} == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "The disk of {{ $labels.instance }} has stalled, so that node does not store writes"
+          runbook: docs/operations.md#slow-disk
+
       - alert: QuorateMemoryLow
         expr: quorate_problem{problem="memory_low"} == 1
         for: 5m

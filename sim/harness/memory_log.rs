@@ -214,7 +214,7 @@ impl Storage for MemoryLog {
 
     fn write_image(&mut self, part: ImagePart<'_>) {
         match part {
-            ImagePart::Begin => {
+            ImagePart::Begin { .. } => {
                 self.image = Checkpoint { entries: Vec::new(), replaces: self.segment }
             }
             ImagePart::Entries(entries) => self.image.entries.extend(entries),

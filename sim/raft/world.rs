@@ -23,6 +23,7 @@ pub const CONFIG: Config = Config {
     window: 1 << 20,
     kept: 1 << 20,
     kept_for_snapshot: 1 << 20,
+    terms_kept: 0,
 };
 
 #[derive(Clone, Debug, Hash)]

@@ -384,7 +384,7 @@ enum Reply {
     Other(String),
 }
 
-fn words(dialect: Dialect, words: &[&str], out: &mut Vec<u8>) {
+pub(crate) fn words(dialect: Dialect, words: &[&str], out: &mut Vec<u8>) {
     match dialect {
         Dialect::Resp => {
             head(b'*', words.len(), out);

@@ -106,10 +106,13 @@ pub struct Limits {
     pub whole_value_max: usize,
     /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
     pub entries_window: u64,
-    /// Bytes of entries that stay in memory for a member that lacks them. One that lacks more gets a snapshot.
+    /// Bytes of entries that stay in memory for a member that lacks them. Older ones are read from the disk.
     pub entries_kept: u64,
     /// The same from a snapshot until its member has caught up: the writes of ten seconds under the heaviest load.
     pub entries_kept_for_snapshot: u64,
+    /// Bytes of the log that are read from the disk at a time for a member: half of `entries_window`, since two reads
+    /// may be on their way. With 0 a member that lacks more than `entries_kept` gets a snapshot.
+    pub log_read_size: usize,
 }
 
 /// How many bytes a client may leave unread, as in Redis. Zero bytes stand for no limit.
@@ -169,6 +172,7 @@ impl Limits {
         entries_window: 8 * 1024 * 1024,
         entries_kept: 64 * 1024 * 1024,
         entries_kept_for_snapshot: 1024 * 1024 * 1024,
+        log_read_size: 4 * 1024 * 1024,
     };
 
     /// Connections that only clients on this machine get, so that an operator always gets in.

@@ -10,6 +10,7 @@ mod backup_from;
 mod backup_output;
 mod backup_shards;
 mod bench;
+mod can_stop;
 mod check;
 mod cluster_flags;
 mod completions;
@@ -99,6 +100,8 @@ enum Command {
     Bench(bench::Bench),
     /// Prints the certificates that clients need to trust a cluster with a secret
     Ca(secret::Ca),
+    /// Says whether a node can be stopped now without an outage
+    CanStop(can_stop::CanStop),
     /// Makes a certificate with which a client proves to be a user
     Certificate(secret::Certificate),
     /// Sends test traffic to a running cluster and checks that database 0 is linearizable
@@ -167,6 +170,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Backup(backup) => backup.run(),
         Command::Bench(bench) => bench.run(),
         Command::Ca(ca) => ca.run(),
+        Command::CanStop(can_stop) => can_stop.run(),
         Command::Certificate(certificate) => certificate.run(),
         Command::Check(check) => check.run(),
         Command::Cli(shell) => shell.run(),

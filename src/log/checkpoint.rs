@@ -21,9 +21,6 @@ use super::{
 
 /// Entries are gathered into frames of this size, so that heads cost little.
 const FRAME_SIZE: usize = 64 * 1024;
-/// The file is synced each time this much was written. Unwritten data of one file can delay the
-/// sync of another, and the log must not wait long.
-const SYNC_SIZE: u64 = 1024 * 1024;
 
 #[derive(Debug)]
 pub struct CheckpointWriter<D: Disk> {
@@ -95,6 +92,19 @@ impl<D: Disk> CheckpointWriter<D> {
         if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
     }
 
+    /// Bytes written since the last [`CheckpointWriter::sync`].
+    pub const fn unsynced(&self) -> u64 {
+        self.size - self.synced
+    }
+
+    /// Syncs what is written so far. Unwritten data of one file can delay the sync of another, so a
+    /// node that also writes a log should do this often.
+    pub fn sync(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        disk.sync(&self.file)?;
+        self.synced = self.size;
+        Ok(())
+    }
+
     /// Completes the checkpoint durably, and removes what it replaces.
     pub fn finish(self, disk: &mut D) -> Result<Saved, DiskError> {
         let start = self.start;
@@ -122,12 +132,7 @@ impl<D: Disk> CheckpointWriter<D> {
     }
 
     fn write_frame(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
-        self.write_bytes(disk, Seq(0), payload)?;
-        if self.size - self.synced >= SYNC_SIZE {
-            disk.sync(&self.file)?;
-            self.synced = self.size;
-        }
-        Ok(())
+        self.write_bytes(disk, Seq(0), payload)
     }
 
     fn write_bytes(&mut self, disk: &mut D, mark: Seq, payload: &[u8]) -> Result<(), DiskError> {

@@ -32,6 +32,7 @@
 mod append;
 pub mod archive;
 mod checkpoint;
+mod chunk;
 mod disk;
 mod entry;
 pub mod frame;
@@ -52,6 +53,7 @@ pub struct Batch(pub u64);
 
 pub use append::{Appender, Extent, SEGMENT_SIZE};
 pub use checkpoint::{CheckpointWriter, Saved};
+pub use chunk::{Chunk, Cursor, read_chunk};
 pub use disk::{Disk, DiskError};
 pub use entry::{ENTRY_HEAD_SIZE, Entry, EntryError};
 pub use frame::{PAYLOAD_SIZE_MAX, Seq};

@@ -2,6 +2,7 @@
 
 use crate::{
     LinkId,
+    capacity::Capacity,
     membership::Membership,
     peers::{Peers, formation::Formation},
     recovery::Recovery,
@@ -20,6 +21,7 @@ pub struct Claims<'a> {
     pub(crate) recovery: &'a Recovery,
     pub(crate) formation: &'a Formation,
     pub(crate) strong: &'a Engine,
+    pub(crate) capacity: &'a Capacity,
 }
 
 impl Claims<'_> {
@@ -39,6 +41,12 @@ impl Claims<'_> {
         }
         (self.strong.digests.differed > 0)
             .then_some("it has found that its keys differ from the leader's")
+    }
+
+    /// Whether this node reports that its disk has stalled.
+    #[must_use]
+    pub fn has_stalled_disk(&self) -> bool {
+        self.capacity.stalls.is_stalled()
     }
 
     /// Whether this node knows that the leader has the wait of a client.

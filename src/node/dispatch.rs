@@ -409,6 +409,7 @@ impl Node {
                 let dead = exchange!(self, now).on_want(link, from, bits, dead)?;
                 self.removal.drop_dead(&mut ctx!(self, now), from, &dead);
             }
+            Frame::Health { condition, unreached } => self.on_health(from, condition, unreached)?,
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
@@ -537,26 +538,6 @@ impl Node {
             self.actions.push_back(Action::DialKeepalive(link, to));
         }
         Ok(())
-    }
-
-    /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.
-    fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
-        if self.members.map().is_changing() {
-            let (Report { shown, bytes }, epoch) =
-                (self.survey().own_report(), self.members.map().epoch);
-            ctx!(self, now).say(from, &Frame::Report { epoch, shown, bytes });
-        }
-        let wall_ms = self.peers.clock.shown_ms(now.mono);
-        self.links.say(link, &Frame::Pong { asked_ms, wall_ms });
-    }
-
-    /// A heartbeat is answered, with what the peer's clock shows.
-    fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
-        self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
-        let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.reset_attempts();
-        let duplicate = peer.on_answered_at_address(asked_ms, peer.peer_incarnation);
-        self.close_all(now, duplicate);
     }
 
     /// Repair: a peer asks which digests differ from those of this node.

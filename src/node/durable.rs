@@ -2,7 +2,8 @@
 //! may be said once it is durable.
 
 use crate::{
-    Action, Append, Found, LinkId, Node,
+    Action, Append, Found, LinkId, LogRead, Node,
+    capacity::disk::entries_size,
     ctx::{ctx, exchange},
     replica::checkpoint::ImagePart,
     voting::Voting,
@@ -13,7 +14,7 @@ use base::{
     shards::Layout,
     time::Now,
 };
-use log::{Batch, Entry, Format, Loss};
+use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::Mark;
 
 const MAY_HAVE_LOST_LAYOUT: &str = "this node is the only member of a shard and has lost a part of its log, which may \
@@ -151,6 +152,21 @@ impl Node {
         self.release(now);
     }
 
+    /// The next part of the log that a follower needs. [`Node::handle_log_read`] comes before the one after it.
+    #[inline]
+    pub fn poll_log_read(&mut self) -> Option<LogRead> {
+        self.strong.log_reader.poll_read()
+    }
+
+    /// The disk has read a part of the log. If it could not, the follower gets a snapshot instead.
+    pub fn handle_log_read(&mut self, chunk: Result<Chunk, DiskError>) {
+        let chunk = chunk.unwrap_or_else(|error| {
+            tracing::warn!("{error}; a member that needs this part of the log gets a snapshot");
+            Chunk::default()
+        });
+        self.strong.on_log_read(&chunk);
+    }
+
     /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
     pub fn poll_recovered(&mut self) -> bool {
         self.voting.poll_recovered(&self.replica.group_commit)
@@ -183,6 +199,8 @@ impl Node {
             may_rotate && self.checkpoint.on_batch(self.replica.group_commit.gathering(), logged);
         if rotate {
             self.supersede();
+            let size = entries_size(&self.replica.store);
+            self.checkpoint.on_begun(size, self.strong.needs_checkpoint());
             self.strong.begin_checkpoint(&mut self.replica.store.strong);
             reached(Hook::CheckpointBegun);
             tracing::info!("checkpoint started");

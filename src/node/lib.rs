@@ -17,6 +17,7 @@
 //! | `discovery` | the questions of clients that look for a node |
 //! | `leadership` | the requests of operators to move the leadership |
 //! | `dispatch` | the frames of peers ([`wire`]) |
+//! | `heartbeats` | their heartbeats, and the health that they report |
 //! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
@@ -55,8 +56,8 @@ pub use crate::{
     claims::Claims,
     client::state::Connected,
     driver::{
-        Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
-        Proof, SentinelOptions,
+        Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, LogRead, NodeConfig,
+        Origin, Proof, SentinelOptions,
     },
     node::Node,
     replica::{checkpoint::ImagePart, hlc_ms},
@@ -85,6 +86,7 @@ mod driver;
 mod durable;
 mod events;
 mod failover;
+mod heartbeats;
 mod inflight;
 mod leadership;
 mod links;

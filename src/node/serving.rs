@@ -82,6 +82,8 @@ impl Node {
             links.into_iter().for_each(|link| self.close(now, link));
         }
         self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint);
+        self.capacity.stalls.on_measured(now.mono, measured.running_sync);
+        self.watch_stalls(now);
         let found = self.view(now).problems_to_log();
         self.admin.stats.problem_log.note(now.mono, found);
     }
@@ -158,9 +160,9 @@ impl Node {
     /// What the checks of simulations read between turns.
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
-        let Self { replica, peers, removal, membership, voting, strong, .. } = self;
+        let Self { replica, peers, removal, membership, voting, strong, capacity, .. } = self;
         let (recovery, formation) = (&voting.recovery, &voting.formation);
-        Claims { replica, peers, removal, membership, recovery, formation, strong }
+        Claims { replica, peers, removal, membership, recovery, formation, strong, capacity }
     }
 }
 

@@ -4,7 +4,6 @@ use crate::{
     Node,
     capacity::disk::Fullness,
     client::{
-        Clients,
         keeper::{Change, Keeper},
         state::Caller,
     },
@@ -112,8 +111,7 @@ impl Node {
 
     fn follow_roster(&mut self, now: Now, roster: &Arc<Roster>) {
         keeper!(self, now).follow(roster, &mut self.clients.table);
-        let Clients { listeners, table, .. } = &mut self.clients;
-        listeners.close_forbidden(now, &mut self.strong, table);
+        self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
         self.forget_closed();
     }
 }

@@ -104,6 +104,7 @@ impl Node {
     pub(crate) fn run_timers(&mut self, now: Now) {
         self.run_link_timers(now);
         self.peers.check_clock(now);
+        self.watch_stalls(now);
         self.clients.close_overdue(now, &mut self.admin.stats);
         self.forget_closed();
         let is_full = self.is_log_full() || self.is_loaded();
@@ -290,8 +291,7 @@ impl Node {
             if has_roster {
                 self.read_roster(now);
             }
-            let Clients { listeners, table, .. } = &mut self.clients;
-            listeners.close_forbidden(now, &mut self.strong, table);
+            self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
             self.forget_closed();
         }
     }
@@ -424,6 +424,7 @@ impl Node {
             && !planted(Mutant::StopsWithoutTransfer))
             || !self.voting.recovery.votes()
             || self.peers.clock.is_wrong()
+            || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
         let has_types =

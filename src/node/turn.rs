@@ -4,7 +4,7 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so
 //! the simulators find its bugs.
 
-use crate::{Action, Append, ImagePart, LinkId, Node};
+use crate::{Action, Append, ImagePart, LinkId, LogRead, Node};
 use base::{
     members::{Map, MemberAddress, Members},
     record::NodeId,
@@ -75,6 +75,12 @@ pub trait Storage {
     /// Takes a part of a checkpoint. [`Node::handle_saved`] or [`Node::handle_not_saved`] follows the last one.
     fn write_image(&mut self, part: ImagePart<'_>);
 
+    /// Begins to read a part of the log, and returns whether [`Node::handle_log_read`] will follow. With a disk that
+    /// can't do that, followers that are far behind get a snapshot.
+    fn read_log(&mut self, _: LogRead) -> bool {
+        false
+    }
+
     /// The node has recovered what its disk had lost.
     fn set_recovered(&mut self);
 
@@ -106,7 +112,7 @@ pub enum Appended {
 ///    ([`Node::end_inputs`]).
 /// 2. The log gets a batch. The node collects the next one meanwhile. If the batch is durable at once,
 ///    that is an input of this same turn.
-/// 3. The disk gets a part of a checkpoint, and the mark that lost data is recovered.
+/// 3. The disk gets a part of a checkpoint, a read for a follower, and the mark that lost data is recovered.
 /// 4. Links get their bytes: only those that need not wait for the disk.
 /// 5. Links are closed and dialed, so that a closing link has its last reply first.
 pub fn finish_turn<T, S>(node: &mut Node, now: Now, transport: &mut T, storage: &mut S)
@@ -129,6 +135,9 @@ where
     }
     if let Some(part) = node.poll_image(storage.has_image_room()) {
         storage.write_image(part);
+    }
+    if node.poll_log_read().is_some_and(|read| !storage.read_log(read)) {
+        node.handle_log_read(Ok(log::Chunk::default()));
     }
     if node.poll_recovered() {
         storage.set_recovered();

@@ -30,6 +30,7 @@ use tracing::{debug, info};
 use super::{
     directory::Directory,
     log_thread::{self, AtOnce, LogJob, LogWriter, SyncTimes},
+    pace::Pace,
     reports::{Done, Report, Reporter, ReportsPanic},
     room::Room,
     stop::Stopper,
@@ -39,15 +40,12 @@ use crate::config::Fsync;
 use base::members::Map;
 use log::{Appender, CheckpointWriter, DiskError, Seq};
 use node::{
-    Append, ImagePart, Measured,
+    Append, ImagePart, LogRead, Measured,
     turn::{Appended, Storage},
 };
 
 /// Parts of a checkpoint under way: enough that the thread never waits for the loop.
 const IMAGE_PARTS_MAX: usize = 8;
-/// After each part the image thread sleeps this many times as long as the part took, to leave the disk to the
-/// log.
-const IMAGE_PACE: u32 = 2;
 
 /// Both threads, as the loop uses them.
 pub(super) struct DiskThreads {
@@ -74,7 +72,10 @@ pub(super) struct DiskThreads {
 
 #[derive(Debug)]
 enum ImageJob {
-    Begin(Seq),
+    Begin {
+        start: Seq,
+        is_urgent: bool,
+    },
     Entries(Vec<u8>),
     End,
     /// Not about a checkpoint, but nothing waits for it either.
@@ -85,6 +86,8 @@ enum ImageJob {
     Map(Map),
     /// The same.
     Incarnation(u64),
+    /// A part of the log, for a follower that is far behind.
+    ReadLog(LogRead),
 }
 
 impl DiskThreads {
@@ -143,7 +146,8 @@ impl DiskThreads {
     }
 
     pub(super) fn measure(&self, measured: &mut Measured) {
-        measured.log_syncs = *log_thread::lock(&self.syncs);
+        let syncs = *log_thread::lock(&self.syncs);
+        (measured.log_syncs, measured.running_sync) = (syncs.durations, syncs.running);
         measured.space = self.room.look();
     }
 
@@ -240,9 +244,9 @@ impl Storage for DiskThreads {
 
     fn write_image(&mut self, part: ImagePart<'_>) {
         match part {
-            ImagePart::Begin => {
+            ImagePart::Begin { is_urgent } => {
                 let start = self.segment.expect("a checkpoint begins after its segment");
-                self.send_image(ImageJob::Begin(start));
+                self.send_image(ImageJob::Begin { start, is_urgent });
             }
             ImagePart::Entries(entries) => self.send_image(ImageJob::Entries(entries.to_vec())),
             ImagePart::End => self.send_image(ImageJob::End),
@@ -268,6 +272,11 @@ impl Storage for DiskThreads {
         self.send_image(ImageJob::Map(map.clone()));
     }
 
+    fn read_log(&mut self, read: LogRead) -> bool {
+        self.send_image(ImageJob::ReadLog(read));
+        true
+    }
+
     fn set_recovered(&mut self) {
         self.send_image(ImageJob::Recovered);
     }
@@ -280,16 +289,23 @@ fn run_image(
     jobs: &Receiver<ImageJob>,
     reporter: &Reporter,
 ) -> Result<(), DiskError> {
-    let (mut writer, disk) = (None, &mut disk);
+    let (mut writer, disk, mut pace) = (None, &mut disk, Pace::new(false));
     while let Ok(job) = jobs.recv() {
         let started = Instant::now();
         let mut done = if matches!(job, ImageJob::End) { Done::NotSaved } else { Done::Written };
         let outcome = match job {
-            ImageJob::Begin(start) => {
-                CheckpointWriter::begin(disk, owner, start).map(|begun| writer = Some(begun))
+            ImageJob::Begin { start, is_urgent } => {
+                pace = Pace::new(is_urgent);
+                let begun = CheckpointWriter::begin(disk, owner, start);
+                begun.and_then(|begun| sync_if_due(writer.insert(begun), disk, &mut pace))
             }
-            ImageJob::Entries(entries) => {
-                writer.as_mut().map_or(Ok(()), |writer| writer.write(disk, &entries))
+            ImageJob::Entries(entries) => writer.as_mut().map_or(Ok(()), |writer| {
+                writer.write(disk, &entries)?;
+                sync_if_due(writer, disk, &mut pace)
+            }),
+            ImageJob::ReadLog(LogRead { from, size }) => {
+                done = Done::LogRead(log::read_chunk(disk, from, size));
+                Ok(())
             }
             ImageJob::End => writer.take().map_or(Ok(()), |writer| {
                 let saved = writer.finish(disk)?;
@@ -311,10 +327,22 @@ fn run_image(
             outcome => outcome?,
         }
         if matches!(done, Done::Written) {
-            // The log needs the same disk, and the same processor if there is only one.
-            thread::sleep(started.elapsed() * IMAGE_PACE);
+            thread::sleep(pace.sleep_after(started.elapsed()));
         }
         reporter.send(Ok(Report::Image(done)));
+    }
+    Ok(())
+}
+
+fn sync_if_due(
+    writer: &mut CheckpointWriter<Directory>,
+    disk: &mut Directory,
+    pace: &mut Pace,
+) -> Result<(), DiskError> {
+    if pace.wants_sync(writer.unsynced()) {
+        let began = Instant::now();
+        writer.sync(disk)?;
+        pace.on_synced(began.elapsed());
     }
     Ok(())
 }

@@ -33,6 +33,7 @@ mod memory;
 mod notices;
 mod open_files;
 mod own_address;
+mod pace;
 mod page_cache;
 mod reactor;
 mod reports;

@@ -7,6 +7,9 @@
 //! A round trip to another thread takes longer than a write. So under `everysec` the loop writes all but huge
 //! batches itself, also while the log thread syncs earlier ones. The loop never waits for a sync.
 //!
+//! While nothing is written, the thread still syncs the log now and then. So a node notices a stalled disk before the
+//! next write needs it.
+//!
 //! The position of the log's end is noted in memory that outlives the process ([`super::log_end`]) before any
 //! write up to there is acknowledged.
 
@@ -32,6 +35,8 @@ use node::{Append, Histogram};
 
 /// How often `everysec` syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
+/// How often an idle log is synced, to see that the disk answers.
+const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// A larger batch goes to the log thread, and the loop collects the next one meanwhile.
 const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
 /// So many bytes are synced without waiting for the second to end. A new segment needs all before it synced, and
@@ -59,7 +64,16 @@ pub(super) enum LogJob {
 }
 
 /// The log's syncs, written by the log thread and read by the loop.
-pub(super) type SyncTimes = Mutex<Histogram>;
+pub(super) type SyncTimes = Mutex<Syncs>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Syncs {
+    /// Of those that had something to write.
+    pub(super) durations: Histogram,
+    /// The number of the sync that is running without a batch waiting for it, if there is one.
+    pub(super) running: Option<u64>,
+    begun: u64,
+}
 
 /// Whether the loop has written a batch itself.
 pub(super) enum AtOnce {
@@ -185,11 +199,11 @@ impl LogWriter {
 
     fn end_sync(&mut self, began: Instant) {
         self.note();
-        lock(&self.syncs).record(began.elapsed().as_micros() as u64, 1);
+        lock(&self.syncs).durations.record(began.elapsed().as_micros() as u64, 1);
     }
 
     fn log_statistics(&self) {
-        let syncs = *lock(&self.syncs);
+        let syncs = lock(&self.syncs).durations;
         info!(
             batches = self.batches,
             bytes = self.appender.written(),
@@ -216,14 +230,25 @@ pub(super) fn run(writer: &Mutex<LogWriter>, jobs: &Receiver<LogJob>, reporter: 
 /// Syncs what is written without holding the lock, so that the loop goes on writing.
 fn sync_aside(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
     let mut held = lock(writer);
-    let Some((file, last)) = held.appender.unsynced_file() else { return held.sync() };
-    let (file, mut disk) = (file.clone(), held.disk.clone());
+    let is_probe = held.sync_at.is_none();
+    let Some((file, last)) = held.appender.unsynced_file() else {
+        return if is_probe { Ok(()) } else { held.sync() };
+    };
+    let (file, mut disk, syncs) = (file.clone(), held.disk.clone(), Arc::clone(&held.syncs));
     let began = held.begin_sync();
     drop(held);
+    {
+        let mut syncs = lock(&syncs);
+        syncs.begun += 1;
+        syncs.running = Some(syncs.begun);
+    }
     let result = disk.sync(&file);
+    lock(&syncs).running = None;
     let mut held = lock(writer);
     held.appender.on_synced(last, result)?;
-    held.end_sync(began);
+    if !is_probe {
+        held.end_sync(began);
+    }
     Ok(())
 }
 
@@ -234,11 +259,8 @@ fn work(
 ) -> Result<(), DiskError> {
     loop {
         let sync_at = lock(writer).sync_at;
-        let job = match sync_at {
-            Some(at) => jobs.recv_timeout(at.saturating_duration_since(Instant::now())),
-            None => jobs.recv().map_err(|_| RecvTimeoutError::Disconnected),
-        };
-        match job {
+        let wait = sync_at.map_or(PROBE_EVERY, |at| at.saturating_duration_since(Instant::now()));
+        match jobs.recv_timeout(wait) {
             Ok(LogJob::Append { batch, mut entries, sync, rotate }) => {
                 let mut held = lock(writer);
                 held.append(&entries, sync, rotate)?;
@@ -255,7 +277,7 @@ fn work(
                 let LogWriter { disk, appender, .. } = &mut *held;
                 return appender.close(disk);
             }
-            Err(RecvTimeoutError::Timeout) => {}
+            Err(RecvTimeoutError::Timeout) => sync_aside(writer)?,
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
         if lock(writer).sync_at.is_some_and(|at| at <= Instant::now()) {

@@ -250,6 +250,7 @@ impl Reactor {
                 Done::Durable(batch) => self.node.handle_durable(now, batch),
                 Done::Saved => self.node.handle_saved(now),
                 Done::NotSaved => self.node.handle_not_saved(now),
+                Done::LogRead(chunk) => self.node.handle_log_read(chunk),
                 Done::Written => {}
             }
         }

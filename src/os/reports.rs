@@ -3,7 +3,7 @@
 use std::{sync::mpsc::Sender, thread};
 
 use super::stop::Stopper;
-use log::{Batch, DiskError, Seq};
+use log::{Batch, Chunk, DiskError, Seq};
 
 /// What the disk has done.
 #[derive(Debug)]
@@ -16,6 +16,8 @@ pub(super) enum Done {
     NotSaved,
     /// A part of a checkpoint is written; there is room for another.
     Written,
+    /// The answer to a read of the log.
+    LogRead(Result<Chunk, DiskError>),
 }
 
 /// What a thread reports to the loop.

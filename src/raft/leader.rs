@@ -408,6 +408,7 @@ impl Leader {
 fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
     (peer.mark, peer.fitness) == (Mark::None, Fitness::Fit)
         && peer.is_replicating()
+        && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)
         && local.voters.keeps(peer.id)
         && peer.heard.0 + Millis(2 * local.config.heartbeat.0) > now

@@ -37,6 +37,7 @@
 mod bytes;
 mod candidate;
 mod codec;
+mod dropped;
 mod election;
 mod entry;
 mod follower;
@@ -48,6 +49,7 @@ mod progress;
 mod queries;
 mod questions;
 mod raft;
+mod terms;
 mod voters;
 mod writing;
 

@@ -33,6 +33,9 @@ pub struct Config {
     pub kept: u64,
     /// The same for a member that is sent a snapshot, until it has caught up with the entries after it.
     pub kept_for_snapshot: u64,
+    /// For how many terms the owner is asked to read dropped entries from its disk ([`crate::Raft::wanted_from_disk`]).
+    /// With 0 a member that lacks a dropped entry always gets a snapshot.
+    pub terms_kept: usize,
 }
 
 /// A time that does not tell two states apart, for the exhaustive search.

@@ -10,7 +10,10 @@
 
 use std::{collections::VecDeque, sync::Arc};
 
-use crate::entry::{Entry, Index, Payload, Position, Snapshot, Term};
+use crate::{
+    entry::{Entry, Index, Payload, Position, Snapshot, Term},
+    terms::Terms,
+};
 use base::{
     members::Map,
     probe::{Flaw, flawed},
@@ -21,7 +24,9 @@ pub(crate) struct Log {
     base: Snapshot,
     /// Each with the sum of the sizes of all entries up to it.
     entries: VecDeque<(Entry, u64)>,
-    /// That sum at `base`.
+    /// Of the entries up to `base`.
+    terms: Terms,
+    /// The sum of the sizes at `base`.
     dropped: u64,
     /// The maps among the entries, oldest first.
     maps: Vec<(Index, Arc<Map>)>,
@@ -33,9 +38,10 @@ pub(crate) struct Log {
 }
 
 impl Log {
-    pub(crate) const fn new(base: Snapshot) -> Self {
+    pub(crate) fn new(base: Snapshot) -> Self {
         let at = base.last.index;
         Self {
+            terms: Terms::new(base.last),
             base,
             entries: VecDeque::new(),
             dropped: 0,
@@ -78,6 +84,16 @@ impl Log {
             return Some(self.base.last);
         }
         self.entry(index).map(|entry| Position { term: entry.term, index })
+    }
+
+    /// The lowest index whose term is known. A follower that lacks this entry needs a snapshot.
+    pub(crate) fn oldest(&self) -> Index {
+        self.terms.oldest()
+    }
+
+    /// Like [`Log::position`], but back to [`Log::oldest`].
+    pub(crate) fn known_position(&self, index: Index) -> Option<Position> {
+        if index < self.base.last.index { self.terms.position(index) } else { self.position(index) }
     }
 
     /// Whether it has an entry of the present leader. That leader has all dropped entries too.
@@ -171,11 +187,12 @@ impl Log {
         self.durable = self.written;
     }
 
-    /// Drops the first entry.
-    pub(crate) fn pop(&mut self) {
+    /// Drops the first entry. See [`crate::Config::terms_kept`].
+    pub(crate) fn pop(&mut self, terms_kept: usize) {
         let Some((entry, sum)) = self.entries.pop_front() else { return };
         self.base.last = Position { term: entry.term, index: self.base.last.index.next() };
         debug_assert!(self.base.last.index <= self.commit.min(self.durable));
+        self.terms.push(self.base.last, terms_kept);
         self.dropped = sum;
         if let Payload::Map(map) = entry.payload {
             self.base.map = map;

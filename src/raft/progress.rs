@@ -35,6 +35,10 @@ pub(crate) struct Progress {
     pub(crate) pinned: Option<Index>,
     next: Index,
     flow: Flow,
+    /// Dropped entries from `next` on, which the owner has read from its disk.
+    from_disk: Vec<Entry>,
+    /// Those are sent once the follower has this index, so that at most two such batches are on their way.
+    from_disk_after: Index,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -64,6 +68,8 @@ impl Progress {
             pinned: None,
             next: last.next(),
             flow: Flow::Probing { is_sent: false },
+            from_disk: Vec::new(),
+            from_disk_after: Index(0),
         }
     }
 
@@ -73,6 +79,25 @@ impl Progress {
 
     pub(crate) fn needs_snapshot(&self) -> bool {
         self.flow == Flow::Snapshot(None)
+    }
+
+    /// Whether it has yet to be sent entries that are no longer in memory.
+    pub(crate) fn lacks_dropped(&self, log: &Log) -> bool {
+        self.next <= log.base().index
+    }
+
+    /// The first of the dropped entries that it needs now.
+    pub(crate) fn wanted_from_disk(&self, log: &Log) -> Option<Index> {
+        (self.lacks_dropped(log) && self.is_replicating() && self.from_disk.is_empty())
+            .then_some(self.next)
+    }
+
+    /// The owner has read entries from [`Progress::wanted_from_disk`] on. Without any, the disk does not have them.
+    pub(crate) fn on_read(&mut self, entries: Vec<Entry>) {
+        if entries.is_empty() {
+            self.flow = Flow::Snapshot(None);
+        }
+        self.from_disk = entries;
     }
 
     /// Whether an entry is to name it (L10). A member that is marked anew while it runs forgets the name that it has
@@ -92,6 +117,7 @@ impl Progress {
     /// An earlier snapshot keeps its entries: the follower may be saving it, and then declines this one.
     pub(crate) fn on_snapshot_begun(&mut self, index: Index) {
         (self.flow, self.name) = (Flow::Snapshot(Some(index)), None);
+        self.from_disk = Vec::new();
         self.pinned.get_or_insert(index);
     }
 
@@ -104,8 +130,9 @@ impl Progress {
     }
 
     /// What was sent may be lost.
-    pub(crate) const fn probe(&mut self) {
+    pub(crate) fn probe(&mut self) {
         (self.flow, self.told) = (Flow::Probing { is_sent: false }, Index(0));
+        (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
     }
 
     pub(crate) fn on_ack(&mut self, now: Instant, log: &Log, incarnation: u64, ack: Ack) {
@@ -129,11 +156,12 @@ impl Progress {
                     && self.matched >= index.unwrap_or_else(|| log.base().index)
                 {
                     (self.flow, self.next) = (Flow::Replicating, self.matched.next());
+                    self.from_disk = Vec::new();
                 }
             }
             _ if ack.fitness == Fitness::Void => self.flow = Flow::Snapshot(None),
             (Flow::Probing { .. }, Some((index, _))) if index != self.next.previous() => {}
-            (_, Some((_, hint))) if hint < log.base().index => {
+            (_, Some((_, hint))) if hint < log.oldest() => {
                 (self.flow, self.matched) = (Flow::Snapshot(None), self.matched.min(hint));
             }
             (_, Some((_, hint))) => {
@@ -154,18 +182,20 @@ impl Progress {
     /// probe asks at least for the start of the log, and a heartbeat beside a snapshot for the end of that snapshot.
     pub(crate) fn previous(&mut self, log: &Log) -> Position {
         let base = log.base();
-        if self.next <= base.index {
+        if self.next <= base.index && self.next <= log.oldest() {
             match self.flow {
-                Flow::Probing { is_sent: false } => self.next = base.index.next(),
+                Flow::Probing { is_sent: false } => self.next = log.oldest().next(),
                 Flow::Probing { is_sent: true } | Flow::Replicating => {
                     self.flow = Flow::Snapshot(None)
                 }
                 Flow::Snapshot(_) => {}
             }
         }
-        let index =
-            if let Flow::Snapshot(index) = self.flow { index } else { Some(self.next.previous()) };
-        index.and_then(|index| log.position(index)).unwrap_or(base)
+        let position = match self.flow {
+            Flow::Snapshot(index) => index.and_then(|index| log.position(index)),
+            Flow::Probing { .. } | Flow::Replicating => log.known_position(self.next.previous()),
+        };
+        position.unwrap_or(base)
     }
 
     /// Whether a probe is to be sent. Returns true once for each.
@@ -179,6 +209,14 @@ impl Progress {
 
     /// The entries to send now: all new ones, until `window` bytes are not acknowledged.
     pub(crate) fn take_entries(&mut self, log: &Log, window: u64) -> Vec<Entry> {
+        if !self.from_disk.is_empty()
+            && self.is_replicating()
+            && self.matched >= self.from_disk_after
+        {
+            self.from_disk_after = self.next.previous();
+            self.next = Index(self.next.0 + self.from_disk.len() as u64);
+            return std::mem::take(&mut self.from_disk);
+        }
         let mut entries = Vec::new();
         while self.is_replicating()
             && let Some(entry) = log.entry(self.next)

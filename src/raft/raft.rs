@@ -332,7 +332,7 @@ impl Raft {
             if base >= shared && size <= most {
                 break;
             }
-            log.pop();
+            log.pop(config.terms_kept);
         }
     }
 }

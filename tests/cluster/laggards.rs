@@ -1,4 +1,5 @@
-//! Followers that were down: they get the entries that they lack, or a snapshot if those are gone.
+//! Followers that were down: they get the entries that they lack, from memory or from the disk, or a snapshot if
+//! those are gone.
 
 use base::limits::Limits;
 
@@ -21,17 +22,23 @@ fn ask_all(client: &mut Client, requests: &[(&str, &str)]) {
     }
 }
 
-/// Writes so many large values while a follower is down, and lets it catch up. Returns that follower.
-fn write_while_down(nodes: &mut Nodes, values: u64) -> usize {
+/// Writes so many large values while a follower is down, and lets it catch up. Returns that follower. The leader's last
+/// checkpoint is the one before the values, unless it `saves` after them.
+fn write_while_down(nodes: &mut Nodes, values: u64, saves: bool) -> usize {
     let leader = nodes.leader();
     let (follower, mut client) = ((leader + 1) % 3, nodes.client(leader));
     ask_all(&mut client, &[("MSET kept old deleted old moved old", "OK"), ("WAIT 2 0", "2")]);
+    // Soon after a checkpoint the log may grow to more than a node keeps in memory.
+    ask_all(&mut client, &[("SAVE", "OK")]);
     nodes.kill(follower);
     ask_all(&mut client, &[("DEL deleted", "1"), ("MOVE moved 9", "1")]);
     let value = "v".repeat(VALUE_SIZE as usize);
     for number in 0..values {
         assert_eq!(client.ask(&format!("SET large{} {value}", number % 50)), "OK");
         assert_eq!(client.ask("INCR count"), (number + 1).to_string());
+    }
+    if saves {
+        ask_all(&mut client, &[("SAVE", "OK")]);
     }
     nodes.restart(follower);
     let wanted = copy(nodes, leader);
@@ -43,15 +50,23 @@ fn write_while_down(nodes: &mut Nodes, values: u64) -> usize {
 #[test]
 fn a_follower_that_was_down_briefly_gets_entries() {
     let mut nodes = Nodes::start(3);
-    let follower = write_while_down(&mut nodes, 50);
+    let follower = write_while_down(&mut nodes, 50, true);
     assert!(!nodes.process(follower).logged().contains(SNAPSHOT));
 }
 
 #[test]
-fn a_follower_that_was_down_for_long_gets_a_snapshot_and_keeps_it() {
+fn a_follower_that_was_down_for_long_gets_entries_from_the_disk_of_the_leader() {
     let mut nodes = Nodes::start_with(3, &["--fsync", "everysec"]);
     let values = Limits::DEFAULT.entries_kept / VALUE_SIZE * 5 / 4;
-    let follower = write_while_down(&mut nodes, values);
+    let follower = write_while_down(&mut nodes, values, false);
+    assert!(!nodes.process(follower).logged().contains(SNAPSHOT));
+}
+
+#[test]
+fn a_follower_whose_entries_are_gone_gets_a_snapshot_and_keeps_it() {
+    let mut nodes = Nodes::start_with(3, &["--fsync", "everysec"]);
+    let values = Limits::DEFAULT.entries_kept / VALUE_SIZE * 5 / 4;
+    let follower = write_while_down(&mut nodes, values, true);
     assert!(nodes.process(follower).logged().contains(SNAPSHOT));
 
     // From here on only the follower has the last write, so it must lead with what it has on its disk.

@@ -29,6 +29,7 @@ mod fleet;
 mod formats;
 mod frozen;
 mod full_disk;
+mod health;
 mod hostile;
 mod identity;
 mod import_sources;

@@ -71,6 +71,7 @@ pub(super) struct LimitsShape {
     entries_window: u64,
     entries_kept: u64,
     entries_kept_for_snapshot: u64,
+    log_read_size: usize,
 }
 
 #[derive(Serialize, Deserialize)]

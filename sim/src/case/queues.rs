@@ -26,6 +26,16 @@ pub enum Leaving {
     /// It closes its own side, and reads the replies that still come.
     HalfClose,
     Reset,
+    /// It has logged in as a user of its own, which an operator deletes.
+    UserDeleted,
+    /// The same, but the operator takes all keys away from the user.
+    UserNarrowed,
+}
+
+impl Leaving {
+    pub const fn is_revocation(self) -> bool {
+        matches!(self, Self::UserDeleted | Self::UserNarrowed)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,20 +4,19 @@
 //! before. The system's cache survives the end of a process. In a power failure each sector that
 //! was not synced is kept, lost or torn.
 
-use super::{World, net::Event};
+use super::{World, host::Host, net::Event};
 use crate::{case::FaultClass, chance::Chance, node_config::member_config, trace::EventKind};
-use base::{
-    members::{Map, Members},
-    record::Db,
-};
+use base::{members::Members, record::Db};
 use log::{
-    Appender, Batch, CheckpointWriter, Disk as _, DiskError, Entry, Extent, Home, Loss, Mode,
-    OpenError, RunInfo, Seq,
+    Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
+    Mode, OpenError, RunInfo, Seq,
 };
 use memory_disk::{Fate, MemoryDisk, Trouble};
 use node::{Append, Found, Node, NodeConfig};
+use requests::{Job, Part};
 use std::collections::VecDeque;
 
+mod requests;
 mod storage;
 
 /// With `everysec`: the interval of syncs.
@@ -37,6 +36,8 @@ pub(super) struct Drive {
     segment: Option<Seq>,
     job: Option<Job>,
     parts: VecDeque<Part>,
+    /// A part of the log that was read, until the node gets it.
+    read: Option<Result<Chunk, DiskError>>,
     /// Commands that the node has saved since the last look.
     pub(super) unmerged: Vec<u8>,
     /// The current time, if the log of this turn may be written within the turn, as the reactor
@@ -83,25 +84,6 @@ pub(super) struct Drive {
     pub(super) rotten: Option<(String, usize)>,
     /// The same for the segment that was cut, and its lost end.
     pub(super) cut: Option<(String, Vec<u8>)>,
-}
-
-#[derive(Debug)]
-struct Job {
-    batch: Batch,
-    entries: Vec<u8>,
-    sync: bool,
-    rotate: bool,
-}
-
-#[derive(Debug)]
-enum Part {
-    Begin,
-    Entries(Vec<u8>),
-    End,
-    Format(log::Format),
-    Recovered,
-    Map(Map),
-    Incarnation(u64),
 }
 
 impl Drive {
@@ -236,10 +218,18 @@ impl Drive {
             Some(Part::Format(format)) => log::upgraded(&mut self.medium, format)?,
             Some(Part::Recovered) => log::recovered(&mut self.medium)?,
             Some(Part::Incarnation(number)) => log::renumbered(&mut self.medium, number)?,
+            Some(Part::ReadLog(read)) => {
+                self.read = Some(log::read_chunk(&mut self.medium, read.from, read.size));
+            }
             Some(Part::Map(map)) => log::save_map(&mut self.medium, map)?,
             None => {}
         }
         Ok(false)
+    }
+
+    /// The batch that the disk is writing.
+    pub(super) fn under_way(&self) -> Option<Batch> {
+        self.job.as_ref().map(|job| job.batch)
     }
 
     /// Whether a log write is waiting, or has failed without the node knowing, and whether a part
@@ -262,7 +252,7 @@ impl Drive {
         self.medium.set_trouble(None);
         self.medium.misdirect(None);
         (self.job, self.appender, self.writer, self.segment) = (None, None, None, None);
-        (self.failed, self.excused) = (None, false);
+        (self.failed, self.excused, self.read) = (None, false, None);
         self.parts.clear();
         self.asked = (false, false);
     }
@@ -547,8 +537,12 @@ impl World<'_> {
         match self.hosts[id].drive.work_image() {
             Ok(saved) => {
                 let now = self.now(id);
-                if let (true, Some(node)) = (saved, self.hosts[id].node.as_mut()) {
+                let Host { node: Some(node), drive, .. } = &mut self.hosts[id] else { return };
+                if saved {
                     node.handle_saved(now);
+                }
+                if let Some(chunk) = drive.read.take() {
+                    node.handle_log_read(chunk);
                 }
                 let more = self.hosts[id].drive.is_busy().1;
                 self.hosts[id].drive.asked.1 |= more;

@@ -64,6 +64,7 @@ pub(super) struct Host {
     pub(super) offset_ms: i64,
     pub(super) base_offset_ms: i64,
     pub(super) drive: Drive,
+    pub(super) hang: super::hangs::Hang,
     /// Counters that name random numbers: disk requests and crashes.
     pub(super) batches: u64,
     /// Links with bytes that the node did not want to read, and their ends.
@@ -462,8 +463,13 @@ impl World<'_> {
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
+        let write = self.hosts[id].drive.under_way().map(|batch| (incarnation, batch));
+        let noticed = self.hosts[id].hang.check(self.net.now_us, write, &node);
+        self.note_claim(noticed);
         self.hosts[id].node = Some(node);
         self.follow_visits(id);
+        self.check_revoked(id);
+
         self.follow_map(id, spoken);
         if looked {
             self.check_removed(id);

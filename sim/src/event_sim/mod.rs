@@ -47,6 +47,7 @@ mod disk;
 mod ending;
 mod fatal;
 mod fatal_state;
+mod hangs;
 mod host;
 mod impostor;
 mod long_turns;

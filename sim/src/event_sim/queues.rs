@@ -3,9 +3,16 @@
 use std::collections::VecDeque;
 
 use super::net::EndId;
-use crate::{case::Ask, oracle::queue::Request};
+use crate::{
+    case::{Ask, Dialect},
+    dialect,
+    oracle::queue::Request,
+};
 use base::record::NodeId;
 use raft::Term;
+
+/// The name of a consumer's own user begins with this, and ends with the number of its visit.
+pub(super) const USER_PREFIX: &str = "consumer";
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
@@ -39,7 +46,10 @@ pub(super) struct QueueClient {
     /// Its own end, while it is open.
     pub(super) end: Option<EndId>,
     pub(super) node_end: EndId,
-    pub(super) is_selected: bool,
+    /// How many replies to its first commands are missing. It sends no request before it has all.
+    pub(super) greetings: usize,
+    /// It logs in as a user of its own.
+    pub(super) has_user: bool,
     /// At the end of a run it sends no second pipeline.
     pub(super) has_asked: bool,
     /// It sends nothing more, and closes its side behind what it has sent.
@@ -48,4 +58,15 @@ pub(super) struct QueueClient {
     pub(super) open: VecDeque<(usize, usize)>,
     pub(super) received: Vec<u8>,
     pub(super) unsent: Vec<u8>,
+}
+
+impl QueueClient {
+    /// Creates the user of this visit, and logs in.
+    pub(super) fn log_in(&mut self, visit: usize) {
+        let user = &format!("{USER_PREFIX}{visit}");
+        let create = ["ACL", "SETUSER", user, "on", "nopass", "~*", "+@all"];
+        dialect::words(Dialect::Resp, &create, &mut self.unsent);
+        dialect::words(Dialect::Resp, &["AUTH", user, "any"], &mut self.unsent);
+        self.greetings += 2;
+    }
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::record::{Db, Version};
 use node::Node;
 
-use super::World;
+use super::{World, queues::USER_PREFIX};
 use crate::{
     case::Op,
     history::Outcome,
@@ -118,8 +118,10 @@ impl World<'_> {
             })
         };
         for (id, known) in self.users() {
-            let strange =
-                known.iter().find(|line| !line.starts_with("user default ") && !set(line));
+            let consumer = format!("user {USER_PREFIX}");
+            let is_other =
+                |line: &str| line.starts_with("user default ") || line.starts_with(&consumer);
+            let strange = known.iter().find(|line| !is_other(line) && !set(line));
             if let Some(line) = strange {
                 let detail = format!("n{id} has '{line}', which nobody has set");
                 return Some(Failure::new(Kind::Safety, "users", &detail));

@@ -108,6 +108,7 @@ fn each_flaw_with_a_regression_case_fails_it() {
         (Flaw::AppliesPiece, "log"),
         (Flaw::CommitsPiece, "log"),
         (Flaw::RetriesSuspect, "suspect"),
+        (Flaw::TakesCloneForMove, "convergence"),
     ] {
         let path = regressions::folder().join(format!("{}.json", flaw.name()));
         let case = regressions::read(&path).expect("a case");

@@ -57,6 +57,14 @@ named! {
         ExpiresUnlogged => "expires_unlogged",
         /// A follower does not tell the leader that a waiting client is gone.
         ServesTheGone => "serves_the_gone",
+        /// A blocking command goes on after its user was deleted or has lost the right to it.
+        ServesRevokedUser => "serves_revoked_user",
+        /// A node accepts a member at a new address without having tried the old one again.
+        TakesCloneForMove => "takes_clone_for_move",
+        /// A node does not notice that its disk has stalled.
+        StallUnnoticed => "stall_unnoticed",
+        /// A leader sends an entry from its disk that a later leader had replaced.
+        SendsReplacedEntry => "sends_replaced_entry",
         /// A leader serves the waits of a member whose link is down.
         ServesTheSilent => "serves_the_silent",
         /// A wait that goes to a new leader gets its whole time again.

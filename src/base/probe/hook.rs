@@ -121,6 +121,8 @@ named! {
         SnapshotBegun => "snapshot_begun",
         /// Its disk has that snapshot.
         SnapshotInstalled => "snapshot_installed",
+        /// A leader has read entries from its disk for a follower that is far behind.
+        EntriesRead => "entries_read",
         /// A candidate asks for votes.
         Stood => "prepare_sent",
         /// A vote is sent.

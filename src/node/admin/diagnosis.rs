@@ -6,7 +6,7 @@ use crate::{
         problems::{Kind, Problem, size},
         view::View,
     },
-    capacity::{self, disk::checkpoint_estimate},
+    capacity::{self, disk::checkpoint_estimate, stall::STALL},
     peers::Service,
 };
 
@@ -67,8 +67,29 @@ impl View<'_> {
         let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
         [disk_full, disk_low, full, low, self.setting_problem()]
             .into_iter()
+            .chain(self.stall_problems())
             .chain(self.certificate_problems())
             .flatten()
+    }
+
+    /// A write that waits for room on a full disk has a problem of its own.
+    fn stall_problems(&self) -> [Option<(Kind, String)>; 2] {
+        let is_stalled = self.capacity.stalls.is_stalled() && !self.capacity.disk.is_stalled();
+        let own = is_stalled.then(|| {
+            let text = format!(
+                "a write to the disk has taken more than {} s, so this node does not store writes in time; check \
+                 the disk, and stop no other node meanwhile",
+                STALL.0 / 1000
+            );
+            (Kind::DiskStalled, text)
+        });
+        let stalled = self.peers.iter().filter(|peer| peer.health.is_stalled());
+        let names = stalled.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
+        let others = (!names.is_empty()).then(|| {
+            let advice = "check the disk there, and stop no other node meanwhile";
+            (Kind::MemberStalled, format!("the disk of {names} has stalled; {advice}"))
+        });
+        [own, others]
     }
 
     fn setting_problem(&self) -> Option<(Kind, String)> {

@@ -41,6 +41,8 @@ const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BIT
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Measured {
     pub log_syncs: Histogram,
+    /// The number of the sync that is running in the background, if there is one.
+    pub running_sync: Option<u64>,
     pub space: Space,
     pub certificate_ends: CertificateEnds,
     /// Memory of the process. `None` if the system does not report it, here and below.

@@ -69,11 +69,13 @@ impl View<'_> {
             })
         });
         let (free, total) = self.capacity.disk.space.bytes.unzip();
+        let objection = self.objection_to_stop();
         let mut status = json!({
             "node": self.members.name(self.members.me()),
             "version": env!("CARGO_PKG_VERSION"),
             "uptime_ms": self.now.mono.since(self.stats.started).0,
             "ready": self.unready(&problems).is_none(),
+            "can_stop": { "safe": objection.is_none(), "reason": objection },
             "trusts_network": self.setup.access.trusts_network,
             "problems": listed.collect::<Value>(),
             "majority": { "reached": voters >= needed, "voters": voters, "needed": needed },

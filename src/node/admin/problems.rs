@@ -27,11 +27,13 @@ pub(crate) enum Kind {
     MoveStuck,
     ShardBehind,
     ShardMemberDown,
+    DiskStalled,
+    MemberStalled,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 20] = [
+    pub(super) const NAMES: [&str; 22] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -52,6 +54,8 @@ impl Kind {
         "move_stuck",
         "shard_behind",
         "shard_member_down",
+        "disk_stalled",
+        "member_stalled",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -71,7 +75,9 @@ impl Kind {
                 Some("shards")
             }
             Self::ClockWrong => Some("clock"),
-            Self::DiskLow | Self::DiskFull => Some("disk"),
+            Self::DiskLow | Self::DiskFull | Self::DiskStalled | Self::MemberStalled => {
+                Some("disk")
+            }
             Self::MemoryLow | Self::MemoryFull => Some("memory"),
             Self::DisasterStart | Self::CertificateExpires | Self::AuthorityExpires => {
                 Some("warning")
@@ -89,6 +95,7 @@ impl Kind {
                 | Self::NoLeader
                 | Self::ClockWrong
                 | Self::DiskFull
+                | Self::DiskStalled
                 | Self::MemoryFull
                 | Self::ShardDown
                 | Self::ShardBehind

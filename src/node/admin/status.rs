@@ -118,7 +118,8 @@ impl View<'_> {
         let Some(link) = link else { return "unreachable".to_owned() };
         let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
         let up = if link.heard + silence <= self.now.mono { "suspect" } else { "up" };
-        format!("{up}, {}", Part::of(peer, self.formation).name())
+        let disk = if peer.health.is_stalled() { ", disk stalled" } else { "" };
+        format!("{up}, {}{disk}", Part::of(peer, self.formation).name())
     }
 }
 

@@ -101,6 +101,7 @@ impl Disk {
         self.is_tight = self.space.fullness >= Fullness::Full
             || self.free() < room_kept(&replica.store) + AMPLE;
         self.plan_checkpoint(now, replica, checkpoint);
+        checkpoint.follow_size(entries_size(&replica.store));
     }
 
     /// At the end of a turn: counts what the log takes of a tight disk. Overwrites fill it too.
@@ -154,7 +155,7 @@ fn room_kept(store: &Store) -> u64 {
 }
 
 /// Bytes of all records as entries of a file.
-fn entries_size(store: &Store) -> u64 {
+pub(crate) fn entries_size(store: &Store) -> u64 {
     let count: u64 = Db::STORED.into_iter().map(|db| store.live(db) + store.tombstones(db)).sum();
     records_size(store) + count * ENTRY_HEAD_SIZE as u64
 }

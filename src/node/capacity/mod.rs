@@ -18,6 +18,7 @@ pub(crate) mod disk;
 pub(crate) mod eviction;
 mod lowest;
 pub(crate) mod memory;
+pub(crate) mod stall;
 pub(crate) mod usage;
 
 pub(crate) use eviction::{Cache, Candidate};
@@ -46,6 +47,7 @@ pub(crate) struct Capacity {
     pub(crate) disk: Disk,
     pub(crate) eviction: Eviction,
     pub(crate) lowest: Lowest,
+    pub(crate) stalls: stall::Stalls,
     pub(crate) usage: Usage,
 }
 

@@ -62,6 +62,8 @@ pub(crate) struct Accounts {
     pub(crate) is_stirred: bool,
     /// Connections that wait for a change of theirs. Their logins are older than that, whatever the clocks say.
     pub(crate) changing: BTreeSet<LinkId>,
+    /// Connections whose user was changed or deleted, until [`super::revocation`] has looked at them.
+    pub(super) changed_logins: Vec<LinkId>,
     roster: Option<Arc<Roster>>,
     /// By stored user: a hash of its name and version.
     hashes: BTreeMap<Box<[u8]>, u128>,
@@ -82,6 +84,7 @@ impl Accounts {
             is_damaged: false,
             is_stirred: false,
             changing: BTreeSet::new(),
+            changed_logins: Vec::new(),
             roster: None,
             hashes: BTreeMap::new(),
             digest: 0,
@@ -235,13 +238,15 @@ impl Accounts {
         outdated.into_iter().for_each(|link| table.close(link));
     }
 
-    fn renew_logins(&self, table: &mut Connections) {
+    fn renew_logins(&mut self, table: &mut Connections) {
         let mut gone = Vec::new();
         table.change_all(|link, Client { connection, .. }| {
-            match self.users.renewed(connection.login()) {
-                Some(login) => connection.set_login(login),
-                None => gone.push(link),
+            let renewed = self.users.renewed(connection.login());
+            if renewed.as_ref() != Some(connection.login()) {
+                self.changed_logins.push(link);
             }
+            gone.extend(renewed.is_none().then_some(link));
+            connection.set_login(renewed.unwrap_or(Login::Nobody));
         });
         for link in gone {
             // Whoever has deleted itself gets its reply first.

@@ -53,6 +53,7 @@ mod locate;
 mod named;
 mod operations;
 mod pause;
+mod revocation;
 mod role;
 pub(crate) mod scripts;
 mod sharded;

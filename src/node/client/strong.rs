@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
-use super::{entrance::NO_USERS, executor::Executor};
+use super::{entrance::NO_USERS, executor::Executor, revocation};
 use crate::{
     LinkId,
     admin::{
@@ -191,6 +191,9 @@ pub(crate) fn deliver(
         flush.is_none()
     });
     strong.on_delivered(now.mono, link, is_backed_up);
+    if is_backed_up {
+        revocation::check_open_requests(link, strong, table);
+    }
     true
 }
 

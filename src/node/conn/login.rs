@@ -5,12 +5,13 @@ use std::sync::Arc;
 use super::{Connection, Host, Pause, Transaction};
 use base::{
     limits::Limits,
-    proto::{Args, Style},
+    proto::{Args, Stored, Style},
 };
 use data::{
     acl::{Context, DEFAULT_USER, Denial, Denied, Login, LoginError, User},
     command::{CommandError, Selected, Spec},
     store::strong::StrongDb,
+    tx::Requests,
 };
 
 const NO_LOGIN: &str = "NOAUTH Authentication required.";
@@ -148,6 +149,47 @@ impl Connection {
             db = self.selected_by(called, args).unwrap_or(db);
         }
         host.shortage_for(&transaction.requests).map(str::to_owned)
+    }
+
+    /// Checks the requests from `first` on again, unless they were admitted under the present rules of the user.
+    /// Returns whether all are allowed. Their scripts then run under the present rules.
+    pub(crate) fn renew_permission(&self, requests: &mut Requests, first: usize) -> bool {
+        let present = self.login.limited();
+        if self.is_logged_out() || requests.context.user.as_ref() == present {
+            return !self.is_logged_out();
+        }
+        let is_allowed = present.is_none_or(|user| {
+            (first..requests.len()).all(|at| {
+                let mut db = requests.context.db.number();
+                std::iter::once(requests.args(at)).chain(requests.commands(at)).all(|args| {
+                    let Ok(called) = Spec::of(args) else { return true };
+                    let is_allowed = self.check(user, (called, args), db).is_ok();
+                    db = self.selected_by(called, args).unwrap_or(db);
+                    is_allowed
+                })
+            })
+        });
+        if is_allowed {
+            requests.context.user = present.cloned();
+        }
+        is_allowed
+    }
+
+    /// Whether the client has not logged in, or its user has been deleted.
+    pub(crate) const fn is_logged_out(&self) -> bool {
+        matches!(self.login, Login::Nobody)
+    }
+
+    /// Whether the present user may run MONITOR.
+    pub(crate) fn may_monitor(&self) -> bool {
+        let mut request = Stored::default();
+        request.push_word(b"monitor");
+        request.end_request();
+        let args = request.get(0);
+        let allows = |user: &Arc<User>| {
+            Spec::of(args).is_ok_and(|called| user.check(called, args, self.db_number()).is_ok())
+        };
+        !self.is_logged_out() && self.login.limited().is_none_or(allows)
     }
 
     /// AUTH.

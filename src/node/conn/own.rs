@@ -68,10 +68,13 @@ pub(super) const fn is_setup(command: &Command<'_>) -> bool {
 
 impl Connection {
     /// Whether a command must wait for all earlier requests, because it shows this node's copy or
-    /// their results.
+    /// their results, or changes the user on whose behalf they run.
     fn waits(&self, command: &Command<'_>) -> bool {
         match command {
             Command::Ask(_)
+            | Command::Auth { .. }
+            | Command::Hello { login: Some(_), .. }
+            | Command::Reset
             | Command::DbSize
             | Command::FlushAll
             | Command::FlushDb

@@ -10,6 +10,8 @@ pub(crate) struct Callers {
     last: (u64, u64),
     /// An incarnation that has run beside the one at the member's address; 0 if none.
     duplicate: u64,
+    /// The last attempt to reach the member at its address has failed.
+    is_address_vacant: bool,
 }
 
 impl Callers {
@@ -19,9 +21,21 @@ impl Callers {
         }
     }
 
+    /// This node has dialed the member's address, and was not welcomed there.
+    pub(crate) const fn on_no_answer(&mut self) {
+        self.is_address_vacant = true;
+    }
+
+    /// Whether the member may have moved. A link that has just closed does not show that: the process at its other end
+    /// may still run, and would then form a second majority beside its clone.
+    pub(crate) const fn is_address_vacant(&self) -> bool {
+        self.is_address_vacant
+    }
+
     /// The process at the member's address has answered. Returns the incarnation of another one, if
     /// that shows it to be a duplicate for the first time.
     pub(crate) const fn on_answer(&mut self, asked_ms: u64, incarnation: u64) -> Option<u64> {
+        self.is_address_vacant = false;
         let (caller, since_ms) = self.last;
         if caller == incarnation || caller == self.duplicate || caller == 0 || asked_ms <= since_ms
         {

@@ -12,6 +12,7 @@ use crate::{
         Frame, Greeting, Hello, PROTOCOL, PROTOCOL_WITH_KEEPALIVE, PROTOCOL_WITH_TYPES, Welcome,
     },
 };
+use base::probe::{Flaw, flawed};
 use base::{members::MemberAddress, record::NodeId};
 
 /// A node that has said hello on a link.
@@ -237,8 +238,9 @@ impl<'a> Caller<'a> {
             peer.callers.on_hello(clock::millis(ctx.now.mono), theirs);
         }
         // A link that was being dialed when the map brought an earlier address leads to the caller itself.
-        let is_other_live = peer.live && peer.peer_incarnation != theirs;
-        if is_elsewhere && (is_new || is_other_live) {
+        let is_other = peer.peer_incarnation != theirs;
+        let is_vacant = peer.callers.is_address_vacant() || flawed(Flaw::TakesCloneForMove);
+        if is_elsewhere && (is_new || (is_other && (peer.live || !is_vacant))) {
             return Some((0, taken));
         }
         (theirs < seen)

@@ -16,6 +16,7 @@ use crate::{
     peers::{
         clock::Clock,
         duplicates::Callers,
+        health::HealthReports,
         horizon::PeerHorizon,
         log_end::{Logs, PeerLogs},
         outbox::Outbox,
@@ -42,6 +43,7 @@ mod duplicates;
 
 pub(crate) mod formation;
 pub(crate) mod hangup;
+pub(crate) mod health;
 pub(crate) mod hello;
 pub(crate) mod horizon;
 pub(crate) mod inbound;
@@ -120,6 +122,7 @@ pub(crate) struct Peer {
     pub(crate) logs: Logs,
     callers: Callers,
     pub(crate) users: UsersTold,
+    pub(crate) health: HealthReports,
     pub(crate) horizon: PeerHorizon,
     /// The map lets it lead.
     is_candidate: bool,
@@ -203,6 +206,7 @@ impl Peer {
             logs: Logs::default(),
             callers: Callers::default(),
             users: UsersTold::default(),
+            health: HealthReports::default(),
             horizon: PeerHorizon::default(),
             is_candidate: true,
             epoch: 1,
@@ -287,6 +291,7 @@ impl Peer {
         self.watermark_told = LastTold::default();
         self.logs.asked = Seq(0);
         self.users.heard = None;
+        self.health.received = None;
         self.asks.clear();
     }
 
@@ -325,6 +330,7 @@ impl Peer {
 
         self.logs.said = Seq(0);
         self.users.said = None;
+        self.health.sent = health::Health::default();
     }
 
     /// Sends a question on the link dialed by this node, if that is live.

@@ -145,6 +145,7 @@ impl Exchange<'_> {
     pub(crate) fn on_unreachable(&mut self, id: NodeId) {
         self.peers.clock.forget(self.now.mono, id);
         if let Some(peer) = self.peers.get_mut(id) {
+            peer.callers.on_no_answer();
             peer.on_link_lost(self.now, &self.setup.timing, self.rng);
         }
     }

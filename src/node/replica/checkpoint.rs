@@ -23,6 +23,9 @@ const AGE_MAX: Millis = Millis(20 * 60 * 60 * 1000);
 /// See [`base::limits::Limits::checkpoint_rest`].
 const GROWTH_AT_REST: u64 = 4;
 
+/// Fewer deleted bytes are not worth a checkpoint of their own.
+const FREED_MIN: u64 = 8 * 1024 * 1024;
+
 /// The checkpoint in progress, and facts about the last one.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Checkpoint {
@@ -40,6 +43,10 @@ pub(crate) struct Checkpoint {
     completed_at_ms: u64,
     /// The last one was completed a moment ago.
     rests: bool,
+    /// The one in progress stores a snapshot from the leader.
+    is_urgent: bool,
+    /// The largest size of the data that was seen since the last checkpoint began. The files may still have all that.
+    peak_size: u64,
     /// None begins, because it would not fit on the disk.
     pub(crate) has_no_room: bool,
 }
@@ -67,8 +74,11 @@ enum Stage {
 /// A part of a checkpoint, for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImagePart<'a> {
-    /// A new checkpoint, which replaces everything before the newest segment of the log.
-    Begin,
+    /// A new checkpoint, which replaces everything before the newest segment of the log. It `is_urgent` if it
+    /// stores a snapshot from the leader.
+    Begin {
+        is_urgent: bool,
+    },
     Entries(&'a [u8]),
     /// The checkpoint is complete. Once it is durable, what it replaces may be removed.
     End,
@@ -84,6 +94,7 @@ impl Checkpoint {
     pub(crate) const fn recover(&mut self, image: u64, log: u64) {
         self.last_size = image;
         self.log_before = log;
+        self.peak_size = image;
     }
 
     /// Whether none is in progress.
@@ -105,6 +116,20 @@ impl Checkpoint {
         if age >= AGE_MAX {
             self.want();
         }
+    }
+
+    /// Begins a checkpoint if half of the data was deleted since the last one, as by FLUSHALL. That frees the disk, and
+    /// spares a restart from loading the deleted keys. `size` is that of the data now.
+    pub(crate) fn follow_size(&mut self, size: u64) {
+        self.peak_size = self.peak_size.max(size);
+        if self.peak_size - size >= size.max(FREED_MIN) {
+            self.want();
+        }
+    }
+
+    /// A checkpoint has begun with data of this size.
+    pub(crate) const fn on_begun(&mut self, size: u64, is_urgent: bool) {
+        (self.peak_size, self.is_urgent) = (size, is_urgent);
     }
 
     /// Whether the log has grown enough for another checkpoint.
@@ -221,7 +246,7 @@ impl Checkpoint {
             Stage::Beginning => {
                 let cursor = PageCursor::default();
                 self.stage = Stage::Writing { db: 0, slot: 0, cursor };
-                Some(ImagePart::Begin)
+                Some(ImagePart::Begin { is_urgent: self.is_urgent })
             }
             Stage::Writing { db: Db::STORED_COUNT.., .. } | Stage::Logged => {
                 let written = self.stage != Stage::Logged;

@@ -279,6 +279,11 @@ impl GroupCommit {
         self.bytes.is_empty() && !self.is_at_work()
     }
 
+    /// The batch that the disk is writing.
+    pub(crate) fn under_way(&self) -> Option<Batch> {
+        self.is_at_work().then_some(self.handed.batch)
+    }
+
     /// Whether the disk has a batch.
     fn is_at_work(&self) -> bool {
         self.durable < self.handed.batch

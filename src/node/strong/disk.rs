@@ -188,6 +188,13 @@ impl Engine {
         }
     }
 
+    /// The disk has read a part of the log for a follower.
+    pub(crate) fn on_log_read(&mut self, chunk: &log::Chunk) {
+        self.follow_role();
+        self.log_reader.on_read(&mut self.raft, chunk);
+        self.work.is_left = true;
+    }
+
     /// Whether only a checkpoint is missing for a snapshot to count.
     pub(crate) const fn needs_checkpoint(&self) -> bool {
         matches!(self.content, Content::Loaded(_))

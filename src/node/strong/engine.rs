@@ -9,6 +9,7 @@ use super::{
     founding::Place,
     hooks::Hooks,
     inbox::{Inbox, Owner},
+    log_reader::LogReader,
     message::Message,
     news::News,
     pieces::{Joiner, Slices},
@@ -43,6 +44,9 @@ const LARGE_REQUEST: usize = 4 * 1024 * 1024;
 
 /// Each member waits so much longer than the one before it until it stands.
 const STAGGER: Millis = Millis(20);
+
+/// A member that has missed more terms than this, and entries that are no longer in memory, gets a snapshot.
+const TERMS_KEPT: usize = 1024;
 
 /// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
 /// have to wait although a majority could take them.
@@ -83,6 +87,7 @@ pub(crate) struct Engine {
     pub(super) inbox: Inbox,
     pub(super) waits: Waits,
     pub(super) copies: Copies,
+    pub(crate) log_reader: LogReader,
     pub(super) guests: Guests,
     pub(super) moves: Moves,
     /// The clients whose attempt the router has yet to look at.
@@ -179,6 +184,7 @@ impl Engine {
             window: limits.entries_window,
             kept: limits.entries_kept,
             kept_for_snapshot: limits.entries_kept_for_snapshot,
+            terms_kept: if limits.log_read_size > 0 { TERMS_KEPT } else { 0 },
         };
         Self {
             raft: Raft::new(members.me(), members.map(), config),
@@ -206,6 +212,7 @@ impl Engine {
             inbox: Inbox::default(),
             waits: Waits::default(),
             copies: Copies::default(),
+            log_reader: LogReader::default(),
             guests: Guests::default(),
             moves: Moves::default(),
             routed: VecDeque::new(),
@@ -333,6 +340,11 @@ impl Engine {
         self.sessions.remove(link, tables);
     }
 
+    /// The requests of a client that are not answered yet, oldest first.
+    pub(crate) fn open_batches(&mut self, link: LinkId) -> impl Iterator<Item = &mut Batch> {
+        self.sessions.get_mut(link).into_iter().flat_map(|session| &mut session.batches)
+    }
+
     /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
     pub(crate) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         self.sessions.poll_over()
@@ -409,6 +421,7 @@ impl Engine {
         self.settle_shards(turn);
         self.news.follow(&self.raft, self.applied.committed().index);
         self.raft.compact(self.applied.committed().index);
+        self.log_reader.plan(&self.raft, self.limits.log_read_size);
     }
 
     /// Shows the frames for each member, and whether they are answers.
@@ -518,6 +531,7 @@ impl Engine {
         self.unpark_all();
         self.subscriptions.on_new_term();
         self.news.on_new_term();
+        self.log_reader.on_new_term();
         self.guests.on_new_term(self.applied.committed().index);
 
         (self.work.sweep_at, self.work.swept) = (None, None);

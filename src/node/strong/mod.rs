@@ -22,6 +22,7 @@
 //! | `founding`, `founder` | the first entries, which bring the keys of a release before Raft |
 //! | `hooks` | the clock and the callback that a driver provides for long requests |
 //! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
+//! | `log_reader` | the search for entries on the disk, for followers that are far behind |
 //! | `stored` | what is in the log and in checkpoints |
 //! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
 //! | `report` | what operators are told of the log |
@@ -45,6 +46,7 @@ mod founding;
 mod hooks;
 mod inbox;
 mod lead;
+mod log_reader;
 
 mod message;
 mod news;

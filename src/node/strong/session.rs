@@ -256,6 +256,11 @@ impl Batch {
         }
     }
 
+    /// Whether it is a blocking command.
+    pub(crate) const fn blocks(&self) -> bool {
+        self.blocks
+    }
+
     /// Whether one of the requests that are left can change a key.
     pub(super) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))

@@ -213,6 +213,9 @@ frames! {
         68 Users { trust: u8, digest: u128 }
         /// To a `ListClients`: their lines of CLIENT LIST.
         81 Clients { id: u64, lines: rest }
+        /// Before a `Pong`, after a change: whether the sender stores writes, and the members to which it has no link,
+        /// a bit each.
+        84 Health { condition: u8, unreached: u64 }
     }
 
     /// Changes of the members. Either side says `Map`.

@@ -264,6 +264,11 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
         checkpoint_slice: chance.pick(&[1, 300, 32 << 10]),
         entries_window: chance.pick(&[2000, 64 << 10, Limits::DEFAULT.entries_window]),
         entries_kept: chance.pick(&[0, 2000, 20_000, Limits::DEFAULT.entries_kept]),
+        log_read_size: Chance::new(seed, "log reads", 0).pick(&[
+            0,
+            8000,
+            Limits::DEFAULT.log_read_size,
+        ]),
         requests_max,
         requests_size_max,
         ..Limits::DEFAULT

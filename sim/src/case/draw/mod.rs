@@ -27,6 +27,9 @@ mod users;
 mod waits;
 mod workload;
 
+use super::{Fault, FaultKind};
+use crate::chance::Chance;
+
 /// Replaces what the seeds would draw, for all cases of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
@@ -79,11 +82,15 @@ impl Case {
             restored::add(seed, &mut config, &faults);
             backups::add(seed, &mut config, &mut workload, &faults);
         }
+        if suits_any_case && !sound {
+            hang_disks(seed, &mut faults);
+        }
         if let Some(operations) = size.operations {
             workload.thin_out(operations);
         }
         let mut queues = queues::draw(seed, &config, &faults);
         queues.retain(|_| size.operations.is_none());
+        queues::revoke(seed, &config, &mut queues);
         if may_be_absent && !queues.is_empty() {
             queues::aim(seed, &config, &mut faults);
         }
@@ -106,10 +113,22 @@ impl Case {
     }
 }
 
+/// Lets some of the slowest disks hang for longer than a node takes to notice.
+fn hang_disks(seed: u64, faults: &mut [Fault]) {
+    let mut chance = Chance::new(seed, "hanging disks", 0);
+    for fault in faults {
+        if let FaultKind::SlowDisk { by_ms: by_ms @ 3000, .. } = &mut fault.kind
+            && chance.percent(50)
+        {
+            *by_ms = 10_000;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::{Dialect, Fault, FaultClass, FaultKind, Op, Then, Torn};
+    use crate::case::{Dialect, FaultClass, Op, Then, Torn};
 
     #[test]
     fn a_seed_draws_one_case_and_seeds_differ() {

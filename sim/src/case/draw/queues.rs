@@ -69,6 +69,22 @@ pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     }
 }
 
+/// Lets an operator revoke the users of some consumers, in some cases with queues.
+pub(super) fn revoke(seed: u64, config: &Config, visits: &mut [Visit]) {
+    let mut chance = Chance::new(seed, "revoked users", 0);
+    if !chance.percent(15) {
+        return;
+    }
+    for visit in visits.iter_mut().filter(|visit| visit.asks.iter().all(|ask| ask.wait().is_some()))
+    {
+        if chance.percent(30) {
+            let after_ms = chance.between(0, 20 * config.slowest_ms() + 500);
+            visit.leaves =
+                Some((after_ms, chance.pick(&[Leaving::UserDeleted, Leaving::UserNarrowed])));
+        }
+    }
+}
+
 /// Whether long elements can go through the links.
 pub(super) fn is_wide(config: &Config) -> bool {
     config.window_bytes.min(config.limits.link_output) >= WIDE_BYTES && config.chop.is_none()

@@ -1,12 +1,16 @@
 //! What a node asks of its disk during a turn.
 
 use base::members::Map;
+
 use node::{
-    Append, ImagePart,
+    Append, ImagePart, LogRead,
     turn::{Appended, Storage},
 };
 
-use super::{Drive, Job, Part};
+use super::{
+    Drive,
+    requests::{Job, Part},
+};
 
 /// Parts of a checkpoint that may wait for the disk.
 const PARTS_MAX: usize = 4;
@@ -38,7 +42,7 @@ impl Storage for Drive {
     fn write_image(&mut self, part: ImagePart<'_>) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(match part {
-            ImagePart::Begin => Part::Begin,
+            ImagePart::Begin { .. } => Part::Begin,
             ImagePart::Entries(entries) => Part::Entries(entries.to_vec()),
             ImagePart::End => Part::End,
         });
@@ -61,6 +65,12 @@ impl Storage for Drive {
     fn save_map(&mut self, map: &Map) {
         self.asked.1 |= self.parts.is_empty();
         self.parts.push_back(Part::Map(map.clone()));
+    }
+
+    fn read_log(&mut self, read: LogRead) -> bool {
+        self.asked.1 |= self.parts.is_empty();
+        self.parts.push_back(Part::ReadLog(read));
+        true
     }
 
     fn set_recovered(&mut self) {

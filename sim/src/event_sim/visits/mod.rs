@@ -15,6 +15,7 @@ use crate::{
 use node::LinkId;
 
 mod ending;
+mod revocation;
 
 /// The error of a node that has not heard from all members since an upgrade.
 pub(super) const NOT_UPGRADED: &str = "needs all members to be upgraded";
@@ -23,7 +24,9 @@ impl World<'_> {
     /// Returns the number of the visit.
     pub(super) fn plan_visit(&mut self, visit: &Visit) -> usize {
         let (id, asks) = (self.queues.clients.len(), visit.asks.iter().cloned().collect());
-        self.queues.clients.push(QueueClient { node: visit.node, asks, ..QueueClient::default() });
+        let has_user = visit.leaves.is_some_and(|(_, how)| how.is_revocation());
+        let client = QueueClient { node: visit.node, asks, has_user, ..QueueClient::default() };
+        self.queues.clients.push(client);
         self.net.schedule(visit.at_ms * 1000, Event::Visit(id, Cue::Begin));
         if let Some((after_ms, how)) = visit.leaves {
             self.net.schedule((visit.at_ms + after_ms) * 1000, Event::Visit(id, Cue::Leave(how)));
@@ -47,6 +50,7 @@ impl World<'_> {
                 self.net.transmit(end, Segment::Reset);
                 self.end_visit(id);
             }
+            Leaving::UserDeleted | Leaving::UserNarrowed => self.revoke(id, how),
         }
     }
 
@@ -74,7 +78,11 @@ impl World<'_> {
         let Some((node, here, there)) = called else { return self.end_visit(id) };
         let client = &mut self.queues.clients[id];
         (client.node, client.end, client.node_end) = (node, Some(here), there);
+        if client.has_user {
+            client.log_in(id);
+        }
         dialect::encode_select(Dialect::Resp, QUEUE_DB, &mut client.unsent);
+        client.greetings += 1;
         self.queues.connected.push(id);
         self.write_visit(id);
     }
@@ -102,18 +110,21 @@ impl World<'_> {
         let client = &mut self.queues.clients[id];
         let Some(end) = client.end else { return };
         client.received.extend(self.net.read(end, usize::MAX));
-        if !client.is_selected {
+        while client.greetings > 0 {
             match dialect::decode_select(Dialect::Resp, &client.received) {
-                Some((true, size)) => client.is_selected = client.received.drain(..size).len() > 0,
+                Some((true, size)) => {
+                    client.received.drain(..size);
+                    client.greetings -= 1;
+                }
                 Some((false, _)) => return self.end_visit(id),
-                None => {}
+                None => break,
             }
         }
         while self.take_answer(id) {}
         let client = &self.queues.clients[id];
         if self.net.ends[end].closed || self.net.ends[end].fin {
             self.end_visit(id);
-        } else if client.is_selected && client.open.is_empty() {
+        } else if client.greetings == 0 && client.open.is_empty() {
             self.send_pipeline(id);
         }
     }
@@ -129,7 +140,8 @@ impl World<'_> {
         self.queues.is_early = is_early;
         // In a transaction some commands may have been turned away, and others carried out.
         let is_clear = commands == 1 && answer == Answer::Refused;
-        if is_early || (!is_clear && self.turns_away(client.node, &reply)) {
+        let is_denied = client.has_user && String::from_utf8_lossy(&reply).contains("-NOPERM ");
+        if is_early || is_denied || (!is_clear && self.turns_away(client.node, &reply)) {
             self.end_visit(id);
             return false;
         }

@@ -1,0 +1,25 @@
+//! The requests that wait for a disk.
+
+use base::members::Map;
+use log::Batch;
+use node::LogRead;
+
+#[derive(Debug)]
+pub(super) struct Job {
+    pub(super) batch: Batch,
+    pub(super) entries: Vec<u8>,
+    pub(super) sync: bool,
+    pub(super) rotate: bool,
+}
+
+#[derive(Debug)]
+pub(super) enum Part {
+    Begin,
+    Entries(Vec<u8>),
+    End,
+    Format(log::Format),
+    Recovered,
+    Map(Map),
+    Incarnation(u64),
+    ReadLog(LogRead),
+}

@@ -1,0 +1,43 @@
+//! A node whose disk hangs must say so.
+
+use log::Batch;
+use node::Node;
+
+use crate::oracle::{Failure, Kind};
+
+/// A node has noticed a write that hangs for so long. It is more than the node's own limit, since the node looks at its
+/// disk only when a timer is due.
+const NOTICED_US: u64 = 8_000_000;
+/// Of the time between two turns no more than this counts, for the node may have stood still.
+const STEP_MAX_US: u64 = 500_000;
+
+/// For how long a node has seen its disk work on the same batch.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Hang {
+    /// The incarnation, and its batch.
+    write: Option<(u64, Batch)>,
+    waited_us: u64,
+    turn_us: u64,
+}
+
+impl Hang {
+    /// After a turn. `write` is the incarnation and the batch that its disk is writing.
+    pub(super) fn check(
+        &mut self,
+        now_us: u64,
+        write: Option<(u64, Batch)>,
+        node: &Node,
+    ) -> Result<(), Failure> {
+        let step_us = (now_us - self.turn_us).min(STEP_MAX_US);
+        let is_same = write.is_some() && write == self.write;
+        let waited_us = if is_same { self.waited_us + step_us } else { 0 };
+        *self = Self { write, waited_us, turn_us: now_us };
+        // A node without peers has no timers here. The reactor wakes it once a second.
+        if waited_us < NOTICED_US || node.members().len() == 1 || node.claims().has_stalled_disk() {
+            return Ok(());
+        }
+        let detail =
+            format!("the disk of {} hangs, and the node reports no problem", node.members().me());
+        Err(Failure::new(Kind::Liveness, "health", &detail))
+    }
+}

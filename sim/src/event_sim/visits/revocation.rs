@@ -1,0 +1,55 @@
+//! Consumers whose user is deleted, or loses its keys, while they wait.
+
+use node::LinkId;
+
+use crate::{
+    case::{Dialect, Leaving},
+    dialect,
+    event_sim::{
+        World,
+        net::Owner,
+        queues::{QueueClient, USER_PREFIX},
+    },
+    oracle::{Failure, Kind},
+};
+
+impl World<'_> {
+    /// An operator revokes the user of a visit, through the next node. The operator does not care for the reply.
+    pub(super) fn revoke(&mut self, id: usize, how: Leaving) {
+        let user = &format!("{USER_PREFIX}{id}");
+        let mut operator =
+            QueueClient { node: self.queues.clients[id].node + 1, ..QueueClient::default() };
+        let request: &[&str] = match how {
+            Leaving::UserDeleted => &["ACL", "DELUSER", user],
+            _ => &["ACL", "SETUSER", user, "resetkeys"],
+        };
+        dialect::words(Dialect::Resp, request, &mut operator.unsent);
+        self.queues.clients.push(operator);
+        self.begin_visit(self.queues.clients.len() - 1);
+    }
+
+    /// After a turn: no client of the node waits for a key that the node's users deny it.
+    pub(in crate::event_sim) fn check_revoked(&mut self, id: usize) {
+        let host = &self.hosts[id];
+        let Some(node) = &host.node else { return };
+        let is_served = |visit: &&usize| {
+            let client = &self.queues.clients[**visit];
+            let Owner::Node { node: at, link } = self.net.ends[client.node_end].owner else {
+                return false;
+            };
+            let allows = |line: &Vec<u8>| {
+                let line = String::from_utf8_lossy(line);
+                line.starts_with(&format!("user {USER_PREFIX}{visit} ")) && line.contains("~*")
+            };
+            client.has_user
+                && at == id
+                && host.holds(LinkId(link), client.node_end)
+                && node.claims().is_waiting(LinkId(link))
+                && !node.users().iter().any(allows)
+        };
+        if let Some(visit) = self.queues.connected.iter().find(is_served) {
+            let detail = format!("v{visit} still waits on n{id}, though its user is revoked there");
+            self.note_claim(Err(Failure::new(Kind::Safety, "access", &detail)));
+        }
+    }
+}

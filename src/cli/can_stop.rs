@@ -1,0 +1,73 @@
+//! `quorate can-stop HOST:PORT`: says whether the cluster would go on serving without that node.
+
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
+
+use clap::Args;
+
+use super::{failure::Failure, login::Login, output::say, resp::Targets};
+
+/// How long the node may take to answer.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The time between two questions with `--wait`.
+const RETRY: Duration = Duration::from_millis(250);
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate can-stop && systemctl stop quorate     stop the node at localhost:9000 if that is safe
+  quorate can-stop db2:9000 --wait 300           wait for the node that was restarted before it
+
+A node can be stopped if a majority of its cluster is left whose members vote, reach each other, have
+caught up, and have disks that store writes. With shards that is a majority of the node's own shard.
+
+With exit code 0 the node can be stopped. With exit code 1 it can't, or it did not answer.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct CanStop {
+    /// The node that is to be stopped
+    #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
+    node: String,
+
+    /// Keep asking for so long until the node can be stopped
+    #[arg(long, value_name = "SECONDS", default_value_t = 0)]
+    wait: u32,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+impl CanStop {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        if self.node.contains(',') {
+            return Err(Failure::Refused("name the one node that is to be stopped".to_owned()));
+        }
+        let nodes = Targets::parse_with(std::slice::from_ref(&self.node), None)?;
+        let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
+        let deadline = Instant::now() + Duration::from_secs(self.wait.into());
+        loop {
+            let reply =
+                connection.ask(&["STATUSJSON"]).map_err(|error| node.unreachable(&error))?;
+            if let Some(error) = reply.error() {
+                return Err(Failure::Remote(format!("{node} refused to show its status: {error}")));
+            }
+            let status: serde_json::Value =
+                serde_json::from_slice(reply.text().unwrap_or_default()).unwrap_or_default();
+            if status["can_stop"]["safe"] == true {
+                say(format_args!("{node} can be stopped\n"));
+                return Ok(());
+            }
+            let Some(reason) = status["can_stop"]["reason"].as_str() else {
+                return Err(Failure::Remote(format!(
+                    "{node} runs an earlier release, which can't tell; check /readyz of all other nodes"
+                )));
+            };
+            if Instant::now() >= deadline {
+                return Err(Failure::Remote(format!("don't stop {node} now: {reason}")));
+            }
+            thread::sleep(RETRY);
+        }
+    }
+}

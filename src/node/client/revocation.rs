@@ -1,0 +1,48 @@
+//! What happens to the open requests of a client when its user is deleted or loses rights.
+//!
+//! A request is checked when it arrives. Most run within milliseconds, so they count as having come before the change.
+//! But a blocking command, the pipeline behind it, and the pipeline of a client that does not read its replies can run
+//! at any later time. If one of those is no longer allowed, the connection is closed, which also ends its wait.
+
+use super::{Clients, connections::Connections};
+use crate::{LinkId, admin::monitor::Feed, strong::Engine};
+use base::{
+    probe::{Flaw, flawed},
+    time::Now,
+};
+
+impl Clients {
+    /// Applies changed rules to what clients have begun before: requests, subscriptions and MONITOR.
+    pub(crate) fn enforce_rules(&mut self, now: Now, strong: &mut Engine, feed: &Feed) {
+        self.listeners.close_forbidden(now, strong, &mut self.table);
+        for link in std::mem::take(&mut self.accounts.changed_logins) {
+            let Some(client) = self.table.get(link) else { continue };
+            let waits_as_deleted = client.connection.is_logged_out() && self.waits.has(link);
+            if waits_as_deleted || (feed.is_monitor(link) && !client.connection.may_monitor()) {
+                close(link, &mut self.table);
+            } else {
+                check_open_requests(link, strong, &mut self.table);
+            }
+        }
+    }
+}
+
+/// Closes a client if a request that may be held up for long is not allowed for its present user.
+#[cold]
+pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut Connections) {
+    let Some(client) = table.get(link) else { return };
+    let (mut is_held, mut is_revoked) = (table.is_backed_up(link), false);
+    for batch in strong.open_batches(link) {
+        is_held |= batch.blocks();
+        let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
+        is_revoked |= is_held && !is_allowed;
+    }
+    if is_revoked && !flawed(Flaw::ServesRevokedUser) {
+        close(link, table);
+    }
+}
+
+fn close(link: LinkId, table: &mut Connections) {
+    tracing::info!(link = link.0, "client closed: its user may no longer do what it waits for");
+    table.close(link);
+}

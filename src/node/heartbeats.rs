@@ -1,0 +1,80 @@
+//! Heartbeats between members, and the reports that go with their answers.
+
+use crate::{
+    LinkId, Node,
+    capacity::disk::Fullness,
+    ctx::ctx,
+    peers::{
+        Report,
+        hangup::Hangup,
+        health::{Condition, Health},
+    },
+    wire::Frame,
+};
+use base::{members::Votes, record::NodeId, time::Now};
+
+impl Node {
+    /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.
+    pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
+        if self.members.map().is_changing() {
+            let (Report { shown, bytes }, epoch) =
+                (self.survey().own_report(), self.members.map().epoch);
+            ctx!(self, now).say(from, &Frame::Report { epoch, shown, bytes });
+        }
+        let health = self.health();
+        if self.membership.has_keepalive(from)
+            && let Some(peer) = self.peers.get_mut(from)
+            && std::mem::replace(&mut peer.health.sent, health) != health
+        {
+            self.links.say(link, &health.frame());
+        }
+        let wall_ms = self.peers.clock.shown_ms(now.mono);
+        self.links.say(link, &Frame::Pong { asked_ms, wall_ms });
+    }
+
+    /// A heartbeat is answered, with what the peer's clock shows.
+    pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
+        self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        peer.reset_attempts();
+        peer.health.received.get_or_insert_default();
+        let duplicate = peer.on_answered_at_address(asked_ms, peer.peer_incarnation);
+        self.close_all(now, duplicate);
+    }
+
+    pub(crate) fn on_health(
+        &mut self,
+        from: NodeId,
+        condition: u8,
+        unreached: u64,
+    ) -> Result<(), Hangup> {
+        let health = Health::decode(condition, unreached).ok_or(Hangup::Unexpected)?;
+        self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.health.received = Some(health);
+        Ok(())
+    }
+
+    /// Notes how long the disk has been working on the same batch, and how long it has lacked committed entries.
+    pub(crate) fn watch_stalls(&mut self, now: Now) {
+        let (batch, raft) = (self.replica.group_commit.under_way(), &self.strong.raft);
+        self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
+    }
+
+    fn health(&self) -> Health {
+        let is_behind = self.admin.observer.is_catching_up
+            || self.capacity.stalls.is_behind()
+            || !self.strong.has_recovered();
+        let condition = if self.stopping.draining.is_some() {
+            Condition::Stopping
+        } else if self.capacity.disk.space.fullness >= Fullness::Full {
+            Condition::DiskFull
+        } else if self.capacity.stalls.is_stalled() {
+            Condition::DiskStalled
+        } else if is_behind {
+            Condition::CatchingUp
+        } else {
+            Condition::Healthy
+        };
+        let peers: Votes = self.members.peers().collect();
+        Health { condition, unreached: peers.without(self.peers.in_reach()) }
+    }
+}

@@ -1,0 +1,52 @@
+//! What members tell each other about their ability to store writes.
+//!
+//! A member reports each change before its next answer to a heartbeat. One that has answered a heartbeat without a
+//! report is healthy and reaches all others. Releases before protocol 19 never report.
+
+use crate::wire::Frame;
+use base::members::Votes;
+
+/// The numbers are those of the peer protocol.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) enum Condition {
+    #[default]
+    Healthy = 0,
+    CatchingUp = 1,
+    DiskStalled = 2,
+    DiskFull = 3,
+    Stopping = 4,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Health {
+    pub(crate) condition: Condition,
+    /// The members to which it has no link.
+    pub(crate) unreached: Votes,
+}
+
+/// What a peer and this node have reported to each other on the present links.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(crate) struct HealthReports {
+    /// None until the peer has answered a heartbeat.
+    pub(crate) received: Option<Health>,
+    pub(crate) sent: Health,
+}
+
+impl Health {
+    pub(crate) fn decode(condition: u8, unreached: u64) -> Option<Self> {
+        use Condition::{CatchingUp, DiskFull, DiskStalled, Healthy, Stopping};
+        let all = [Healthy, CatchingUp, DiskStalled, DiskFull, Stopping];
+        let condition = all.into_iter().find(|known| *known as u8 == condition)?;
+        Some(Self { condition, unreached: Votes::of_bits(unreached) })
+    }
+
+    pub(crate) const fn frame(self) -> Frame<'static> {
+        Frame::Health { condition: self.condition as u8, unreached: self.unreached.bits() }
+    }
+}
+
+impl HealthReports {
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.received.is_some_and(|health| health.condition == Condition::DiskStalled)
+    }
+}

@@ -1,0 +1,74 @@
+//! How fast a checkpoint is written, so that it ends soon and does not hold up the log on the same disk.
+
+use std::time::Duration;
+
+/// After each part the writer sleeps this many times as long as the part took.
+const SLEEP_FACTOR: u32 = 2;
+/// The fewest and the most bytes between two syncs.
+const SYNC_SIZE_MIN: u64 = 1024 * 1024;
+const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
+/// Bytes per millisecond that even a small cloud disk writes.
+const THROUGHPUT: u64 = 64 * 1024;
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Pace {
+    /// The checkpoint stores a snapshot. The node does not count towards a majority until it is complete.
+    is_urgent: bool,
+    /// The shortest sync of this checkpoint. The first one has only the header to write.
+    latency: Option<Duration>,
+}
+
+impl Pace {
+    pub(super) const fn new(is_urgent: bool) -> Self {
+        Self { is_urgent, latency: None }
+    }
+
+    /// Whether to sync so many bytes now. A sync of the log may have to wait for them, so they should take about as
+    /// long to write as any sync takes on this disk.
+    pub(super) fn wants_sync(&self, unsynced: u64) -> bool {
+        let Some(latency) = self.latency else { return true };
+        let size = (latency.as_millis() as u64).saturating_mul(THROUGHPUT);
+        unsynced
+            >= if self.is_urgent { SYNC_SIZE_MAX } else { size.clamp(SYNC_SIZE_MIN, SYNC_SIZE_MAX) }
+    }
+
+    pub(super) fn on_synced(&mut self, took: Duration) {
+        self.latency = Some(self.latency.map_or(took, |latency| latency.min(took)));
+    }
+
+    /// How long to leave the disk and the processor to the log after a part that `took` so long.
+    pub(super) fn sleep_after(&self, took: Duration) -> Duration {
+        if self.is_urgent { Duration::ZERO } else { took * SLEEP_FACTOR }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// MiB per second on a disk whose syncs take so long, whatever they write.
+    fn rate(is_urgent: bool, sync_ms: u64) -> f64 {
+        let (mut pace, sync) = (Pace::new(is_urgent), Duration::from_millis(sync_ms));
+        let (mut unsynced, mut elapsed) = (0, Duration::ZERO);
+        for _ in 0..1024 {
+            unsynced += 1024 * 1024;
+            if pace.wants_sync(unsynced) {
+                pace.on_synced(sync);
+                (unsynced, elapsed) = (0, elapsed + sync + pace.sleep_after(sync));
+            }
+        }
+        1024.0 / elapsed.as_secs_f64()
+    }
+
+    #[test]
+    fn slow_syncs_do_not_make_a_checkpoint_slow() {
+        assert!(rate(false, 300) > 20.0 && rate(true, 300) > 100.0);
+    }
+
+    #[test]
+    fn a_disk_with_little_throughput_gets_small_syncs() {
+        let mut pace = Pace::new(false);
+        [1, 500].into_iter().for_each(|ms| pace.on_synced(Duration::from_millis(ms)));
+        assert!(pace.wants_sync(SYNC_SIZE_MIN) && !pace.wants_sync(SYNC_SIZE_MIN - 1));
+    }
+}

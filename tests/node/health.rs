@@ -1,0 +1,90 @@
+//! Stalled disks as the node and its peers report them, and whether a node can be stopped.
+
+use base::{probe::Flaw, time::Millis};
+use serde_json::Value;
+
+use crate::three::{Three, holds_but_not_with};
+
+fn status(three: &mut Three, node: usize) -> Value {
+    serde_json::from_str(&three.ask(node, "STATUSJSON")).expect("JSON")
+}
+
+fn problems(three: &mut Three, node: usize) -> Vec<String> {
+    let status = status(three, node);
+    let all = status["problems"].as_array().expect("a list").iter();
+    all.map(|problem| problem["name"].as_str().expect("a name").to_owned()).collect()
+}
+
+/// Why each node can't be stopped; empty if it can.
+fn objections(three: &mut Three) -> [String; 3] {
+    [0, 1, 2].map(|node| objection(three, node))
+}
+
+fn objection(three: &mut Three, node: usize) -> String {
+    let can_stop = &status(three, node)["can_stop"];
+    assert_eq!(can_stop["safe"], can_stop["reason"].is_null());
+    can_stop["reason"].as_str().unwrap_or_default().to_owned()
+}
+
+fn stall(three: &mut Three, node: usize) {
+    three.cluster.stall_disk(three.nodes[node], true);
+    assert_eq!(three.ask(1, "SET key value"), "+OK");
+    three.cluster.advance(Millis(3500));
+}
+
+#[test]
+fn a_stalled_disk_is_a_problem_at_its_node_and_at_the_others_until_it_works_again() {
+    for stalled in [0, 2] {
+        holds_but_not_with(Flaw::StallUnnoticed, || {
+            let mut three = Three::new();
+            stall(&mut three, stalled);
+            let is_reported = problems(&mut three, stalled) == ["disk_stalled"]
+                && problems(&mut three, 1) == ["member_stalled"]
+                && status(&mut three, stalled)["ready"] == false
+                && status(&mut three, 1)["ready"] == true
+                && three.ask(1, "STATUS").contains("up, voting, disk stalled");
+            three.cluster.stall_disk(three.nodes[stalled], false);
+            three.cluster.advance(Millis(3500));
+            assert_eq!([0, 1, 2].map(|node| problems(&mut three, node).len()), [0; 3]);
+            is_reported
+        });
+    }
+}
+
+#[test]
+fn while_a_disk_is_stalled_only_its_own_node_can_be_stopped() {
+    let mut three = Three::new();
+    assert_eq!(objections(&mut three), ["", "", ""]);
+    stall(&mut three, 2);
+    let port = 9000 + three.nodes[2];
+    let why =
+        &format!("1 of 3 nodes would store writes, 2 needed; localhost:{port} has a stalled disk");
+    assert_eq!(objections(&mut three), [why, why, ""]);
+}
+
+#[test]
+fn no_node_can_be_stopped_until_a_restarted_one_has_caught_up() {
+    let mut three = Three::new();
+    three.cluster.crash(three.nodes[2]);
+    assert_eq!(three.ask(0, "SET key value"), "+OK");
+    assert!(objection(&mut three, 1).ends_with("is unreachable"));
+    // The restarted node reaches the other follower, but not the leader.
+    let [leader, _, restarted] = three.nodes;
+    three.cluster.stall(leader, restarted);
+    three.cluster.restart(restarted);
+    three.cluster.advance(Millis(1000));
+    assert!(objection(&mut three, 1).ends_with("is catching up"));
+    three.cluster.heal();
+    three.cluster.advance(Millis(3000));
+    assert_eq!(objections(&mut three), ["", "", ""]);
+}
+
+#[test]
+fn a_node_that_links_the_two_others_cannot_be_stopped() {
+    let mut three = Three::new();
+    let [_, a, b] = three.nodes;
+    three.cluster.stall(a, b);
+    three.cluster.stall(b, a);
+    three.cluster.advance(Millis(1000));
+    assert_eq!(objection(&mut three, 0), "the other members can't reach each other");
+}
