@@ -304,3 +304,20 @@ fn rules_for_databases_hold_in_transactions_and_scripts() {
     );
     assert!(admin.ask("ACL DRYRUN ann SET a 1").ends_with("access the database"));
 }
+
+#[test]
+fn a_policy_that_evicts_from_no_strong_database_is_warned_of() {
+    let policy = ["--max-memory-policy", "allkeys-lru"];
+    for (flags, warns) in [
+        (&policy[..], true),
+        (&[&policy[..], &["--max-memory-databases", "0"]].concat(), false),
+        (&[], false),
+    ] {
+        let mut nodes = Nodes::start_with(1, flags);
+        let mut node = nodes.take(0);
+        node.signal("TERM");
+        node.wait();
+        wait_until("the end of the log", || node.logged().contains("stop"));
+        assert_eq!(node.logged().contains("applies to no strong database"), warns, "{flags:?}");
+    }
+}
