@@ -55,7 +55,7 @@ impl Node {
                     return Err(Failure::NoLeader.error());
                 }
                 guard.check((now.mono, GUESS_PAUSE), (credentials, request), &accounts.users)?;
-                self.failover.begin(None, None, None, &situation).map_err(Failure::error)
+                self.failover.begin(None, None, None, &situation).map_err(Failure::sentinel_error)
             },
         );
         sentinel.guard = guard;

@@ -206,4 +206,13 @@ impl Failure {
             }
         }
     }
+
+    /// The error for SENTINEL FAILOVER, with the codes of Redis Sentinel.
+    pub(crate) const fn sentinel_error(self) -> &'static str {
+        match self {
+            Self::InProgress => "INPROG Failover already in progress",
+            Self::NoSuccessor => "NOGOODSLAVE No suitable replica to promote",
+            other => other.error(),
+        }
+    }
 }

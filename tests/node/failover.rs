@@ -90,7 +90,7 @@ fn a_sentinel_begins_a_failover_and_announces_its_end() {
     let other = ask_at(&mut three, 1, SENTINEL_PORT, "SENTINEL FAILOVER other");
     assert_eq!(other, "-ERR No such master with that name");
     let twice = ask_at(&mut three, 1, SENTINEL_PORT, &format!("{BY_SENTINEL}\r\n{BY_SENTINEL}"));
-    assert_eq!(twice, "+OK -ERR FAILOVER already in progress.");
+    assert_eq!(twice, "+OK -INPROG Failover already in progress");
     let [old, new] = [three.nodes[0], three.cluster.leader().expect("one was elected")];
     assert_ne!(old, new);
     let switch = format!("mymaster 127.0.0.1 {} 127.0.0.1 {}", 9000 + old, 9000 + new);

@@ -34,7 +34,8 @@ const ERROR_CODES: [&str; 23] = [
 ];
 /// The same for errors of the cluster port and the sentinel port. None of them stands where a value could in plain
 /// text, so a value may begin with these words.
-const DISCOVERY_CODES: [&str; 4] = ["CLUSTERDOWN", "IDONTKNOW", "MOVED", "NOQUORUM"];
+const DISCOVERY_CODES: [&str; 6] =
+    ["CLUSTERDOWN", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM"];
 /// How deep lists can nest. COMMAND needs the most.
 const DEPTH_MAX: usize = 8;
 const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
