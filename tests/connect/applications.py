@@ -2,10 +2,14 @@
 
 A program prints `acknowledged N` for each number that it has written or added as a job, and `done N` for each job
 that has run.
+
+The libraries for Java, PHP and Ruby are not installed here. They are used if CLASSPATH, PHP_AUTOLOAD (the path of an
+`autoload.php`) and Ruby's load path have them.
 """
 
 from __future__ import annotations
 
+import functools
 import os
 import re
 import shutil
@@ -38,9 +42,42 @@ class Application:
     pops: int = 0
     is_proxied: bool = False
     survives: tuple[str, ...] = tuple(FAULTS)
+    # A class or file of a library that the application needs, and that is not installed here.
+    library: str = ""
+    # In Java, the expression that appends `value` to the list `key`.
+    appends: str = ""
+
+    def missing(self) -> str | None:
+        """The name of what it needs and is not installed."""
+        if not shutil.which(self.needs):
+            return self.needs
+        return self.library if self.library and not has_library(self.needs, self.library) else None
 
     def is_installed(self) -> bool:
-        return shutil.which(self.needs) is not None
+        return self.missing() is None
+
+
+@functools.cache
+def has_library(program: str, library: str) -> bool:
+    check = {
+        "javac": ["javap", library],
+        "php": ["php", "-r", f"require getenv('PHP_AUTOLOAD'); exit((int) !class_exists('{library}'));"],
+        "ruby": ["ruby", "-r", library, "-e", ""],
+    }
+    return subprocess.run(check[program], capture_output=True).returncode == 0
+
+
+def in_java_and_php(suffix: str) -> list[Application]:
+    """Those that have an example for each mode. `suffix` follows their name in the heading."""
+    java = [
+        ("Jedis", "redis.clients.jedis.Jedis", "client.rpush(key, value)"),
+        ("Lettuce", "io.lettuce.core.RedisClient", "commands.rpush(key, value)"),
+        ("Redisson", "org.redisson.Redisson", "client.getList(key).add(value)"),
+    ]
+    return [
+        *(Application(name, name + suffix, "Writer.java", "javac", library=it, appends=how) for name, it, how in java),
+        Application("Predis", f"Predis{suffix}", "writer.php", "php", library="Predis\\Client"),
+    ]
 
 
 APPLICATIONS = [
@@ -51,6 +88,7 @@ APPLICATIONS = [
     Application("BullMQ", "BullMQ", "jobs.mjs", "node", is_queue=True),
     Application("Celery", "Celery", "jobs.py", "python3", is_queue=True, pops=1),
     Application("Sidekiq", "Sidekiq", "jobs.rb", "sidekiq", is_queue=True, pops=1),
+    *in_java_and_php(""),
     Application("TLS", "Passwords and TLS", "writer.py", "python3"),
     Application("HAProxy", "HAProxy", "writer.py", "haproxy", is_proxied=True),
     Application("Celery-proxy", "Celery behind HAProxy", "jobs.py", "haproxy", is_queue=True, pops=1, is_proxied=True),
@@ -117,6 +155,14 @@ class Running:
         if program.suffix == ".go":
             (self.home / "example.go").write_text(f"package main\n\n{code['go']}")
             return self.start(packages.build_go(self.home))
+        if program.suffix == ".java":
+            return self.start_java(code["java"])
+        if program.suffix == ".php":
+            (self.home / "example.php").write_text(f"<?php\n{code['php']}")
+            return self.start("php", program.name)
+        if program.name == "writer.rb":
+            (self.home / "example.rb").write_text(f"{code['ruby']}CLIENT = client\n")
+            return self.start("ruby", program.name)
         if program.suffix == ".rb":
             (self.home / "example.rb").write_text(code["ruby"])
             self.start("sidekiq", "--require", f"./{program.name}", "--concurrency", "1")
@@ -128,6 +174,14 @@ class Running:
             flags += ["--without-mingle", "--without-gossip", "--without-heartbeat"]
             self.start(packages.python(), "-m", "celery", "-A", program.stem, "worker", *flags)
         return self.start(packages.python(), program.name)
+
+    def start_java(self, example: str) -> None:
+        imports, _, statements = example.partition("\n\n")
+        method = f"{statements}return (key, value) -> {self.application.appends};"
+        head = "static java.util.function.BiConsumer<String, String> connect()"
+        (self.home / "Example.java").write_text(f"{imports}\nclass Example {{ {head} {{\n{method}\n}} }}\n")
+        packages.install("javac", self.home / "Example.java", self.home / "Writer.java")
+        self.start("java", "-XX:TieredStopAtLevel=1", "-cp", f"{os.environ.get('CLASSPATH', '')}:.", "Writer")
 
     def start(self, *command: str | Path) -> None:
         with open(self.home / "log", "ab") as log:

@@ -1,11 +1,13 @@
-"""Three nodes with sentinel and cluster ports, of which the leader can be killed, frozen or cut off from the others."""
+"""Three nodes with sentinel and cluster ports, of which one can be killed, frozen or cut off from the others."""
 
 from __future__ import annotations
 
+import argparse
 import os
 import signal
 import socket
 import subprocess
+import time
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -15,6 +17,14 @@ from servers import ask
 from systems import Failed, Machine, takes_writes, until
 
 FAULTS = ["kill", "freeze", "cut"]
+# After so long a node that is cut off has noticed it.
+NOTICED_SECONDS = 3
+
+
+def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--follower", action="store_true", help="a follower fails, not the leader")
+    parser.add_argument("--late", action="store_true", help="the applications start after the fault")
+    parser.add_argument("--flags", default="", help="more flags for the nodes, such as --flags=--sentinel-replicas")
 
 
 @dataclass(frozen=True)
@@ -58,8 +68,10 @@ class MemberRelay(Relay):
 class Cluster:
     """Clients reach the nodes directly, also if the members talk through relays."""
 
-    def __init__(self, stack: ExitStack, folder: Path, quorate: str, relayed: bool) -> None:
+    def __init__(self, stack: ExitStack, folder: Path, options: argparse.Namespace, fault: str) -> None:
         self.machine = machine = Machine(stack, folder)
+        self.fault, self.of_follower, self.is_late = fault, options.follower, options.late
+        quorate, relayed = options.quorate, fault == "cut"
         secret, self.authority = folder / "secret", folder / "ca.pem"
         secret.touch(0o600)
         secret.write_bytes(subprocess.check_output([quorate, "secret"]))
@@ -74,17 +86,25 @@ class Cluster:
             sentinel_port, cluster_port, ip = machine.port(), machine.port(), f"127.0.0.{at + 2}"
             flags = ["--peers", ",".join(names), "--advertise", name, "--secret-file", secret]
             flags += ["--listen", f"{ip}:{self.shared_port}", "--sentinel-port", str(sentinel_port)]
-            flags += ["--cluster-port", str(cluster_port)]
+            flags += ["--cluster-port", str(cluster_port), *options.flags.split()]
             flags += ["--sentinel-advertise", "localhost"] if relayed else []
             self.nodes.append(Node(port, sentinel_port, cluster_port, ip, machine.start(port, quorate, port, *flags)))
         until(lambda: all(takes_writes(port) for port in ports), "the nodes form a cluster")
         ask(ports[0], "ACL", "SETUSER", "ann", "on", ">sesame", "~*", "+@all")
-        # The leader is first in every list of addresses, which is the worst case for clients.
-        self.nodes.sort(key=leads, reverse=True)
+        # The node that fails is first in every list of addresses, which is the worst case for clients.
+        self.nodes.sort(key=leads, reverse=not self.of_follower)
+        if self.is_late:
+            self.fail()
+            time.sleep(NOTICED_SECONDS)
 
-    def strike(self, fault: str) -> None:
-        victim = self.nodes[0]
-        if not leads(victim):
+    def strike(self) -> None:
+        """The applications are running."""
+        if not self.is_late:
+            self.fail()
+
+    def fail(self) -> None:
+        victim, fault = self.nodes[0], self.fault
+        if leads(victim) == self.of_follower:
             raise Failed("the leader has changed before the fault")
         if fault == "cut":
             for relay in self.relays:
