@@ -26,7 +26,7 @@ fn flushall_frees_the_disk_of_each_node() {
         let files = fs::read_dir(nodes.directory(node)).expect("a directory").flatten();
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>()
     };
-    let mut client = nodes.client(0);
+    let mut client = nodes.client(nodes.leader());
     for number in 0..20 {
         assert_eq!(client.ask(&format!("SETRANGE key{number} 999999 x")), "1000000");
     }
