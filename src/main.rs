@@ -9,12 +9,13 @@
 //! ```text
 //!   sockets -> handle_open, _bytes, _eof, _close, _writable --+
 //!   clock   -> handle_timeout --------------------------------+-> Node
-//!   disk    -> handle_durable, _saved, _not_saved ------------+     |
+//!   disk    -> handle_durable, _saved, _not_saved, _log_read -+     |
 //!   Busy    -> handle_busy, handle_long_turn -----------------+     |
 //!   system  -> handle_measured, set_settings (reactor only) --+     |
 //!                                                                   v
 //!   finish_turn:  1. end_inputs                -> evictions; answers and frames into their links
 //!                 2. poll_append, poll_image   -> log and checkpoint
+//!                    poll_log_read             -> entries from the disk, for a follower that is far behind
 //!                 3. output, consume           -> sockets; replies that show what is not durable wait
 //!                 4. poll_action               -> dial, close
 //! ```

@@ -68,7 +68,7 @@ pub(super) type SyncTimes = Mutex<Syncs>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Syncs {
-    /// Of those that had something to write.
+    /// The durations of the syncs that had something to write.
     pub(super) durations: Histogram,
     /// The number of the sync that is running without a batch waiting for it, if there is one.
     pub(super) running: Option<u64>,

@@ -31,7 +31,7 @@ impl Raft {
     }
 
     /// In a leader: entries [of the log](Raft::is_in_log) from `first` on, which a follower has
-    /// [wanted](Raft::wanted_from_disk). None means that the disk does not have the first one.
+    /// [wanted](Raft::wanted_from_disk). An empty list means that the disk does not have the first one.
     pub fn on_read_from_disk(&mut self, member: NodeId, first: Index, mut entries: Vec<Entry>) {
         let (Role::Leader(leader), log) = (&mut self.role, &self.local.log) else { return };
         if let Some(peer) = leader.peer_mut(member)

@@ -24,7 +24,7 @@ pub(crate) struct Log {
     base: Snapshot,
     /// Each with the sum of the sizes of all entries up to it.
     entries: VecDeque<(Entry, u64)>,
-    /// Of the entries up to `base`.
+    /// The terms of the dropped entries, up to `base`.
     terms: Terms,
     /// The sum of the sizes at `base`.
     dropped: u64,

@@ -37,7 +37,7 @@ pub(crate) struct Progress {
     flow: Flow,
     /// Dropped entries from `next` on, which the owner has read from its disk.
     from_disk: Vec<Entry>,
-    /// Those are sent once the follower has this index, so that at most two such batches are on their way.
+    /// `from_disk` is sent once the follower has this index, so that at most two such batches are in flight.
     from_disk_after: Index,
 }
 

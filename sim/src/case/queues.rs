@@ -26,9 +26,9 @@ pub enum Leaving {
     /// It closes its own side, and reads the replies that still come.
     HalfClose,
     Reset,
-    /// It has logged in as a user of its own, which an operator deletes.
+    /// The client has logged in as a user of its own, and an operator deletes that user.
     UserDeleted,
-    /// The same, but the operator takes all keys away from the user.
+    /// The client has logged in as a user of its own, and an operator denies that user all keys.
     UserNarrowed,
 }
 

@@ -46,9 +46,9 @@ pub(super) struct QueueClient {
     /// Its own end, while it is open.
     pub(super) end: Option<EndId>,
     pub(super) node_end: EndId,
-    /// How many replies to its first commands are missing. It sends no request before it has all.
+    /// Number of replies to the login and SELECT that are missing. The client sends no request before it has all.
     pub(super) greetings: usize,
-    /// It logs in as a user of its own.
+    /// Whether the client logs in as a user of its own.
     pub(super) has_user: bool,
     /// At the end of a run it sends no second pipeline.
     pub(super) has_asked: bool,

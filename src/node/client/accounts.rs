@@ -62,7 +62,7 @@ pub(crate) struct Accounts {
     pub(crate) is_stirred: bool,
     /// Connections that wait for a change of theirs. Their logins are older than that, whatever the clocks say.
     pub(crate) changing: BTreeSet<LinkId>,
-    /// Connections whose user was changed or deleted, until [`super::revocation`] has looked at them.
+    /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
     pub(super) changed_logins: Vec<LinkId>,
     roster: Option<Arc<Roster>>,
     /// By stored user: a hash of its name and version.

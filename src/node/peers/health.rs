@@ -20,7 +20,7 @@ pub(crate) enum Condition {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Health {
     pub(crate) condition: Condition,
-    /// The members to which it has no link.
+    /// The members to which the reporting member has no link.
     pub(crate) unreached: Votes,
 }
 

@@ -43,7 +43,7 @@ pub(crate) struct Checkpoint {
     completed_at_ms: u64,
     /// The last one was completed a moment ago.
     rests: bool,
-    /// The one in progress stores a snapshot from the leader.
+    /// Whether the checkpoint in progress stores a snapshot from the leader.
     is_urgent: bool,
     /// The largest size of the data that was seen since the last checkpoint began. The files may still have all that.
     peak_size: u64,

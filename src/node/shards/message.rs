@@ -121,16 +121,16 @@ pub(super) struct Role {
     pub(super) lacks_users: bool,
     /// It is sent as an obstacle between the shard and itself.
     pub(super) setback: Option<Setback>,
-    /// It is sent at the end of the state unless it is the default, and only to guests of protocol 19.
+    /// The members that the node can't reach. Sent at the end of the state if there are any, and only in protocol 19.
     pub(super) reach: Reach,
 }
 
 /// Which members of its own shard a node can't reach.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Reach {
-    /// A bit for each of them, by its place among the members.
+    /// A bit for each unreachable member, by its position in the list of members.
     pub(super) missed: u64,
-    /// The rest is no majority.
+    /// Whether the node reaches no majority.
     pub(super) is_cut_off: bool,
 }
 

@@ -113,7 +113,7 @@ pub(crate) struct Outlook<'a> {
     pub(crate) all_are_here: bool,
     /// The other members that this one reaches.
     pub(crate) in_reach: Votes,
-    /// They are too few for a majority.
+    /// Whether this node reaches no majority of its shard.
     pub(crate) is_cut_off: bool,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
