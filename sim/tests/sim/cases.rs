@@ -108,7 +108,10 @@ fn each_flaw_with_a_regression_case_fails_it() {
         (Flaw::AppliesPiece, "log"),
         (Flaw::CommitsPiece, "log"),
         (Flaw::RetriesSuspect, "suspect"),
+        (Flaw::SendsReplacedEntry, "convergence"),
         (Flaw::TakesCloneForMove, "convergence"),
+        (Flaw::ServesRevokedUser, "access"),
+        (Flaw::StallUnnoticed, "health"),
     ] {
         let path = regressions::folder().join(format!("{}.json", flaw.name()));
         let case = regressions::read(&path).expect("a case");
