@@ -80,6 +80,13 @@ groups:
           summary: "{{ $labels.instance }} and a peer disagree about strong-databases"
           runbook: docs/configuration.md#strong-databases
 
+      - alert: QuorateDatabaseRefusals
+        expr: quorate_problem{problem="database_refusals"} == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} refuses commands in database 1 or 2, which are not strong"
+          runbook: docs/configuration.md#strong-databases
+
       - alert: QuorateKeysDiffer
         expr: quorate_problem{problem="keys_differ"} == 1
         labels: { severity: critical }

@@ -14,6 +14,7 @@ x-settings: &settings
   QUORATE_SECRET_FILE: /secrets/cluster.secret
   QUORATE_PASSWORD_FILE: /secrets/client.password
   QUORATE_TLS_NAMES: quorate
+  QUORATE_STRONG_DATABASES: auto
 
 x-node: &node
   <<: *confined

@@ -100,6 +100,7 @@ spec:
             - { name: QUORATE_SENTINEL_PORT, value: "26379" }
             # For the probes and Prometheus, without a login. No page shows a key or a value.
             - { name: QUORATE_HTTP, value: "0.0.0.0:9121" }
+            - { name: QUORATE_STRONG_DATABASES, value: auto }
             # Change these together with the memory and the storage below.
             - { name: QUORATE_MAX_MEMORY, value: 512mb }
             - { name: QUORATE_MAX_MEMORY_CLIENTS, value: 512mb }

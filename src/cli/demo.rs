@@ -103,7 +103,7 @@ impl Demo {
                 fsync: Fsync::Always,
                 repair: false,
                 disaster_start: false,
-                all_are_strong: false,
+                strong_databases: node::StrongDatabases::Auto,
             };
             let (timing, access) =
                 (Timing::DEFAULT, AccessOptions { sentinel, cluster, ..AccessOptions::default() });

@@ -50,6 +50,7 @@ mod shard_part;
 mod shards;
 mod shell;
 mod status;
+mod strong_databases;
 mod tls_flags;
 mod top;
 mod verify;
@@ -130,6 +131,8 @@ enum Command {
     Shards(shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(status::Status),
+    /// Makes databases 1 and 2 of a running cluster strong, or gives them their weaker levels again
+    StrongDatabases(strong_databases::Switch),
     /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
     Top(top::Top),
     /// Checks a data directory or a backup for damage and changes nothing
@@ -188,6 +191,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Command::Secret(secret) => secret.run(),
         Command::Shards(shards) => shards.run(),
         Command::Status(status) => status.run(),
+        Command::StrongDatabases(switch) => switch.run(),
         Command::Top(top) => top.run(),
         Command::Verify(verify) => verify.run(),
     }

@@ -32,7 +32,7 @@ pub(super) struct NodeFlags {
     #[arg(long, value_enum, default_value_t = FsyncFlag::Always)]
     fsync: FsyncFlag,
 
-    /// Choose the databases that are strong; give all nodes the same
+    /// Choose the databases that are strong, unless the cluster has stored a value; auto is recommended
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 
@@ -82,6 +82,8 @@ enum StrongDatabases {
     Default,
     /// 0 to 15, as applications for Redis expect; SELECT quorum and SELECT eventual reach the other levels
     All,
+    /// All for a new cluster; an existing one keeps what it has, and new members, shards and restores follow it
+    Auto,
 }
 
 impl FsyncFlag {
@@ -106,7 +108,11 @@ impl NodeFlags {
             fsync: self.fsync.fsync(),
             repair,
             disaster_start,
-            all_are_strong: self.strong_databases == StrongDatabases::All,
+            strong_databases: match self.strong_databases {
+                StrongDatabases::Default => node::StrongDatabases::Default,
+                StrongDatabases::All => node::StrongDatabases::All,
+                StrongDatabases::Auto => node::StrongDatabases::Auto,
+            },
         }
     }
 

@@ -28,7 +28,8 @@ const SEND_SIZE: usize = 64 * 1024;
 /// Refusals beyond this many are only counted.
 const REFUSALS_MAX: usize = 10;
 /// Errors that are about the cluster and not the key. After a window of them in a row it is no use to go on.
-const UNAVAILABLE: [&str; 5] = ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
+const UNAVAILABLE: [&str; 6] =
+    ["CLUSTERDOWN", "INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
 /// Bytes of the largest collection that goes in one request. The node takes some milliseconds for it.
 const RESTORED_SIZE_MAX: usize = 256 * 1024;
 /// What the name of a large collection ends with until it is whole.

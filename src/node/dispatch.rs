@@ -193,6 +193,9 @@ impl Node {
             (Side::Dialed { to, live: false }, Frame::AllStrong) => {
                 self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.all_are_strong = true;
             }
+            (Side::Dialed { to, live: false }, Frame::Undecided) => {
+                self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.is_undecided = true;
+            }
             (Side::Dialed { to, live: false }, Frame::Sentinel { incarnation, port, address }) => {
                 let door = Door::decode(port, address).ok_or(Hangup::Unexpected)?;
                 self.directory.insert((to, incarnation), Mode::Sentinel, door);
@@ -482,6 +485,9 @@ impl Node {
         if self.strong.all_are_strong {
             self.links.say(link, &Frame::AllStrong);
         }
+        if self.numbering.is_undecided() && self.membership.has_keepalive(from) {
+            self.links.say(link, &Frame::Undecided);
+        }
         let incarnation = self.replica.incarnation();
         self.directory.introduce(incarnation, greeting.newest, |frame| self.links.say(link, frame));
         self.capacity.eviction.current.retract(from);
@@ -525,6 +531,10 @@ impl Node {
         }
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
         let duplicate = peer.on_answered_at_address(asked_ms, incarnation);
+        if !peer.is_undecided {
+            self.numbering.on_member_decided(peer.all_are_strong);
+            self.apply_numbering();
+        }
         self.close_all(now, duplicate);
         self.on_welcomed_anew(now, to, incarnation);
         self.directory.on_welcomed(to, incarnation, &self.members);

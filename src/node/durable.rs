@@ -10,7 +10,6 @@ use crate::{
 };
 use base::{
     probe::{Hook, reached},
-    record::Db,
     shards::Layout,
     time::Now,
 };
@@ -21,20 +20,13 @@ const MAY_HAVE_LOST_LAYOUT: &str = "this node is the only member of a shard and 
     have said which slots it owns. Save its keys with `quorate backup DIR FILE`, and start it with --cold-start: it \
     then compares its slots with the other shards, and deletes the keys of those that they own";
 const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 and 2 to empty databases, but \
-    these have keys; start without it, move the keys or delete them with SELECT 1 or 2 and FLUSHDB, and then \
-    start all nodes with it";
+    these have keys; start without it, and run `quorate strong-databases all`, which says what happens to \
+    the keys";
 
 impl Node {
-    /// Makes the numbers 1 and 2 name strong databases too. This comes before the log is replayed.
-    pub const fn make_all_databases_strong(&mut self) {
-        self.strong.all_are_strong = true;
-    }
-
     /// Why this node must not go on with what it has replayed, if so.
     pub fn objection_to_data(&self) -> Option<&'static str> {
-        let has_keys =
-            self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0;
-        (self.strong.hides_levels() && has_keys).then_some(HAS_OTHER_LEVELS)
+        (self.strong.hides_levels() && self.has_keys_of_weaker_levels()).then_some(HAS_OTHER_LEVELS)
     }
 
     /// The same for what its directory has lost. Only its own log tells a shard which slots it owns (S1).
@@ -115,6 +107,7 @@ impl Node {
         self.clients.accounts.on_recovered(&found, self.voting.formation.kept().is_some());
         self.admin.observer.is_catching_up =
             self.voting.formation.has_formed() && self.members.len() > 1;
+        self.resume_numbering(&found);
         self.voting.maybe_form(&mut exchange!(self, now));
         self.read_changed_users(now);
         self.voting.resume(found.history, found.loss, found.disaster);

@@ -22,6 +22,7 @@
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
 //! | `sharded_levels` | databases 1 and 2 with several shards |
+//! | `renumbering` | what the numbers 1 and 2 name |
 //! | `steps` | timers, and the end of a turn |
 //! | `durable` | a start, the log and checkpoints |
 //!
@@ -37,6 +38,7 @@
 //! | `membership` | changes of the members |
 //! | `failover` | an operator's request to move the leadership, until it is over |
 //! | `shards` | the links to the leaders of all shards, and the requests that go there |
+//! | `numbering` | whether databases 1 and 2 are strong |
 //! | `capacity` | the limits of memory and disk |
 //! | `directory` | how clients reach the members |
 //! | `sentinel` | the port at which clients ask which node to use |
@@ -60,6 +62,7 @@ pub use crate::{
         Origin, Proof, SentinelOptions,
     },
     node::Node,
+    numbering::StrongDatabases,
     replica::{checkpoint::ImagePart, hlc_ms},
     strong::{RequestId, RequestWatcher},
 };
@@ -93,11 +96,13 @@ mod links;
 mod loss;
 mod membership;
 mod node;
+mod numbering;
 mod peers;
 mod postponing;
 mod quorum;
 mod recovery;
 mod relays;
+mod renumbering;
 mod replica;
 mod reply_to;
 mod sentinel;

@@ -13,6 +13,7 @@ use crate::{
     failover::Failover,
     links::{Links, Side},
     membership::{Membership, list::Progress, report::Survey},
+    numbering::Numbering,
     peers::Peers,
     quorum::Quorum,
     replica::{
@@ -47,6 +48,7 @@ pub struct Node {
     pub(crate) voting: Voting,
     pub(crate) membership: Membership,
     pub(crate) failover: Failover,
+    pub(crate) numbering: Numbering,
     pub(crate) removal: Removal,
     pub(crate) rounds: Rounds,
     pub(crate) checkpoint: Checkpoint,
@@ -89,6 +91,7 @@ impl Node {
             voting: Voting::new(&members, incarnation, timing),
             membership: Membership::default(),
             failover: Failover::default(),
+            numbering: Numbering::default(),
             clients: Clients::new(&members, &limits, &timing, access),
             admin: Admin {
                 observer: Observer::new(&limits, synced),

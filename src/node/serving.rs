@@ -56,10 +56,12 @@ impl Node {
         self.admin.stats.connections = connected.count;
         for (link, addresses, served) in connected.links {
             self.open_client(now, link, addresses);
-            let Some(mut served) = served else { continue };
-            served.set_all_strong(self.strong.all_are_strong);
+            let Some(served) = served else { continue };
             self.clients.table.take_over(now, link, *served);
         }
+        // These clients were served before the log said what the numbers 1 and 2 name.
+        self.clients.table.renumber(self.strong.all_are_strong);
+        self.forget_closed();
     }
 
     /// The other side of an accepted link has proved who it is. This comes before its first byte.
@@ -254,6 +256,7 @@ impl Node {
                 clients,
                 checkpoint: &mut self.checkpoint,
                 removal: &self.removal,
+                numbering: &mut self.numbering,
                 formation: &self.voting.formation,
                 inquiries: &mut self.clients.inquiries,
                 wrote,
@@ -342,6 +345,7 @@ impl Node {
                 self.view(now).status(self.displacement(), change)
             }
             About::StatusJson => self.view(now).status_json(self.displacement()),
+            About::StrongDatabases(all) => return self.switch_numbering(now, place, all),
             About::Topology(question) => {
                 let Some(port) = &mut self.cluster_port else { return };
                 return port.ask(Asked { link, ticket, question });
@@ -525,6 +529,7 @@ impl Node {
             stats: &self.admin.stats,
             observer: &self.admin.observer,
             admission: &self.clients.accounts.admission,
+            numbering: &self.numbering,
             clients: self.clients.census(&self.strong),
             listeners: &self.clients.listeners,
             scripts: self.clients.scripts.len(),

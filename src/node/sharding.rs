@@ -177,9 +177,17 @@ impl Node {
             &mut self.rng,
         ) {
             let own = outlook!(self).own_state(&self.strong);
-            self.with_strong(now, |strong, turn| shards.follow_news(&own, strong, turn));
+            let numbering = crate::numbering::Proposal {
+                all_are_strong: self.numbering.all_are_strong(),
+                is_stored: self.numbering.is_stored(),
+            };
+            self.with_strong(now, |strong, turn| shards.follow_news(&own, numbering, strong, turn));
         }
+        let proposed = shards.proposed_numbering.take();
         self.shards = Some(shards);
+        if let Some(proposal) = proposed {
+            self.consider_numbering(now, proposal);
+        }
     }
 
     /// All that this node has counted of requests that need several slots.

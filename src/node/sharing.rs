@@ -2,11 +2,7 @@
 
 use crate::{
     Node,
-    capacity::disk::Fullness,
-    client::{
-        keeper::{Change, Keeper},
-        state::Caller,
-    },
+    client::{keeper::Change, state::Caller},
 };
 use base::{
     probe::{Flaw, flawed},
@@ -17,17 +13,19 @@ use std::sync::Arc;
 
 macro_rules! keeper {
     ($node:ident, $now:ident) => {
-        Keeper {
+        $crate::client::keeper::Keeper {
             now: $now,
             accounts: &mut $node.clients.accounts,
             scripts: &mut $node.clients.scripts,
             replica: &mut $node.replica,
             peers: &mut $node.peers,
             settings: &mut $node.admin.observer.settings,
-            stores_scripts: $node.capacity.disk.space.fullness < Fullness::Full,
+            stores_scripts: $node.capacity.disk.space.fullness
+                < $crate::capacity::disk::Fullness::Full,
         }
     };
 }
+pub(crate) use keeper;
 
 impl Node {
     /// A client asks for a change that the leader of the first shard must make.
@@ -111,6 +109,7 @@ impl Node {
 
     fn follow_roster(&mut self, now: Now, roster: &Arc<Roster>) {
         keeper!(self, now).follow(roster, &mut self.clients.table);
+        self.read_numbering();
         self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
         self.forget_closed();
     }

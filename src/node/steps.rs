@@ -65,6 +65,7 @@ impl Node {
             self.read_changed_users(now);
         }
         self.run_admission(now);
+        self.settle_numbering(now);
         self.admin.watch_leader(now.mono, &self.strong, &self.peers);
         self.admin.watch_copy(
             self.voting.formation.is_lost(),
@@ -291,6 +292,7 @@ impl Node {
             if has_roster {
                 self.read_roster(now);
             }
+            self.read_numbering();
             self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
             self.forget_closed();
         }

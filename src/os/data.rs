@@ -30,8 +30,7 @@ pub struct DataOptions {
     pub repair: bool,
     /// Take part in a disaster recovery start: don't vote before one, or before a recovery.
     pub disaster_start: bool,
-    /// The numbers 1 and 2 name strong databases too.
-    pub all_are_strong: bool,
+    pub strong_databases: node::StrongDatabases,
 }
 
 /// What a start found in its directory.
@@ -128,9 +127,7 @@ pub(super) fn open(
     } else {
         Mode::Normal
     };
-    if options.all_are_strong {
-        node.make_all_databases_strong();
-    }
+    node.set_strong_databases(options.strong_databases);
     let started = Instant::now();
     let mut replay = |entry: Entry<'_>| node.recover(entry);
     let mut huge_pages = Some(super::memory::allow_huge_pages);

@@ -55,7 +55,7 @@ pub(super) struct EarlyClients<'a> {
     pub(super) loading: &'a Loading,
     pub(super) limits: Limits,
     pub(super) links_max: usize,
-    /// The numbers 1 and 2 name strong databases too.
+    /// A guess whether the numbers 1 and 2 name strong databases. The node corrects it when it takes over.
     pub(super) all_are_strong: bool,
     /// It has the sentinel port and the cluster port.
     pub(super) access: &'a AccessOptions,

@@ -133,7 +133,7 @@ impl Reactor {
             // Nothing releases held replies before the node runs.
             limits: Limits { held_max: 0, ..limits },
             links_max,
-            all_are_strong: options.all_are_strong,
+            all_are_strong: options.strong_databases != node::StrongDatabases::Default,
             access: &access,
             links: EarlyLinks::default(),
         };
@@ -511,7 +511,7 @@ mod tests {
             fsync: Fsync::Always,
             repair: false,
             disaster_start: false,
-            all_are_strong: false,
+            strong_databases: node::StrongDatabases::Default,
         };
         let members = Members::single(port);
         let (timing, access) = (Timing::DEFAULT, AccessOptions::default());

@@ -59,6 +59,7 @@ mod shorter;
 mod starts;
 mod stop;
 mod strong;
+mod strong_databases;
 mod tools;
 mod traffic;
 mod transactions;

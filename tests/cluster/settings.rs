@@ -89,7 +89,7 @@ fn a_wrong_setting_is_refused_with_its_origin() {
         ("requirepass sesame", "line 2: this is not TOML"),
         ("port = 8", "line 2: this is not TOML: duplicate key"),
         ("fsync = 'no'", "line 2: fsync can't be \"no\": it must be one of always, everysec"),
-        ("strong-databases = 16", "it must be one of default, all"),
+        ("strong-databases = 16", "it must be one of default, all, auto"),
         ("databases = 16", "strong-databases"),
         ("max-memory = '1.5gb'", "must be a memory value"),
         ("tls-only = 'yes'", "line 2: tls-only must be true or false"),

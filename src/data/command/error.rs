@@ -70,7 +70,16 @@ pub enum CommandError<'a> {
     Words(&'static [&'static str; 3], &'a [u8], &'a [u8]),
 }
 
+pub(super) const STRINGS_ONLY: &str = "ERR this command needs a strong database: databases 1 and 2 keep strings \
+    only, and write without reading; use 0 or 3 to 15, or start all nodes with --strong-databases all";
+
 impl<'a> CommandError<'a> {
+    /// Whether the command is for a type that databases 1 and 2 don't have.
+    #[must_use]
+    pub fn needs_strong_database(&self) -> bool {
+        matches!(self, Self::Fixed(STRINGS_ONLY))
+    }
+
     /// Writes it as a reply, with advice in plain style.
     #[cold]
     pub fn write(self, reply: &mut ReplyWriter<'_>) {

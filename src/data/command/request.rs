@@ -286,6 +286,8 @@ pub enum Ask<'a> {
     /// Names and values in turn.
     ConfigSet(Args<'a>),
     Failover(super::failover::Failover<'a>),
+    /// Whether the numbers 1 and 2 are to name strong databases.
+    StrongDatabases(bool),
     LatencyDoctor,
     LatencyHistory(&'a [u8]),
     LatencyLatest,

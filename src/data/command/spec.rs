@@ -204,10 +204,7 @@ const fn contains(text: &str, word: &str) -> bool {
 
 /// What databases 1 and 2 make of a command of another type.
 pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Err(CommandError::Fixed(
-        "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without reading; \
-         use 0 or 3 to 15, or start all nodes with --strong-databases all",
-    ))
+    Err(CommandError::Fixed(super::error::STRINGS_ONLY))
 }
 
 /// The rows of several tables in one.

@@ -357,6 +357,9 @@ const ROWS: &[Spec] = &specs! {
     "failover" -1 Server [] "admin noscript stale" ""
         "FAILOVER [TO host port] [options]" "Let another member lead; options: TIMEOUT ms, FORCE, ABORT"
         |_, a| Ok(Command::Ask(Ask::Failover(Failover::parse(a)?)));
+    "strongdatabases" 2 Server [] "admin noscript no_multi" ""
+        "STRONGDATABASES ALL|DEFAULT" "Choose for the cluster whether 1 and 2 are strong; moves no keys"
+        |_, a| server::strong_databases(a);
     "acl" -2 Server [] "" ""
         "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do"
         |s, _| Err(arity(s));

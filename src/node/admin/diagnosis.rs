@@ -65,7 +65,7 @@ impl View<'_> {
 
     fn shortages(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
         let ([disk_full, disk_low], [full, low]) = (self.disk_problems(), self.memory_problems());
-        [disk_full, disk_low, full, low, self.setting_problem()]
+        [disk_full, disk_low, full, low, self.setting_problem(), self.refusal_problem()]
             .into_iter()
             .chain(self.stall_problems())
             .chain(self.certificate_problems())
@@ -93,15 +93,34 @@ impl View<'_> {
     }
 
     fn setting_problem(&self) -> Option<(Kind, String)> {
+        if self.numbering.is_stored() {
+            let text = "--strong-databases all has no effect at this node, because the cluster was switched to default; \
+                        remove the flag, or run quorate strong-databases all";
+            return self
+                .numbering
+                .overrides_flag()
+                .then(|| (Kind::DatabasesDiffer, text.to_owned()));
+        }
         let own = self.strong.all_are_strong;
-        let others = self.peers.iter().filter(|peer| peer.live && peer.all_are_strong != own);
+        let others = self
+            .peers
+            .iter()
+            .filter(|peer| peer.live && !peer.is_undecided && peer.all_are_strong != own);
         let others = others.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
         let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
         let text = format!(
             "--strong-databases all is set at {with} and not at {without}, so the numbers 1 and 2 name different \
-             databases there; restart nodes until all have the same setting"
+             databases there; restart nodes until all have the same setting, or run quorate strong-databases"
         );
         (!others.is_empty()).then_some((Kind::DatabasesDiffer, text))
+    }
+
+    fn refusal_problem(&self) -> Option<(Kind, String)> {
+        let text = "in the last 10 minutes clients were refused in database 1 or 2, which are not strong and lack most \
+                    commands; let them use 0 or 3 to 15, or run quorate strong-databases all";
+        self.numbering
+            .has_recent_refusal(self.now.mono)
+            .then(|| (Kind::DatabaseRefusals, text.to_owned()))
     }
 
     fn digest_problem(&self) -> Option<(Kind, String)> {

@@ -29,11 +29,12 @@ pub(crate) enum Kind {
     ShardMemberDown,
     DiskStalled,
     MemberStalled,
+    DatabaseRefusals,
 }
 
 impl Kind {
     /// In the order of their declaration.
-    pub(super) const NAMES: [&str; 22] = [
+    pub(super) const NAMES: [&str; 23] = [
         "stuck",
         "no_majority",
         "member_down",
@@ -56,6 +57,7 @@ impl Kind {
         "shard_member_down",
         "disk_stalled",
         "member_stalled",
+        "database_refusals",
     ];
 
     pub(super) const fn name(self) -> &'static str {
@@ -70,7 +72,7 @@ impl Kind {
             Self::Displaced => Some("displaced"),
             Self::CatchingUp | Self::KeysDiffer => Some("copy"),
             Self::NoLeader => Some("outage"),
-            Self::DatabasesDiffer => Some("databases"),
+            Self::DatabasesDiffer | Self::DatabaseRefusals => Some("databases"),
             Self::ShardDown | Self::MoveStuck | Self::ShardBehind | Self::ShardMemberDown => {
                 Some("shards")
             }

@@ -33,6 +33,7 @@ pub(crate) struct View<'a> {
     pub(crate) stats: &'a Stats,
     pub(crate) observer: &'a Observer,
     pub(crate) admission: &'a Admission,
+    pub(crate) numbering: &'a crate::numbering::Numbering,
     pub(crate) clients: Census,
     pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,

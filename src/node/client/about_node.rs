@@ -33,6 +33,9 @@ use data::{
 const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a CONFIG SET of \
     their own; nothing changed";
 
+const IN_SWITCHED_DATABASE: &str =
+    "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
+
 impl Executor<'_> {
     pub(super) fn ask(&mut self, place: Place, ask: Ask<'_>, reply: &mut ReplyWriter<'_>) -> Done {
         let Place { db, ticket, .. } = place;
@@ -50,7 +53,12 @@ impl Executor<'_> {
                 let ids = list.ids.iter().filter_map(integer).map(|id| id as u64);
                 Errand::ClientList(ids.collect(), list.kind).into()
             }
-            Ask::ClientTracking(track) => Errand::Tracking(track.map(Into::into)).into(),
+            Ask::ClientTracking(track) => {
+                if track.is_some() && db != Db::STRONG {
+                    self.numbering.on_refusal(self.now.mono);
+                }
+                Errand::Tracking(track.map(Into::into)).into()
+            }
             Ask::ConfigRewrite if self.observer.settings.has_file => Errand::ConfigRewrite.into(),
             Ask::Failover(Failover::Abort) => About::FailoverAbort,
             Ask::Failover(Failover::Begin { to, timeout }) => About::Failover(
@@ -73,6 +81,12 @@ impl Executor<'_> {
             Ask::Monitor => Errand::Monitor.into(),
             Ask::Shutdown => About::Shutdown,
             Ask::Sleep(span) => Errand::Sleep(span, Delayed::Ok).into(),
+            Ask::StrongDatabases(_)
+                if db != Db::STRONG || matches!(place.strong_db.number(), 1 | 2) =>
+            {
+                return fail(IN_SWITCHED_DATABASE, reply);
+            }
+            Ask::StrongDatabases(all) => About::StrongDatabases(all),
             Ask::WaitAof { local, replicas, timeout } => {
                 Errand::Wait(Wanted { wrote: *self.wrote, local: Some(local), replicas, timeout })
                     .into()

@@ -298,13 +298,18 @@ impl Accounts {
 
     /// Takes a user's record. Returns whether the user is another one than before.
     fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
-        self.digest ^= self.hashes.remove(name).unwrap_or(0);
+        self.update_digest(name, record);
+        self.set_rules(name, record.and_then(|record| record.value))
+    }
+
+    /// Includes a record in the digest, so that a member which starts lets clients in only when it has that record.
+    pub(super) fn update_digest(&mut self, key: &[u8], record: Option<Record<'_>>) {
+        self.digest ^= self.hashes.remove(key).unwrap_or(0);
         if let Some(Record { version, value: Some(_), .. }) = record {
-            let hash = xxh3_128(&[name, &version.to_bits().to_le_bytes()].concat());
-            self.hashes.insert(name.into(), hash);
+            let hash = xxh3_128(&[key, &version.to_bits().to_le_bytes()].concat());
+            self.hashes.insert(key.into(), hash);
             self.digest ^= hash;
         }
-        self.set_rules(name, record.and_then(|record| record.value))
     }
 
     /// Without rules the user is removed. Returns whether it is another one than before.

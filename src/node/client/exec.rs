@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use crate::{
     client::{
         background::{Job, Kind, Many},
-        executor::{Executor, Place, needs_strong},
+        executor::{Executor, Place},
         fan_out::{Element, Join, Shape, Tally},
         inquiry::Errand,
         local::Way,
@@ -78,6 +78,9 @@ impl Executor<'_> {
             requests.extend(
                 Spec::of(args).map(|called| (called, command.as_ref().ok().and_then(absence))),
             );
+            if command.is_err_and(|error| error.needs_strong_database()) {
+                crate::conn::Host::on_level_refusal(self);
+            }
             match command {
                 Ok(command) => self.plan(command, &mut plan),
                 Err(error) if reply.style() == Style::Plain => plan.error(error.for_people()),
@@ -91,12 +94,12 @@ impl Executor<'_> {
     }
 
     /// Adds a request of a transaction to the plan.
-    fn plan<'a>(&self, command: Command<'a>, plan: &mut Plan<'a>) {
+    fn plan<'a>(&mut self, command: Command<'a>, plan: &mut Plan<'a>) {
         let ops = |keys: Args<'a>, action| keys.iter().map(move |key| Op::new(key, action));
         let set = |(key, value)| Op::set(key, value);
         match command {
-            Command::Eval(_) => plan.error(needs_strong("EVAL")),
-            Command::NeedsStrong { name } => plan.error(needs_strong(name)),
+            Command::Eval(_) => plan.error(self.needs_strong("EVAL")),
+            Command::NeedsStrong { name } => plan.error(self.needs_strong(name)),
             Command::Op { op } => plan.join(Join::One, std::iter::once(op)),
             Command::Del { keys } => plan.join(Join::Sum, ops(keys, Action::Delete)),
             Command::Exists { keys } => plan.join(Join::Sum, ops(keys, Action::Exists)),

@@ -100,6 +100,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) checkpoint: &'a mut Checkpoint,
     pub(crate) removal: &'a Removal,
     pub(crate) formation: &'a Formation,
+    pub(crate) numbering: &'a mut crate::numbering::Numbering,
     pub(crate) inquiries: &'a mut Vec<Inquiry>,
     /// To which databases the connection has ever written.
     pub(crate) wrote: &'a mut Wrote,
@@ -341,6 +342,10 @@ impl Host for Executor<'_> {
     fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
         self.observer.refuse(called, code);
     }
+
+    fn on_level_refusal(&mut self) {
+        self.numbering.on_refusal(self.now.mono);
+    }
 }
 
 impl Executor<'_> {
@@ -375,7 +380,7 @@ impl Executor<'_> {
                 Done::Now(self.all_durable())
             }
             Command::Del { keys } => self.ops(place, Kind::Delete, keys, reply),
-            Command::Eval(_) => fail(needs_strong("EVAL"), reply),
+            Command::Eval(_) => fail(self.needs_strong("EVAL"), reply),
             Command::Exec => self.exec(place, transaction, reply),
             Command::Exists { keys } => self.ops(place, Kind::Exists, keys, reply),
 
@@ -392,7 +397,7 @@ impl Executor<'_> {
             Command::Lcs { keys, ask } => self.lcs(place, keys, ask, reply),
             Command::MGet { keys } => self.ops(place, Kind::Get, keys, reply),
             Command::MSet { pairs } => self.ops(place, Kind::Set, pairs, reply),
-            Command::NeedsStrong { name } => fail(needs_strong(name), reply),
+            Command::NeedsStrong { name } => fail(self.needs_strong(name), reply),
             Command::RandomKey => {
                 let search = RandomSearch::new(&self.replica.store, db, self.rng).only_for(viewer);
                 self.inquire_alone(ticket, Errand::Job(Job::Random(Box::new(search))))
@@ -417,7 +422,7 @@ impl Executor<'_> {
                 let wanted = Wanted { wrote: *self.wrote, local: None, replicas, timeout };
                 self.inquire(ticket, Errand::Wait(wanted))
             }
-            Command::Watch { .. } => fail(needs_strong("WATCH"), reply),
+            Command::Watch { .. } => fail(self.needs_strong("WATCH"), reply),
             other => unreachable!("the connection or the engine answers {other:?}"),
         }
     }
@@ -509,6 +514,7 @@ impl Executor<'_> {
             setup: self.setup,
             links: self.links,
             admission: &self.accounts.admission,
+            numbering: self.numbering,
             scripts: self.scripts.len(),
             role: self.role_at_port(),
             speaks_cluster: self.is_at_cluster_port(),
@@ -537,18 +543,19 @@ impl Executor<'_> {
         Some(Wait::Saved(self.checkpoint.completed() + 1))
     }
 
+    /// Counts a command that does not exist in databases 1 and 2, and returns its error.
+    pub(super) fn needs_strong(&mut self, name: &str) -> String {
+        self.on_level_refusal();
+        format!(
+            "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, \
+             or start all nodes with --strong-databases all"
+        )
+    }
+
     /// What a reply waits for that may show any recent write.
     pub(super) fn all_durable(&self) -> Option<Wait> {
         self.replica.group_commit.wait_for_all().map(Wait::Durable)
     }
-}
-
-/// The error if a command does not exist in databases 1 and 2.
-pub(super) fn needs_strong(name: &str) -> String {
-    format!(
-        "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, \
-         or start all nodes with --strong-databases all"
-    )
 }
 
 /// Replies with an error, which waits for nothing.

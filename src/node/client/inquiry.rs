@@ -47,6 +47,8 @@ pub(crate) enum About {
     Shutdown,
     Status,
     StatusJson,
+    /// Whether the numbers 1 and 2 are to name strong databases.
+    StrongDatabases(bool),
     Topology(Question),
     /// CLIENT UNBLOCK of the connection with this ID.
     Unblock(u64, crate::strong::Ending),

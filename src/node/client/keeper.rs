@@ -13,7 +13,7 @@ use crate::{
         local,
         scripts::Scripts,
     },
-    hlc_ms,
+    hlc_ms, numbering,
     peers::Peers,
     replica::Replica,
 };
@@ -53,7 +53,12 @@ pub(crate) enum Change {
     Events(Events),
     FlushScripts,
     LoadScript(Arc<[u8]>),
-    SetUser { name: Box<[u8]>, rules: Vec<Box<[u8]>> },
+    SetUser {
+        name: Box<[u8]>,
+        rules: Vec<Box<[u8]>>,
+    },
+    /// Whether the numbers 1 and 2 are to name strong databases.
+    StrongDatabases(bool),
 }
 
 /// Rules may have passwords.
@@ -71,6 +76,7 @@ impl Change {
             Self::Events(_) => vec![events::KEY],
             Self::FlushScripts | Self::LoadScript(_) => vec![FLUSHED],
             Self::SetUser { name, .. } => vec![name],
+            Self::StrongDatabases(_) => vec![numbering::SWITCHED_KEY],
         }
     }
 }
@@ -101,10 +107,11 @@ impl Keeper<'_> {
             },
             Change::LoadScript(text) => self.load_script(script::hash(text), text),
             Change::SetUser { name, rules } => self.set_user(name, rules, room),
+            Change::StrongDatabases(all) => self.set_strong_databases(*all),
         }
     }
 
-    pub(super) fn write(&mut self, op: &Op<'_>) -> Answer<'static> {
+    pub(crate) fn write(&mut self, op: &Op<'_>) -> Answer<'static> {
         let key = self.replica.store.key(op.key);
         local::carry_out(self.now, (self.replica, self.peers), Db::USERS, key, op)
     }
@@ -168,6 +175,14 @@ impl Keeper<'_> {
         refusal.or_else(|| locks_out.then(|| Answer::Error(LOCKS_OUT.into())))
     }
 
+    fn set_strong_databases(&mut self, all_are_strong: bool) -> Answer<'static> {
+        if !self.peers.all_have_keepalive {
+            return Answer::Error(NEEDS_UPGRADE.into());
+        }
+        let op = Op::set(numbering::SWITCHED_KEY, numbering::name(all_are_strong).as_bytes());
+        self.accounts.change_refusal(self.peers).unwrap_or_else(|| self.write(&op))
+    }
+
     pub(super) fn set_events(&mut self, events: Events) -> Answer<'static> {
         let letters = events.to_string();
         let op = match events {
@@ -223,7 +238,9 @@ impl Keeper<'_> {
         next.initial = self.accounts.users.initial().rules().into();
         next.entries.retain(|key, entry| !self.replica.is_dead(Db::USERS, key, entry.version));
         for record in self.replica.store.records(Db::USERS) {
-            if is_user(record.key) || [events::KEY, FLUSHED].contains(&record.key) {
+            let is_setting = [events::KEY, FLUSHED].contains(&record.key)
+                || numbering::KEYS.contains(&record.key);
+            if is_user(record.key) || is_setting {
                 next.merge(record.key, record.version, record.value);
             }
         }

@@ -282,6 +282,9 @@ impl Clients {
         settings.events = listeners::events::current(&self.accounts, &replica.store);
         changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
         self.accounts.is_stirred |= !changed.is_empty();
+        for key in changed.iter().filter(|key| crate::numbering::KEYS.contains(&&***key)) {
+            self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
+        }
         // The users that a shard had before it joined don't count.
         changed.retain(|key| accounts::is_user(key) && self.accounts.roster().is_none());
         if !changed.is_empty() {

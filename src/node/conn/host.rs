@@ -273,6 +273,9 @@ pub trait Host {
 
     /// A malformed request was refused. It may not even name a command.
     fn refuse(&mut self, _called: Option<&'static Spec>, _code: Option<&'static str>) {}
+
+    /// A request was refused only because database 1 or 2 is not strong.
+    fn on_level_refusal(&mut self) {}
 }
 
 impl<F: FnMut(Request<'_>) -> Done> Host for F {

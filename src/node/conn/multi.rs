@@ -176,6 +176,7 @@ pub(super) const fn is_about_node(command: &Command<'_>) -> bool {
                 | Ask::Monitor
                 | Ask::Shutdown
                 | Ask::Sleep(_)
+                | Ask::StrongDatabases(_)
         ),
         Command::Client(ask) => !matches!(
             ask,

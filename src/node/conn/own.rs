@@ -287,6 +287,9 @@ impl Connection {
             Err(NotQueued::OtherDb) => reply.error(OTHER_DB),
             Err(NotQueued::OtherLevel) => reply.error(OTHER_LEVEL),
         });
+        if matches!(queued, Err(NotQueued::OtherLevel)) {
+            host.on_level_refusal();
+        }
         if queued.is_err() {
             host.refuse(Spec::of(args).ok(), self.replies.last().failed);
         }

@@ -115,6 +115,7 @@ impl Connection {
             self.begin_reply();
             self.multi.mark_broken();
             self.replies.say(style, |reply| reply.error(NO_TRACKING_HERE));
+            host.on_level_refusal();
             host.refuse(Some(called), self.replies.last().failed);
             return true;
         }

@@ -83,7 +83,12 @@ impl Connection {
                 }
                 None => self.carry_out(*command, style, host),
             },
-            Err(error) => self.say_error(*error, style),
+            Err(error) => {
+                if error.needs_strong_database() {
+                    host.on_level_refusal();
+                }
+                self.say_error(*error, style)
+            }
         }
         let answered = self.replies.last();
         match called {

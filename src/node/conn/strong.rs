@@ -30,9 +30,13 @@ const REQUEST_COST: usize = 64;
 const RUN_SIZE_MAX: usize = 64 * 1024;
 
 impl Connection {
-    /// Whether the numbers 1 and 2 name strong databases too.
-    pub const fn set_all_strong(&mut self, all_are_strong: bool) {
-        self.strong.context.all_are_strong = all_are_strong;
+    /// Sets whether the numbers 1 and 2 name strong databases. Returns true if that changes the meaning of the
+    /// database that the client has selected.
+    pub fn set_all_strong(&mut self, all_are_strong: bool) -> bool {
+        let before = std::mem::replace(&mut self.strong.context.all_are_strong, all_are_strong);
+        let mut selected =
+            [self.db_number()].into_iter().chain(self.strong.selects.map(StrongDb::number));
+        before != all_are_strong && selected.any(|number| matches!(number, 1 | 2))
     }
 
     /// The number of its database.

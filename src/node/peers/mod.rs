@@ -110,8 +110,10 @@ pub(crate) struct Peer {
     pub(crate) votes: bool,
     /// It ran a release before Raft when it was last heard.
     pub(crate) is_outdated: bool,
-    /// It runs with `--strong-databases all`, as it has said on the link dialed by this node.
+    /// Whether the numbers 1 and 2 named strong databases at the peer when it welcomed this node.
     pub(crate) all_are_strong: bool,
+    /// Whether that value was still provisional.
+    pub(crate) is_undecided: bool,
     pub(crate) old_table: OldTableShown,
     /// Acknowledgements that wait for a batch to be durable, one for each such batch.
     acks: VecDeque<(Option<Batch>, Cursor)>,
@@ -199,6 +201,7 @@ impl Peer {
             votes: false,
             is_outdated: false,
             all_are_strong: false,
+            is_undecided: false,
             old_table: OldTableShown::No,
             acks: VecDeque::new(),
             voted: false,
@@ -284,6 +287,7 @@ impl Peer {
         self.repair.on_close();
         (self.live, self.votes, self.report) = (false, false, None);
         self.all_are_strong = false;
+        self.is_undecided = false;
         if self.old_table == OldTableShown::Asked {
             self.old_table = OldTableShown::No;
         }

@@ -49,6 +49,8 @@ pub(super) enum Question<'a> {
     Levels(levels::Question),
     /// The guest speaks protocol 19. To a host of protocol 18 this is a `Gone` for requests that were never sent.
     Keepalive,
+    /// To a cluster that is to become a shard, and differs in `strong-databases`. A host of protocol 18 hangs up.
+    Numbering(crate::numbering::Proposal),
     /// It is answered with the state.
     Ping,
     Relay {
@@ -150,6 +152,7 @@ impl<'a> Question<'a> {
             Self::Commons(query) => query.encode(out),
             Self::Crossings(count) => count.encode(out.u8(60)),
             Self::Ping => _ = out.u8(1),
+            Self::Numbering(it) => _ = out.u8(8).flag(it.all_are_strong).flag(it.is_stored),
             Self::Keepalive => _ = out.u8(5).u64(u64::MAX),
             Self::Levels(question) => question.encode(out.u8(40)),
             Self::Relay { term, number, wait, requests } => {
@@ -192,6 +195,10 @@ impl<'a> Question<'a> {
             },
             6 => Self::Transfer { term: Term(fields.u64()?), transfer: Transfer::decode(fields)? },
             7 => Self::Invite { id: ShardId(fields.u16()?), plan: Plan::decode(fields)? },
+            8 => Self::Numbering(crate::numbering::Proposal {
+                all_are_strong: fields.flag()?,
+                is_stored: fields.flag()?,
+            }),
             _ => return None,
         };
         fields.is_empty().then_some(question)

@@ -22,6 +22,8 @@ const INCOMPLETE: &str =
     "not all its members are up and in reach of its leader, and one may hold keys; start them";
 const WRITTEN_TO: &str = "it has taken writes while it was being added, and serves no more; `quorate backup DIR` \
     saves those keys; then start it with empty directories";
+const OTHER_DATABASES: &str =
+    "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
 const UNTOLD: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
@@ -93,12 +95,25 @@ impl Planner<'_> {
     pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
         let is_fit = |shard: &&Shard| {
             self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
+                && !self.has_other_numbering(shard.id)
                 && self.is_free(plan, shard.id)
                 && self.objection(plan, shard).is_none()
         };
         let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
         let is_clear = self.survey.finding(plan, self.in_reach) == Finding::Clear;
         joining.filter(|_| is_clear).filter(is_fit).map(|shard| shard.id).collect()
+    }
+
+    /// The clusters that are to join, and must first change what the numbers 1 and 2 name.
+    pub(super) fn to_renumber(&self, plan: &Plan) -> Vec<ShardId> {
+        plan.those(Phase::Joining)
+            .map(|shard| shard.id)
+            .filter(|id| self.has_other_numbering(*id))
+            .collect()
+    }
+
+    fn has_other_numbering(&self, shard: ShardId) -> bool {
+        self.candidate(shard).is_some_and(|state| state.all_are_strong != self.own.all_are_strong)
     }
 
     fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
@@ -148,7 +163,7 @@ impl Planner<'_> {
                 "some of its members run a release without shards; upgrade them".to_owned()
             }
             0 if state.all_are_strong != self.own.all_are_strong => {
-                "it differs in --strong-databases; start all nodes of all shards alike".to_owned()
+                return is_late.then(|| OTHER_DATABASES.to_owned());
             }
             0 if (1..share).contains(&state.memory_max) => {
                 let (share, most) = (size(share), size(state.memory_max));

@@ -72,6 +72,8 @@ pub(crate) struct Shards {
     pub(super) mail: Vec<Mail>,
     /// The first shard asks this node's cluster to be a shard.
     pub(super) invited: Option<(ShardId, Plan)>,
+    /// What the first shard of another cluster has proposed in this turn.
+    pub(crate) proposed_numbering: Option<crate::numbering::Proposal>,
     pub(super) survey: Survey,
     pub(super) review: Review,
     /// None while no slot is left to move.
@@ -218,6 +220,7 @@ impl Shards {
             level_owners: Owners::first(slots),
             mail: Vec::new(),
             invited: None,
+            proposed_numbering: None,
             survey: Survey::default(),
             review: Review::default(),
             pace: None,

@@ -205,7 +205,12 @@ impl Shards {
         let cluster = self.guests.get(guest)?.cluster;
         let is_own = strong.committed_layout().is_some_and(|own| own.plan.cluster == cluster);
         // A guest says nothing of its version before it knows that this node is of the shard that it wants.
-        if is_own && !matches!(question, Question::Ping | Question::Invite { .. }) {
+        if is_own
+            && !matches!(
+                question,
+                Question::Ping | Question::Invite { .. } | Question::Numbering(_)
+            )
+        {
             self.guests.on_question(guest, question == Question::Keepalive);
         }
         match question {
@@ -217,6 +222,7 @@ impl Shards {
             Question::Invite { id, plan } => {
                 (self.invited, self.has_news) = (Some((id, plan)), true)
             }
+            Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
             _ if !is_own => return None,
             Question::Commons(query) => self.commons.home.queries.push((guest, query)),
             Question::Crossings(count) => {

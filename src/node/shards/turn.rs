@@ -71,7 +71,13 @@ impl Shards {
     }
 
     /// A leader logs what follows for its layout. `own` is the state of this node.
-    pub(crate) fn follow_news(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
+    pub(crate) fn follow_news(
+        &mut self,
+        own: &State,
+        numbering: crate::numbering::Proposal,
+        strong: &mut Engine,
+        turn: &mut Turn<'_>,
+    ) {
         let in_reach = strong.connected.with(Votes::from_iter(strong.raft.leader()));
         let planner = Planner {
             now: turn.now.mono,
@@ -82,6 +88,7 @@ impl Shards {
             in_reach,
         };
         let (slots, mut invited) = (turn.tables.slots(), Vec::new());
+        let mut to_renumber = Vec::new();
         let may_join = |(_, plan): &(ShardId, Plan)| {
             own.keys == 0
                 && own.all_know_shards
@@ -101,12 +108,17 @@ impl Shards {
             }
             let plan = if layout.me == ShardId::FIRST {
                 invited = planner.invited(&layout.plan);
+                to_renumber = planner.to_renumber(&layout.plan);
                 planner.next(&layout.plan)
             } else {
                 self.plan.clone().filter(|heard| heard.number > layout.plan.number)
             };
             plan.map(|plan| Layout { plan, ..layout.clone() })
         });
+        for id in to_renumber {
+            self.relays.entry(id).and_modify(|relay| relay.ask(&Question::Numbering(numbering)));
+            self.is_stirred = true;
+        }
         for (id, plan) in invited.into_iter().filter_map(|id| Some((id, self.plan.clone()?))) {
             self.relays.entry(id).and_modify(|relay| relay.ask(&Question::Invite { id, plan }));
             self.is_stirred = true;

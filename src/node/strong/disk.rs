@@ -159,10 +159,7 @@ impl Engine {
         if std::mem::take(&mut self.adopts) {
             Entry::encode_strong(out, Part::encode_adopted);
         }
-        if std::mem::replace(&mut self.were_all_strong, self.all_are_strong) != self.all_are_strong
-        {
-            Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
-        }
+        self.write_numbering(out);
         // A cluster without shards is spared the search. Its first layout moves no slot, so that needs no sync.
         let cluster = self.committed_layout().map(|layout| layout.plan.cluster);
         let mut has_layout = false;
@@ -174,6 +171,14 @@ impl Engine {
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
         });
         must_sync || (has_layout && !flawed(Flaw::LayoutNotSynced))
+    }
+
+    /// Appends the entry that says whether the numbers 1 and 2 name strong databases, if that has changed.
+    pub(crate) fn write_numbering(&mut self, out: &mut Vec<u8>) {
+        if std::mem::replace(&mut self.were_all_strong, self.all_are_strong) != self.all_are_strong
+        {
+            Entry::encode_strong(out, |out| Part::encode_numbers(self.all_are_strong, out));
+        }
     }
 
     /// This node stops, so its disk gets each commit index at once.

@@ -279,6 +279,11 @@ impl Engine {
         self.all_are_strong && !self.were_all_strong
     }
 
+    /// Whether the numbers 1 and 2 named strong databases according to the log.
+    pub(crate) const fn were_all_strong(&self) -> bool {
+        self.were_all_strong
+    }
+
     /// Whether this node leads, and another one could.
     pub(crate) fn can_hand_over(&self) -> bool {
         self.raft.successor(self.now).is_some()

@@ -238,6 +238,9 @@ frames! {
         67 Address { member: node, address: rest }
         /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
         75 AllStrong
+        /// Before a `Welcome`, in protocol 19: the sender has not decided yet whether the numbers 1 and 2 name strong
+        /// databases, and takes the value of a member that has.
+        76 Undecided
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
         /// the sender; empty if that is where the members do.
         82 Sentinel { incarnation: u64, port: u16, address: rest }

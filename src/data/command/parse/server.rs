@@ -113,3 +113,11 @@ pub(in crate::command) fn shutdown(args: Args<'_>) -> Parsed<'_> {
     let no_shutdown = Command::Fact(Fact::Error("ERR No shutdown in progress."));
     Ok(if abort { no_shutdown } else { Command::Ask(Ask::Shutdown) })
 }
+
+pub(crate) fn strong_databases(args: Args<'_>) -> Parsed<'_> {
+    match &word(args, 1).to_ascii_lowercase()[..] {
+        b"all" => Ok(Command::Ask(Ask::StrongDatabases(true))),
+        b"default" => Ok(Command::Ask(Ask::StrongDatabases(false))),
+        _ => Err(CommandError::Syntax),
+    }
+}

@@ -11,6 +11,15 @@ use crate::{
 use base::{limits::OutputLimit, time::Instant};
 
 impl Connections {
+    /// The numbers 1 and 2 name other databases from now on. Closes the connections that are in one of the two.
+    pub(crate) fn renumber(&mut self, all_are_strong: bool) {
+        let mut affected = Vec::new();
+        self.change_all(|link, client| {
+            affected.extend(client.connection.set_all_strong(all_are_strong).then_some(link));
+        });
+        affected.into_iter().for_each(|link| self.close(link));
+    }
+
     /// Sends the lines of MONITOR.
     #[inline]
     pub(crate) fn feed_monitors(&mut self, Admin { observer, stats }: &mut Admin) {

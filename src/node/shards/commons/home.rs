@@ -6,7 +6,7 @@
 use super::message::{Query, Reply};
 use crate::{
     client::{
-        keeper::{FLUSHED, Keeper},
+        keeper::{Change, FLUSHED, Keeper},
         library::Text,
     },
     shards::{guests::Guests, message::Answer as Said},
@@ -18,7 +18,10 @@ use base::{
     shards::{Plan, ROSTER_SIZE_MAX, Roster},
     time::{Instant, Millis},
 };
-use data::command::{op::Answer, script::Hash};
+use data::{
+    command::{op::Answer, script::Hash},
+    tx::NEEDS_UPGRADE,
+};
 use std::collections::BTreeMap;
 
 /// Changes that wait to be confirmed. A connection has one at a time.
@@ -93,6 +96,9 @@ impl Home {
             let reply = match query {
                 Query::Change(number, _) if self.changes.len() >= CHANGES_MAX => {
                     Reply::Changed(number, Answer::Error(TOO_MANY.into()))
+                }
+                Query::Change(number, Change::StrongDatabases(_)) if guests.has_old() => {
+                    Reply::Changed(number, Answer::Error(NEEDS_UPGRADE.into()))
                 }
                 Query::Change(number, change) => {
                     let room = ROSTER_SIZE_MAX.saturating_sub(plan.roster.size());

@@ -121,6 +121,7 @@ fn encode_change<'o>(change: &Change, out: Body<'o>) -> Body<'o> {
         Change::SetUser { name, rules } => {
             list(rules, out.u8(5).long(name), |out, rule| out.long(rule))
         }
+        Change::StrongDatabases(all) => out.u8(6).flag(*all),
     }
 }
 
@@ -133,6 +134,7 @@ fn decode_change(fields: &mut Fields<'_>) -> Option<Change> {
         3 => Change::FlushScripts,
         4 => Change::LoadScript(decode_script(fields)?),
         5 => Change::SetUser { name: fields.long().filter(is_name)?.into(), rules: words(fields)? },
+        6 => Change::StrongDatabases(fields.flag()?),
         _ => return None,
     })
 }

@@ -1,0 +1,143 @@
+//! `quorate strong-databases`: chooses what the numbers 1 and 2 name in a running cluster.
+
+use clap::{Args, ValueEnum};
+use serde_json::json;
+
+use super::{
+    failure::Failure,
+    login::Login,
+    output::say,
+    request::{TIMEOUT, ask},
+    resp::{Connection, Target, Targets, Value},
+};
+
+const EXAMPLES: &str = "\
+Examples:
+  quorate strong-databases all db1:9000          make databases 1 and 2 strong, if they are empty
+  quorate strong-databases all db1:9000 --yes    the same if they have keys
+
+The cluster stores the value, for all members and shards and across restarts. It takes precedence over the flag
+--strong-databases. Clients that have selected database 1 or 2 are disconnected, so that they select it again.
+
+No key is deleted or moved, but the numbers 1 and 2 then name other databases. If they have keys, the command says how
+to reach those afterwards, and changes nothing without --yes.
+
+Exit code 0: the cluster has the value. 1: a node did not answer. 2: refused.";
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Switch {
+    /// Choose the databases that are strong
+    #[arg(value_enum)]
+    which: Which,
+
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    nodes: String,
+
+    /// Switch although databases 1 and 2 have keys
+    #[arg(long)]
+    yes: bool,
+
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    login: Login,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Which {
+    /// 0 to 15, as applications for Redis expect
+    All,
+    /// 0 and 3 to 15; the level of 1 is quorum, and that of 2 is eventual
+    Default,
+}
+
+impl Which {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::All => "all",
+            Self::Default => "default",
+        }
+    }
+
+    /// Says what a switch to this value does with the keys that databases 1 and 2 have before it.
+    fn effect_on(self, [first, second]: [i64; 2], node: &Target) -> String {
+        let counts = format!("keys in database 1: {first}, in database 2: {second}");
+        match self {
+            Self::All => {
+                let used = [(first, " --only-db quorum=1"), (second, " --only-db eventual=2")];
+                let flags: String = used.iter().filter(|it| it.0 > 0).map(|it| it.1).collect();
+                format!(
+                    "{counts}. They stay at the levels quorum and eventual, where SELECT quorum and SELECT eventual \
+                     reach them. Clients that select 1 or 2 get strong databases without these keys. To copy them \
+                     there after the switch: quorate backup --from {node} - | quorate restore - --to {node}{flags}"
+                )
+            }
+            Self::Default => format!(
+                "{counts}. They are kept, but can't be selected until you switch back to all. Clients that select 1 \
+                 or 2 get the levels quorum and eventual, without these keys"
+            ),
+        }
+    }
+}
+
+impl Switch {
+    pub(crate) fn run(self) -> Result<(), Failure> {
+        self.switch().inspect_err(|failure| {
+            if self.json {
+                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+            }
+        })
+    }
+
+    fn switch(&self) -> Result<(), Failure> {
+        let nodes = Targets::parse(&self.nodes)?;
+        let access = self.login.access()?.to_all(&nodes)?;
+        let (node, mut connection) = nodes.enter(&access, TIMEOUT)?;
+        let (access, wanted) = (access.to(&node)?, self.which.name());
+        let info = ask(&node, &access, &["INFO", "strong"])?;
+        let previous = info.lines().find_map(|line| line.strip_prefix("strong_databases:"));
+        let previous =
+            previous.ok_or_else(|| Failure::Refused(format!("{node} is no quorate node")))?;
+        let keys = if previous == wanted {
+            [0, 0]
+        } else {
+            [count_keys(&node, &mut connection, "1")?, count_keys(&node, &mut connection, "2")?]
+        };
+        let effect = (keys != [0, 0]).then(|| self.which.effect_on(keys, &node));
+        if let Some(effect) = effect.as_ref().filter(|_| !self.yes) {
+            return Err(Failure::Refused(format!(
+                "nothing was changed; add --yes to switch. There are {effect}"
+            )));
+        }
+        ask(&node, &access, &["STRONGDATABASES", wanted])?;
+        if self.json {
+            let told = json!({ "previous": previous, "strong_databases": wanted, "keys_left_behind": keys });
+            say(format_args!("{told}\n"));
+        } else if previous == wanted {
+            say(format_args!("strong-databases is {wanted}, as before\n"));
+        } else {
+            let effect = effect.map_or_else(
+                || "Databases 1 and 2 had no keys".into(),
+                |it| format!("There were {it}"),
+            );
+            say(format_args!("strong-databases is {wanted} now. {effect}\n"));
+        }
+        Ok(())
+    }
+}
+
+fn count_keys(node: &Target, connection: &mut Connection, db: &str) -> Result<i64, Failure> {
+    let mut ask = |words: &[&str]| connection.ask(words).map_err(|error| node.unreachable(&error));
+    let selected = ask(&["SELECT", db])?;
+    match if selected.error().is_some() { selected } else { ask(&["DBSIZE"])? } {
+        Value::Integer(count) => Ok(count),
+        other => {
+            let why = other.error().unwrap_or("the reply is no number");
+            Err(Failure::Remote(format!("{node} can't count the keys of database {db}: {why}")))
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Feeds [`Numbering`](crate::numbering::Numbering) with what the node learns, and applies its value to the
+//! connections and the log.
+
+use crate::{
+    Found, Node, StrongDatabases,
+    client::{admission::Stage, keeper::Change, state::Caller},
+    numbering::{self, Contents, INITIAL_KEY, Proposal},
+    sharing::keeper,
+};
+use base::{record::Db, time::Now};
+use data::{command::op::Op, tx::NEEDS_UPGRADE};
+use log::Loss;
+
+impl Node {
+    /// Sets the flag `--strong-databases`. Must be called before the log is replayed.
+    pub fn set_strong_databases(&mut self, flag: StrongDatabases) {
+        self.numbering.set_flag(flag);
+        self.strong.all_are_strong = self.numbering.all_are_strong();
+    }
+
+    pub(crate) fn has_keys_of_weaker_levels(&self) -> bool {
+        self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0
+    }
+
+    /// The log is replayed, and the cluster has not formed in this incarnation yet.
+    pub(crate) fn resume_numbering(&mut self, found: &Found) {
+        let (formation, were_all_strong) = (&self.voting.formation, self.strong.were_all_strong());
+        let is_used = formation.kept().is_some()
+            || formation.is_restored()
+            || (self.has_keys_of_weaker_levels() && !were_all_strong);
+        self.numbering.on_recovered(match found.loss {
+            Loss::More => Contents::Damaged { were_all_strong },
+            Loss::None | Loss::Tail if is_used => Contents::Used { were_all_strong },
+            Loss::None | Loss::Tail => Contents::Empty,
+        });
+        self.read_numbering();
+    }
+
+    /// The records of the cluster's value, or the roster, may have changed.
+    pub(crate) fn read_numbering(&mut self) {
+        let roster = self.clients.accounts.roster().map(|roster| &**roster);
+        self.numbering.read_stored(roster, &self.replica.store);
+        self.apply_numbering();
+    }
+
+    /// If the value has changed, closes the connections that are in database 1 or 2. Their clients connect again and
+    /// repeat SELECT, so that they don't go on in another database than their neighbours.
+    pub(crate) fn apply_numbering(&mut self) {
+        let all_are_strong = self.numbering.all_are_strong();
+        if std::mem::replace(&mut self.strong.all_are_strong, all_are_strong) != all_are_strong {
+            tracing::info!("strong-databases is {}", numbering::name(all_are_strong));
+            self.clients.table.renumber(all_are_strong);
+            self.forget_closed();
+        }
+        // With `auto` the next start goes by the log, so the value must be there before the cluster forms.
+        if self.numbering.is_auto() {
+            let mut entry = Vec::new();
+            self.strong.write_numbering(&mut entry);
+            self.replica.group_commit.log_entries(&entry);
+        }
+    }
+
+    /// At the end of a turn: a node with `auto` stores the value `all` once every member is known to have it.
+    #[inline]
+    pub(crate) fn settle_numbering(&mut self, now: Now) {
+        let is_open = self.numbering.is_undecided() || self.numbering.wants_to_store();
+        if !is_open || !self.votes() || self.peers.iter().any(|peer| !peer.live) {
+            return;
+        }
+        self.numbering.on_all_heard();
+        if self.numbering.wants_to_store()
+            && self.shards.is_none()
+            && self.peers.all_have_keepalive
+            && self.peers.iter().all(|peer| peer.all_are_strong)
+            && self.clients.accounts.admission.stage() == Stage::Current
+        {
+            keeper!(self, now).write(&Op::set(INITIAL_KEY, numbering::name(true).as_bytes()));
+            self.read_changed_users(now);
+        }
+    }
+
+    /// STRONGDATABASES.
+    pub(crate) fn switch_numbering(&mut self, now: Now, caller: Caller, all_are_strong: bool) {
+        let change = Change::StrongDatabases(all_are_strong);
+        if !self.peers.all_have_keepalive {
+            return self.reply(caller.0, caller.1, |reply| reply.error(NEEDS_UPGRADE));
+        }
+        if self.clients.accounts.roster().is_some() || self.replica.store.strong.sharded().is_some()
+        {
+            return self.send_change(now, caller, change);
+        }
+        let answer = keeper!(self, now).carry_out(&change, usize::MAX);
+        let (clients, _, copies) = &mut self.copies(now);
+        clients.waits.answer_when_replicated(caller, answer, copies);
+    }
+
+    /// The first shard of another cluster wants to add this one, and has another value.
+    pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
+        let is_empty = self.replica.store.strong.keys_and_bytes().0 == 0
+            && !self.has_keys_of_weaker_levels()
+            && self.strong.committed_layout().is_none();
+        if is_empty
+            && self.numbering.accepts(proposal)
+            && self.numbering.all_are_strong() != proposal.all_are_strong
+        {
+            let change = Change::StrongDatabases(proposal.all_are_strong);
+            keeper!(self, now).carry_out(&change, usize::MAX);
+            self.read_changed_users(now);
+        }
+    }
+}
