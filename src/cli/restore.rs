@@ -195,8 +195,8 @@ impl Restore {
             ));
             if backup.contents.are_all_strong() {
                 say(format_args!(
-                    "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name strong \
-                     databases in this backup.\n"
+                    "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
+                     strong databases in this backup.\n"
                 ));
             }
         }

@@ -3,6 +3,7 @@
 use crate::{
     Addresses, LinkId, Node,
     capacity::{memory, tracks_usage},
+    numbering::Proposal,
     shards::{Outlook, Shards, shard_of_route},
     strong::{Engine, Guest},
     wire::Frame,
@@ -177,7 +178,7 @@ impl Node {
             &mut self.rng,
         ) {
             let own = outlook!(self).own_state(&self.strong);
-            let numbering = crate::numbering::Proposal {
+            let numbering = Proposal {
                 all_are_strong: self.numbering.all_are_strong(),
                 is_stored: self.numbering.is_stored(),
             };

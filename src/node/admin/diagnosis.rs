@@ -94,8 +94,8 @@ impl View<'_> {
 
     fn setting_problem(&self) -> Option<(Kind, String)> {
         if self.numbering.is_stored() {
-            let text = "--strong-databases all has no effect at this node, because the cluster was switched to default; \
-                        remove the flag, or run quorate strong-databases all";
+            let text = "--strong-databases all has no effect at this node, because the cluster was switched to \
+                        default; remove the flag, or run quorate strong-databases all";
             return self
                 .numbering
                 .overrides_flag()

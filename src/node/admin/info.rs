@@ -12,6 +12,7 @@ use crate::{
     },
     capacity,
     conn::Role,
+    numbering,
     replica::hlc_ms,
 };
 use base::{proto::Args, record::Db};
@@ -320,7 +321,7 @@ fn strong(view: &View<'_>, text: &mut String) {
 /// Who leads, and how far this node is.
 fn log(view: &View<'_>, text: &mut String) {
     let View { strong, members, replica, .. } = view;
-    let which = crate::numbering::name(strong.all_are_strong);
+    let which = numbering::name(strong.all_are_strong);
     line(text, format_args!("strong_databases:{which}"));
     if let Some(layout) = replica.store.strong.sharded() {
         line(text, format_args!("shard_id:{}", layout.me));

@@ -6,6 +6,7 @@ use crate::{
     admin::{keyspace::numbered, lag::Behind, status::Part, view::View},
     capacity,
     client::entrance::NO_USERS,
+    numbering,
 };
 use base::{
     proto::{
@@ -82,7 +83,7 @@ impl View<'_> {
             "leader": self.leader().map(|id| self.members.name(id)),
             "term": self.strong.raft.term().0,
             "log": { "committed": self.strong.raft.leader_commit().0, "applied": self.strong.applied().index.0 },
-            "strong_databases": crate::numbering::name(self.strong.all_are_strong),
+            "strong_databases": numbering::name(self.strong.all_are_strong),
             "slots": { "all": self.setup.slots, "without_leader": self.slots_vacant() },
             "highest_ballot": self.strong.ballot(),
             "members": self.members_json(),

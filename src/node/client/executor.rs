@@ -34,6 +34,7 @@ use crate::{
     ctx::Ctx,
     directory::Directory,
     links::Links,
+    numbering::Numbering,
     peers::{Peers, Service, formation::Formation},
     quorum::Quorum,
     recovery::Recovery,
@@ -100,7 +101,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) checkpoint: &'a mut Checkpoint,
     pub(crate) removal: &'a Removal,
     pub(crate) formation: &'a Formation,
-    pub(crate) numbering: &'a mut crate::numbering::Numbering,
+    pub(crate) numbering: &'a mut Numbering,
     pub(crate) inquiries: &'a mut Vec<Inquiry>,
     /// To which databases the connection has ever written.
     pub(crate) wrote: &'a mut Wrote,

@@ -15,6 +15,7 @@ use crate::{
         state::{Caller, Client, ClientInfo, Wrote},
     },
     conn::{Connection, Host, Ticket},
+    numbering,
     peers::Peers,
     replica::Replica,
 };
@@ -282,7 +283,7 @@ impl Clients {
         settings.events = listeners::events::current(&self.accounts, &replica.store);
         changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
         self.accounts.is_stirred |= !changed.is_empty();
-        for key in changed.iter().filter(|key| crate::numbering::KEYS.contains(&&***key)) {
+        for key in changed.iter().filter(|key| numbering::KEYS.contains(&&***key)) {
             self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
         }
         // The users that a shard had before it joined don't count.

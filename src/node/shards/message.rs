@@ -6,6 +6,7 @@ use super::doors::Doors;
 use super::levels;
 use super::listening::{Wish, Word};
 use super::survey::Count;
+use crate::numbering::Proposal;
 use crate::strong::{
     Obstacle, Progress, Said, Setback, Spread, Transfer, Waited, decode_replies, encode_replies,
 };
@@ -50,7 +51,7 @@ pub(super) enum Question<'a> {
     /// The guest speaks protocol 19. To a host of protocol 18 this is a `Gone` for requests that were never sent.
     Keepalive,
     /// To a cluster that is to become a shard, and differs in `strong-databases`. A host of protocol 18 hangs up.
-    Numbering(crate::numbering::Proposal),
+    Numbering(Proposal),
     /// It is answered with the state.
     Ping,
     Relay {
@@ -195,7 +196,7 @@ impl<'a> Question<'a> {
             },
             6 => Self::Transfer { term: Term(fields.u64()?), transfer: Transfer::decode(fields)? },
             7 => Self::Invite { id: ShardId(fields.u16()?), plan: Plan::decode(fields)? },
-            8 => Self::Numbering(crate::numbering::Proposal {
+            8 => Self::Numbering(Proposal {
                 all_are_strong: fields.flag()?,
                 is_stored: fields.flag()?,
             }),

@@ -23,6 +23,7 @@ use crate::{
     cluster::{self, Topology},
     directory::{Directory, Mode},
     links::Table,
+    numbering::Proposal,
     strong::{Engine, Guest, Obstacle, Spread},
 };
 use base::{
@@ -73,7 +74,7 @@ pub(crate) struct Shards {
     /// The first shard asks this node's cluster to be a shard.
     pub(super) invited: Option<(ShardId, Plan)>,
     /// What the first shard of another cluster has proposed in this turn.
-    pub(crate) proposed_numbering: Option<crate::numbering::Proposal>,
+    pub(crate) proposed_numbering: Option<Proposal>,
     pub(super) survey: Survey,
     pub(super) review: Review,
     /// None while no slot is left to move.

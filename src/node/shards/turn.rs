@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Action,
+    numbering::Proposal,
     strong::{Engine, Turn},
 };
 use base::{
@@ -74,7 +75,7 @@ impl Shards {
     pub(crate) fn follow_news(
         &mut self,
         own: &State,
-        numbering: crate::numbering::Proposal,
+        numbering: Proposal,
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) {
