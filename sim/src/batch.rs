@@ -1,7 +1,7 @@
-//! Runs many seeds, shows progress, and makes the checks that need many runs.
+//! Runs a batch of seeds, prints progress, and makes the checks that need many runs.
 //!
-//! A batch fails if a seed fails or two runs of a seed differ. It also fails if a class of faults
-//! never struck, or a hook was never reached: such a batch proves little.
+//! A batch fails if a seed fails or two runs of a seed differ. It also fails if a class of faults was never injected,
+//! or a hook was never reached, because such a batch proves little.
 
 use std::{
     io::{self, Write},
@@ -22,29 +22,28 @@ use crate::{
     runner::{Simulator, run_case, run_twice},
 };
 
-/// One seed in this many runs twice.
+/// One seed in this many runs twice, to check that runs are deterministic.
 const TWICE_EVERY: u64 = 100;
 const PROGRESS: Duration = Duration::from_secs(5);
 /// A thread reports its results after this many seeds, so that threads rarely wait for each other.
 const REPORT_AFTER: u64 = 32;
-/// From this many seeds on, a batch must reach every hook and see every class of faults that it
-/// has.
+/// A batch with at least this many seeds must reach every hook and inject every class of faults that its cases enable.
 const LONG_FROM: u64 = 5000;
-/// A hook that even a long batch may miss: a record arrives after everybody knows of its deletion (one seed in 8000).
-/// A unit test has that.
+/// Hooks that even a long batch may miss. `BelowWatermarkRefused` needs a record that arrives after all nodes know of
+/// its deletion (one seed in 8000), so a unit test covers it.
 const RARE_HOOKS: [Hook; 1] = [Hook::BelowWatermarkRefused];
-/// Hooks that only changes of the members reach.
+/// Hooks that only membership changes reach.
 const MAP_HOOKS: [Hook; 5] =
     [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];
-/// From this many seeds with such changes on, a batch must reach these.
+/// A batch of cases with membership changes must reach all `MAP_HOOKS` if it has at least this many seeds.
 const MAPS_FROM: u64 = 300;
 
 /// Where the case of a seed comes from.
 #[derive(Clone, Copy, Debug)]
 pub enum Source<'a> {
-    /// Drawn from the seed, with this size.
+    /// Generated from the seed, with this size.
     Drawn(Size),
-    /// Drawn from the seed, with changes of the members.
+    /// Generated from the seed, with membership changes.
     Members,
     /// A variant of one of these cases.
     Near(&'a [Case]),
@@ -79,21 +78,21 @@ pub struct Batch<'a> {
 pub struct Summary {
     pub seeds: u64,
     pub simulated_ms: u64,
-    /// How often faults of each class struck.
+    /// Number of injected faults, by class.
     pub fired: [u64; FaultClass::ALL.len()],
-    /// In how many cases each class was enabled.
+    /// Number of cases in which each fault class was enabled.
     pub enabled: [u64; FaultClass::ALL.len()],
-    /// In how many cases a fault of each class was due at a given time, not at a hook.
+    /// Number of cases in which a fault of each class was scheduled for a fixed time, not for a hook.
     pub due: [u64; FaultClass::ALL.len()],
-    /// Other counts.
+    /// The coverage counters, summed over all runs.
     pub coverage: Coverage,
-    /// The longest time until all replicas were identical, and its seed.
+    /// The longest time that the replicas took to become identical, in milliseconds, and the seed of that run.
     pub slowest: (u64, u64),
-    /// The failures, by seed.
+    /// Each failed seed with its failure.
     pub failures: Vec<(u64, Failure)>,
-    /// The cases are variants of regression cases. These reach many rare hooks, but not all.
+    /// Whether the cases are variants of regression cases. Variants reach many rare hooks, but not all.
     pub near: bool,
-    /// The members change in them.
+    /// Whether the cases contain membership changes.
     pub members: bool,
 }
 
@@ -115,7 +114,7 @@ impl Default for Summary {
     }
 }
 
-/// The command that runs a seed again.
+/// Returns the command line that runs a seed again.
 pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> String {
     let flag = |name, count: Option<usize>| {
         count.map_or_else(String::new, |count| format!(" --{name} {count}"))
@@ -128,7 +127,7 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
     format!("cargo run --release -p sim -- --tier {simulator} --seed {seed}{more}")
 }
 
-/// Plants a bug for this thread, or removes it.
+/// Plants a bug for this thread, or removes it if `mutant` is `None`.
 pub fn plant(mutant: Option<Mutant>) {
     #[cfg(feature = "mutants")]
     base::probe::plant(mutant);
@@ -136,7 +135,7 @@ pub fn plant(mutant: Option<Mutant>) {
     assert!(mutant.is_none(), "planted bugs need the feature `mutants`");
 }
 
-/// The same for a flaw.
+/// Plants a flaw (a bug that the kill table leaves out) for this thread, or removes it if `flaw` is `None`.
 pub fn plant_flaw(flaw: Option<Flaw>) {
     #[cfg(feature = "mutants")]
     base::probe::plant_flaw(flaw);
@@ -214,10 +213,11 @@ impl Batch<'_> {
 }
 
 impl Summary {
-    /// A class of faults that was expected to strike and never did. In a short batch only faults
-    /// with a set time count: a node may never reach the hook that another fault waits for, nor
-    /// write and restart after a misdirected write, nor find the calm that a wrong directory needs, nor
-    /// lead when a fatal request comes.
+    /// Returns a class of faults that should have been injected and never was.
+    ///
+    /// In a short batch only faults with a fixed time are expected. The others depend on the run: a node may never
+    /// reach the hook that a fault waits for, write and restart after a misdirected write, have the calm period that a
+    /// wrong directory needs, or be the leader when a fatal request arrives.
     pub fn idle_class(&self) -> Option<FaultClass> {
         let expected = if self.seeds < LONG_FROM { &self.due } else { &self.enabled };
         let counts = expected.iter().zip(self.fired);
@@ -227,7 +227,7 @@ impl Summary {
             .map(|(class, _)| *class)
     }
 
-    /// Hooks that a batch of this length should have reached, and did not.
+    /// Returns the hooks that a batch of this length should have reached, and did not.
     pub fn idle_hooks(&self) -> Vec<Hook> {
         let long_from = if self.members { MAPS_FROM } else { LONG_FROM };
         if self.seeds < long_from || self.near || self.coverage.hooks.is_empty() {

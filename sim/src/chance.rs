@@ -1,12 +1,12 @@
-//! Random numbers without state: each is a hash of its purpose.
+//! Random numbers without shared state: each one is a hash of what it is used for.
 //!
-//! A number is named by seed, domain, entity and counter, so it does not depend on what was drawn
-//! before. Removing a fault from a case or adding a client changes nothing else. The names of
-//! domains decide what a seed draws, so they must not change.
+//! A number is determined by seed, domain, entity and counter, so it does not depend on what was drawn before. Removing
+//! a fault from a case or adding a client changes nothing else. The domain names are part of the hash, so renaming one
+//! would change the case of every seed and must be avoided.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-/// Room for an entity, a counter and the longest domain.
+/// Size of the buffer that is hashed. It must fit an entity, a counter and the longest domain name.
 const NAME_SIZE_MAX: usize = 64;
 
 /// A sequence of random numbers.
@@ -19,8 +19,8 @@ pub struct Chance {
 }
 
 impl Chance {
-    /// The sequence of `entity` (such as a client, fault or link) in `domain`, which says what the
-    /// numbers are for.
+    /// Returns the sequence for `entity` (such as a client, fault or link) in `domain`, which names what the numbers
+    /// are used for.
     pub const fn new(seed: u64, domain: &'static str, entity: u64) -> Self {
         Self { seed, domain, entity, counter: 0 }
     }
@@ -35,24 +35,24 @@ impl Chance {
         xxh3_64_with_seed(&name[..end], self.seed)
     }
 
-    /// A number below `bound`, which must not be 0.
+    /// Returns a number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         assert!(bound > 0, "nothing is below zero");
         ((u128::from(self.bits()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// A number from `low` to `high`, both included.
+    /// Returns a number from `low` to `high`, inclusive.
     pub fn between(&mut self, low: u64, high: u64) -> u64 {
         assert!(low <= high, "nothing is between {low} and {high}");
         low + self.below(high - low + 1)
     }
 
-    /// True with a probability of `share` percent.
+    /// Returns true with a probability of `share` percent.
     pub fn percent(&mut self, share: u64) -> bool {
         self.below(100) < share
     }
 
-    /// One of `choices`, which must not be empty.
+    /// Returns one of `choices`, which must not be empty.
     pub fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
         choices[self.below(choices.len() as u64) as usize]
     }

@@ -1,4 +1,4 @@
-//! Requests and their outcomes as text.
+//! Formats requests and their outcomes as text.
 
 use crate::{
     case::{Dialect, Op},
@@ -6,7 +6,7 @@ use crate::{
     history::Outcome,
 };
 
-/// A request as a line of the text protocol.
+/// Formats a request as a line of the text protocol.
 pub fn request(op: &Op) -> String {
     let mut bytes = Vec::new();
     encode(Dialect::Text, op, &mut bytes);
@@ -38,7 +38,7 @@ pub fn outcome(outcome: &Outcome) -> String {
     }
 }
 
-/// A value without its padding.
+/// Formats a value without its padding, which starts at the first `-`.
 pub fn value(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes);
     match text.split_once('-') {

@@ -28,16 +28,17 @@ const NO_REPLICAS: &str = "NOREPLICAS ";
 /// The error for a request that is not retried, because it may be what stopped its leader.
 pub const SUSPECT: &str = "ERR the leader stopped while it was running this request";
 
-/// The error of INCR for other values than numbers.
+/// The error of INCR on a value that is not an integer.
 const NOT_NUMBER: &str = "ERR value is not an integer";
 
-/// The most other nodes that WAIT can count.
+/// The largest number of replicas that WAIT can report.
 const NODES_MAX: i64 = 8;
 
 /// The error of RENAME for a missing key.
 const NO_SUCH_KEY: &str = "ERR no such key";
 
-/// In text: a missing value, a write whose condition failed, and the end of a list.
+/// The text protocol's lines for a missing value (`NOT_FOUND`), a write whose condition failed (`NOT_SET`), and the end
+/// of a list (`LIST_END`).
 const NOT_FOUND: &str = "Not Found";
 const NOT_SET: &str = "Not Set";
 const LIST_END: &str = "END";
@@ -172,8 +173,8 @@ fn encode_transaction(dialect: Dialect, op: &Op, out: &mut Vec<u8>) {
         }
         Op::InOrder { parts } => {
             words(dialect, &["MULTI"], out);
-            // In text, an error of EXEC looks like an error of the first request, so that is a
-            // PING.
+            // In the text protocol an error of EXEC looks like an error of the first queued request. Queue a PING
+            // first, so that the two can be told apart.
             if dialect == Dialect::Text {
                 words(dialect, &["PING"], out);
             }
@@ -213,8 +214,8 @@ fn transaction(dialect: Dialect, requests: &[Vec<&str>], out: &mut Vec<u8>) {
     words(dialect, &["EXEC"], out);
 }
 
-/// The bytes of a step's requests, and how many requests are sent whole before the client
-/// disconnects.
+/// Encodes the requests of a step. Returns the bytes, and the number of requests that are sent completely before the
+/// client disconnects.
 pub fn encode_step(dialect: Dialect, step: &Step) -> (Vec<u8>, usize) {
     let mut bytes = Vec::new();
     let mut ends = Vec::with_capacity(step.ops.len());
@@ -227,13 +228,13 @@ pub fn encode_step(dialect: Dialect, step: &Step) -> (Vec<u8>, usize) {
     (bytes, whole)
 }
 
-/// Appends the bytes of SELECT.
+/// Appends an encoded SELECT to `out`.
 pub fn encode_select(dialect: Dialect, db: u8, out: &mut Vec<u8>) {
     words(dialect, &["SELECT", &db.to_string()], out);
 }
 
-/// Decodes the reply to `op` at the front of `bytes`: the reply and its size, or None if it is not
-/// complete yet.
+/// Decodes the reply to `op` at the front of `bytes`. Returns the outcome and the size of the reply, or `None` if the
+/// reply is not complete yet.
 pub fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
     if let Op::Both { .. }
     | Op::Discard { .. }
@@ -285,7 +286,7 @@ fn outcome(op: &Op, reply: Reply) -> Outcome {
     }
 }
 
-/// What an error says about a request. None if the request can't have this error.
+/// Returns the outcome that the error `line` stands for, or `None` if `op` must never get this error.
 fn error(op: &Op, line: &str) -> Option<Outcome> {
     if *op == Op::DbSize {
         return None;
@@ -311,13 +312,13 @@ fn error(op: &Op, line: &str) -> Option<Outcome> {
     (matches!(op, Op::Add { .. }) && line.starts_with(NOT_NUMBER)).then_some(Outcome::NotNumber)
 }
 
-/// Decodes the reply to SELECT: whether it was accepted, and its size.
+/// Decodes the reply to SELECT. Returns whether the command succeeded, and the size of the reply.
 pub fn decode_select(dialect: Dialect, bytes: &[u8]) -> Option<(bool, usize)> {
     let (outcome, size) = decode(dialect, &Op::FlushDb, bytes)?;
     Some((outcome == Outcome::Done, size))
 }
 
-/// The kind of reply that a request has.
+/// The type of reply that a request expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     Integer,
@@ -401,14 +402,14 @@ pub(crate) fn words(dialect: Dialect, words: &[&str], out: &mut Vec<u8>) {
     }
 }
 
-/// The first line of a RESP array or string.
+/// Appends the header line of a RESP array or bulk string.
 fn head(mark: u8, count: usize, out: &mut Vec<u8>) {
     out.push(mark);
     out.extend_from_slice(count.to_string().as_bytes());
     out.extend_from_slice(b"\r\n");
 }
 
-/// A line, and its size with the line end.
+/// Returns the first line of `bytes`, and its size including the terminator `end`.
 fn line<'a>(bytes: &'a [u8], end: &[u8]) -> Option<(&'a str, usize)> {
     let size = bytes.windows(end.len()).position(|window| window == end)?;
     Some((
@@ -451,7 +452,7 @@ fn resp_list(bytes: &[u8], head: usize, count: usize) -> Option<(Reply, usize)> 
     Some((Reply::List(values), at))
 }
 
-/// Text replies look alike, so their meaning depends on the request.
+/// Decodes a reply of the text protocol. Such replies carry no type, so their meaning depends on the request.
 fn text(op: &Op, bytes: &[u8]) -> Option<(Reply, usize)> {
     let (first, size) = line(bytes, b"\n")?;
     let other = || Reply::Other(first.to_owned());
@@ -531,7 +532,7 @@ mod tests {
         let outcome_of = |op: &Op, reply: &str| {
             let resp = decode(Dialect::Resp, op, format!("-{reply}\r\n").as_bytes());
             let text = decode(Dialect::Text, op, format!("{reply}\n").as_bytes());
-            // Unknown errors are quoted in the style of each protocol.
+            // Compare only the variants, because an unknown error is quoted in the style of each protocol.
             let kind = |reply: &Option<(Outcome, usize)>| {
                 reply.as_ref().map(|reply| std::mem::discriminant(&reply.0))
             };

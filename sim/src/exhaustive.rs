@@ -7,7 +7,7 @@ use std::{
 
 use explore::{explore, setups};
 
-/// The most states of one setup: they take some GiB.
+/// The default limit on the states of one setup. This many states take a few GiB of memory.
 const STATES_MAX: usize = 4_000_000;
 
 /// Searches the small or large setups. Returns whether no invariant was violated.

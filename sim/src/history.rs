@@ -10,9 +10,9 @@ pub struct Entry {
     pub node: usize,
     pub db: u8,
     pub op: Op,
-    /// When its first byte may have been sent.
+    /// The earliest time at which the first byte of the request may have been sent.
     pub start_us: u64,
-    /// When its reply had arrived.
+    /// When the reply arrived, if it did.
     pub end_us: Option<u64>,
     pub outcome: Outcome,
 }
@@ -21,7 +21,7 @@ pub struct Entry {
 pub enum Outcome {
     /// The number of keys that were deleted or found, a length, or a sum.
     Count(i64),
-    /// OK.
+    /// The reply was `OK`.
     Done,
     /// The outcome of each request of [`Op::InOrder`].
     Each(Vec<Self>),
@@ -37,7 +37,7 @@ pub enum Outcome {
     NotNumber,
     /// A condition did not hold, so nothing was written.
     NotSet,
-    /// Keys, and the next cursor; 0 at the end.
+    /// A page of keys, and the next cursor, which is 0 after the last page.
     Page { next: u64, keys: Vec<Vec<u8>> },
     /// The request will never take effect: the node's clock is wrong, or there is no majority.
     Refused,
@@ -45,22 +45,22 @@ pub enum Outcome {
     Unknown,
     /// The value of the key.
     Value(Vec<u8>),
-    /// A reply that this request can't have.
+    /// A reply that is not valid for this request.
     Wrong(String),
 }
 
 impl Entry {
-    /// Its key, if it has exactly one.
+    /// Returns the key of the request, if it has exactly one.
     pub fn key(&self) -> Option<&str> {
         self.op.key()
     }
 
-    /// The value of a plain SET, with or without an expiry.
+    /// Returns the value of a plain SET, with or without an expiry.
     pub fn value(&self) -> Option<&str> {
         self.op.value()
     }
 
-    /// Whether it has certainly changed its key.
+    /// Returns whether the request is a SET or DEL that has certainly changed its key.
     pub fn wrote(&self) -> bool {
         match (&self.op, &self.outcome) {
             (Op::Set { .. } | Op::SetFor { .. }, outcome) => *outcome == Outcome::Done,
@@ -69,15 +69,15 @@ impl Entry {
         }
     }
 
-    /// The earliest time at which some clock may show that the value has expired, if it has an
-    /// expiry. `skew_us` is the largest difference between clocks.
+    /// For a SET with an expiry, returns the earliest time at which some node's clock may show the value as expired.
+    /// `skew_us` is the largest difference between clocks.
     pub fn over_from_us(&self, skew_us: u64) -> Option<u64> {
         let Op::SetFor { for_ms, .. } = &self.op else { return None };
         let from_us = (self.start_us + for_ms * 1000).saturating_sub(skew_us).max(self.start_us);
         (self.outcome != Outcome::Refused).then_some(from_us)
     }
 
-    /// The independent requests that it consists of.
+    /// Splits FLUSHALL or an `Op::InOrder` into its independent requests. Returns nothing for any other request.
     fn in_order(&self) -> Vec<Self> {
         if self.op == Op::FlushAll {
             return [0, 1, 2].map(|db| self.flush(db)).to_vec();
@@ -95,8 +95,8 @@ impl Entry {
         parts.iter().enumerate().map(one).collect()
     }
 
-    /// The effect of FLUSHALL on one database. If one database refuses, others may have been
-    /// flushed.
+    /// Returns the effect of this FLUSHALL on one database, as a FLUSHDB. A refusal becomes "in doubt", because the
+    /// other databases may have been flushed when one refuses.
     fn flush(&self, db: u8) -> Self {
         let outcome = match &self.outcome {
             Outcome::Refused => Outcome::InDoubt,
@@ -105,7 +105,8 @@ impl Entry {
         Self { db, op: Op::FlushDb, outcome, ..*self }
     }
 
-    /// The effect on each of its keys, as a request of its own.
+    /// Splits a multi-key EXISTS, DEL, MGET or MSET into one request per key. Other requests are split as by
+    /// `in_order`.
     fn apart(&self) -> Vec<Self> {
         let count = self.op.keys().len() as i64;
         let one = |(index, key): (usize, &String)| {
@@ -139,19 +140,20 @@ impl Entry {
         }
     }
 
-    /// Whether it was answered before `other` was sent.
+    /// Returns whether this request was answered before `other` was sent.
     pub fn precedes(&self, other: &Self) -> bool {
         self.end_us.is_some_and(|end| end < other.start_us)
     }
 }
 
-/// The history with one entry per key, for databases that promise nothing about several keys
-/// together.
+/// Returns the history with multi-key requests split into one entry per key, for databases that guarantee nothing
+/// across keys.
 pub fn apart(history: &[Entry]) -> Vec<Cow<'_, Entry>> {
     split(history, Entry::apart)
 }
 
-/// The history with one entry for each independent request, and for each database of FLUSHALL.
+/// Returns the history with one entry for each independent request of an `Op::InOrder`, and for each database of a
+/// FLUSHALL.
 pub fn in_order(history: &[Entry]) -> Vec<Cow<'_, Entry>> {
     split(history, Entry::in_order)
 }

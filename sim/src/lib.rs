@@ -1,12 +1,12 @@
 //! Seeded simulations of quorate clusters.
 //!
-//! A seed draws a [`case`]: a cluster, client requests and faults. One of two simulators runs it
-//! and passes what happened to the [`oracle`]s: [`event_sim`] has its own event queue and supports
-//! every fault; [`turmoil_sim`] uses the crate turmoil and shares no network code with the first.
-//! Both run the real node and end its turns with [`node::turn::finish_turn`].
+//! A seed generates a [`case`]: a cluster, client requests and faults. One of two simulators runs it and passes what
+//! happened to the [`oracle`]s: [`event_sim`] has its own event queue and supports every fault; [`turmoil_sim`] uses
+//! the crate turmoil and shares no network code with the first. Both run the real node and end its turns with
+//! [`node::turn::finish_turn`].
 //!
-//! The seed alone decides what happens. [`batch`] checks that: it runs some seeds twice and
-//! compares the hashes of their [`trace`]s.
+//! The seed alone decides what happens. [`batch`] checks that: it runs some seeds twice and compares the hashes of
+//! their [`trace`]s.
 //!
 //! [`shards`] runs several clusters as shards, with a driver and oracles of its own.
 //!

@@ -25,7 +25,7 @@ use std::{
     time::Duration,
 };
 
-/// The system's allocator took a fifth of the time of a case.
+/// With the system allocator, allocation takes a fifth of the run time of a case.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
@@ -57,8 +57,7 @@ struct Flags {
     #[arg(long, num_args = 0.., value_delimiter = ',', value_parser = mutant,
         conflicts_with_all = ["seed", "replay", "mutants"])]
     renew: Option<Vec<Bug>>,
-    /// With --seed or --replay: write the run to this file as a page for a browser. Event simulator
-    /// only.
+    /// With --seed or --replay: write the run to this file as an HTML page. Event simulator only.
     #[arg(long)]
     html: Option<PathBuf>,
     /// With --seed or --replay: write the run to this file for ShiViz. Event simulator only.
@@ -88,14 +87,14 @@ struct Flags {
     /// Limit every case to this many requests.
     #[arg(long, conflicts_with = "replay")]
     operations: Option<usize>,
-    /// Run variants of the cases in tests/cases instead of drawn cases. With --mutant, the case of
-    /// that bug is left out.
+    /// Run variants of the cases in tests/cases instead of generated cases. With --mutant, the case of that bug is left
+    /// out.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations"])]
     near: bool,
-    /// Draw cases in which the members change. Event simulator only.
+    /// Generate cases with membership changes. Event simulator only.
     #[arg(long, conflicts_with_all = ["replay", "mutants", "nodes", "operations", "near"])]
     members: bool,
-    /// Draw cases with several shards, between which slots move.
+    /// Generate cases with several shards, between which slots move.
     #[arg(long, conflicts_with_all = [
         "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
         "save", "html", "shiviz"])]
@@ -110,7 +109,7 @@ struct Flags {
     /// Continue with the other seeds after a failure.
     #[arg(long)]
     keep_going: bool,
-    /// Search exhaustively through what three real nodes can do, within small bounds.
+    /// Search exhaustively through the states of three real nodes, within small bounds.
     #[arg(long, conflicts_with_all = ["seed", "replay", "mutants"])]
     explore: bool,
     /// With --explore: use large bounds.
@@ -122,12 +121,13 @@ struct Flags {
     /// Plant this bug first; the run should fail. Needs the feature `mutants`.
     #[arg(long, value_parser = mutant)]
     mutant: Option<Bug>,
-    /// The same for a flaw: a planted bug that other tests are there to find.
+    /// Plant this flaw first: a bug that --mutants leaves to other tests. The run should fail. Needs the feature
+    /// `mutants`.
     #[arg(long, value_parser = flaw, conflicts_with_all = ["mutant", "mutants", "renew"])]
     flaw: Option<Flaw>,
 }
 
-/// A planted bug, or the name of one that earlier versions had.
+/// A planted bug named on the command line: an existing one, or the name of a retired one.
 #[derive(Clone, Debug)]
 enum Bug {
     Known(Mutant),
@@ -164,7 +164,7 @@ impl Flags {
         self.html.is_some() || self.shiviz.is_some()
     }
 
-    /// Where the cases of a batch come from. `regressions` are the cases for --near.
+    /// Returns where the cases of a batch come from. `regressions` are the cases for `--near`.
     fn source<'a>(&self, regressions: &'a [Case]) -> Source<'a> {
         let nodes = self.nodes.map(|nodes| nodes as usize);
         let size = Size { nodes, operations: self.operations };
@@ -236,7 +236,7 @@ fn main() -> ExitCode {
     match outcome {
         Ok(code) => ExitCode::from(code),
         Err(error) => {
-            // Or the reader of the output has closed the pipe.
+            // A broken pipe only means that the reader of the output has gone, so it is not reported.
             if error.kind() != io::ErrorKind::BrokenPipe {
                 eprintln!("sim: {error}");
             }
@@ -248,7 +248,7 @@ fn main() -> ExitCode {
 /// The heading of the part of the kill table that `sim/tests/sim/explore.rs` prints.
 const SEARCHED: &str = "Shown by the exhaustive search";
 
-/// The single case to run, if one was asked for, and the command that runs it again.
+/// Returns the single case to run, if the flags ask for one, and the command line that runs it again.
 fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
     if flags.wants_page() && flags.simulator == Simulator::Turmoil {
         return Err("--html and --shiviz need the event simulator: use --tier event".to_owned());
@@ -343,7 +343,7 @@ fn run_shards(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
     batch.run(out)
 }
 
-/// Runs a case and writes the pages that were asked for.
+/// Runs a case and writes the files that `--html` and `--shiviz` ask for.
 fn record(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> io::Result<Report> {
     let (report, recording) = run_recorded(case);
     let run = RecordedRun { case, report: &report, recording: &recording, command };
@@ -376,7 +376,7 @@ fn save(flags: &Flags, case: &Case, out: &mut impl Write) -> io::Result<()> {
 fn measure_mutants(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
     let (code, mut table) = measure(flags.simulator, flags.from, flags.jobs, out)?;
     if let Some(path) = &flags.table {
-        // The exhaustive search prints its own part of the table, so it is regressions.
+        // The exhaustive search prints its own section of the table, so keep that section from the existing file.
         let before = fs::read_to_string(path).unwrap_or_default();
         let searched = before.split("\n## ").find(|part| part.starts_with(SEARCHED));
         searched.into_iter().for_each(|part| table += &format!("\n## {}\n", part.trim_end()));

@@ -25,10 +25,10 @@ use crate::{
     runner::{Simulator, run_case},
 };
 
-/// How long to look for a failure.
+/// How long to search for a failure with each planted bug.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The head of `sim/KILLS.md`.
+/// The introduction of `sim/KILLS.md`.
 const HEAD: &str = "\
 # Planted bugs and what finds them
 
@@ -45,8 +45,7 @@ number is the first to become useless after a change of timing; `--renew` looks 
 
 ";
 
-/// Planted bugs of earlier versions that other ones made superfluous. Command lines may still name
-/// them.
+/// Names of retired planted bugs, which other planted bugs have made redundant. The command line still accepts them.
 const RETIRED: &str = "\
 absent_awaited accept_acked_early ack_skips_record ahead_refused answers_not_read \
 answers_overtake astray_mark_ignored batch_half_led batch_half_logged batch_half_taken \
@@ -76,8 +75,8 @@ wait_counts_unshown watch_first_only watch_forgets_drops accept_ignores_promised
 /// How a planted bug was found, if it was.
 struct Kill {
     mutant: Mutant,
-    /// How many seeds were run, each as a drawn case and as a variant. The last one failed, if one
-    /// did.
+    /// Number of seeds that were run, each as a generated case and as a variant of a regression case. If the bug was
+    /// found, the last seed found it.
     numbers: u64,
     seconds: f64,
     killed: Option<(CaseKind, Failure)>,
@@ -145,7 +144,7 @@ pub fn measure(
     Ok((if survivors.is_empty() { 0 } else { Kind::Harness.exit_code() }, table))
 }
 
-/// A summary of the table.
+/// Returns the summary line of the table.
 fn sum(all: &[Kill]) -> String {
     let by = |by| all.iter().filter(|kill| kill.by() == Some(by)).count();
     let (drawn, near) = (by(CaseKind::Drawn), by(CaseKind::Near));
@@ -159,7 +158,7 @@ fn sum(all: &[Kill]) -> String {
     )
 }
 
-/// The planted bugs that a table lacks, and its lines about unknown bugs.
+/// Returns the names of the planted bugs that `table` lacks, and the names in `table` that are not planted bugs.
 pub fn mismatches(table: &str) -> Vec<String> {
     let named = |line: &str| {
         let cell = line.strip_prefix("| ")?.split(" |").next()?;
@@ -172,7 +171,7 @@ pub fn mismatches(table: &str) -> Vec<String> {
     missing.map(str::to_owned).chain(unknown.cloned()).collect()
 }
 
-/// Whether earlier versions had a planted bug of that name.
+/// Returns whether `name` is the name of a retired planted bug.
 pub fn is_retired(name: &str) -> bool {
     RETIRED.split_whitespace().any(|retired| retired == name)
 }
@@ -184,7 +183,8 @@ fn columns() -> String {
 }
 
 impl Kill {
-    /// `others` are the regression cases of other bugs.
+    /// Plants `mutant` and runs seeds until one fails or the time is up, then runs the bug's own regression case.
+    /// `others` are the regression cases of the other bugs.
     fn of(mutant: Mutant, simulator: Simulator, from: u64, others: &[Case]) -> Self {
         plant(Some(mutant));
         let started = Instant::now();
@@ -236,7 +236,8 @@ impl Kill {
     }
 }
 
-/// Runs the regression case of a bug, with the bug planted.
+/// Runs the regression case of a bug, which must already be planted. Returns `None` if the case can't be read or does
+/// not fail.
 fn own_case(mutant: Mutant) -> Option<OwnCase> {
     let case =
         regressions::read(&regressions::folder().join(format!("{}.json", mutant.name()))).ok()?;

@@ -1,11 +1,11 @@
-//! Acknowledged writes last, as long as no node loses data.
+//! Checks that acknowledged writes are not lost, as long as no node loses data.
 //!
-//! The version of a new write is above all versions that its node has seen, and the highest version
-//! wins. So if a node acknowledged one write before it got another one for the same key, the first
-//! can't be the final value, and the node can't return it once the second is acknowledged. A key
-//! that was written and not deleted must exist. A value with an expiry may be gone once some clock
-//! shows that it has expired. A write of database 2 that a node has saved after a long absence counts as
-//! a deletion too. Databases with a flush are skipped.
+//! A new write gets a version above all versions that its node has seen, and the highest version wins. So if a node
+//! acknowledged one write before it received another one for the same key, the first can't be the final value, and the
+//! node can't return it once the second is acknowledged. A key that was written and not deleted must exist. A value
+//! with an expiry may be gone once some clock shows that it has expired. A write to database 2 also counts as a
+//! deletion if a node has dropped it after a long absence and saved it in an `unmerged` file. Databases that were
+//! flushed are skipped.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,10 +46,11 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// What is wrong with the final value of a key on a replica.
+/// Describes what is wrong with `held`, a replica's final record of a key, if anything is. `entries` are the requests
+/// on that key.
 fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option<String> {
     let deleted = entries.iter().any(|entry| matches!(entry.op, Op::Del { .. }));
-    // The version of an expired value remains for a while.
+    // An expired value leaves a record with its version for a while.
     let is_over = held.is_some_and(State::is_over);
     let held = held.filter(|_| !is_over);
     let until_us = if is_over { observed.now_us } else { observed.gone_until_us() };
@@ -59,7 +60,7 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
     };
     let written = entries.iter().find(|entry| entry.wrote());
     let nothing = |write: &&Entry| format!("holds nothing; {} was acknowledged", name(write));
-    // A tombstone that all replicas had may be removed, and so may an expired value.
+    // A tombstone may be removed once all replicas have it, and so may an expired value.
     let value = held.and_then(|held| held.value.as_ref());
     let goes = deleted || entries.iter().any(|entry| ended(entry));
     if held.is_none() && (!goes || written.is_none()) {
@@ -98,7 +99,7 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
     Some(format!("holds the outcome of {author}, but {later} came after it on the same node"))
 }
 
-/// What is wrong with the result of a read.
+/// Describes why the result of `read` is stale, if it is. `entries` are the requests on its key.
 fn stale(entries: &[&Entry], read: &Entry, observed: &Observed) -> Option<String> {
     let before: Vec<&&Entry> = entries
         .iter()
@@ -214,7 +215,8 @@ mod tests {
         assert!(seen(Outcome::Missing).is_some_and(|why| why.contains("found nothing")));
     }
 
-    /// Writes a value with an expiry, reads it later on the same node, and ends with `held`.
+    /// Writes a value with an expiry, and reads it on the same node at `at_us` with the outcome `then`. The final
+    /// replica is `held`. Returns the violation, if there is one.
     fn ended(at_us: u64, then: Outcome, held: Replica, extra: Option<Entry>) -> Option<String> {
         let set = samples::set_for(50, ("k", "v1"), 0, (10_000, Some(12_000)));
         let read = samples::get("k", 0, (at_us - 1000, at_us), then);

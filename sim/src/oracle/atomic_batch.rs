@@ -1,10 +1,9 @@
-//! Transactions on a pair of keys are atomic. [`super::serial`] judges those on any keys.
+//! Checks that transactions on a pair of keys are atomic. [`super::serial`] checks transactions on arbitrary keys.
 //!
-//! Two keys with a common prefix that ends with a brace are one object here. Clients write both at
-//! once, or only if neither exists; they read both at once, rename or copy one to the other, and
-//! run transactions on them. What they see must be linearizable.
-//! Values that were read from watched keys must still be there when the transaction takes effect.
-//! A request in doubt takes effect whole or not at all.
+//! Two keys that share a prefix ending in a brace, such as `{p}a` and `{p}b`, are modelled as one object. Clients write
+//! both at once, unconditionally or only if neither exists. They also read both at once, rename or copy one to the
+//! other, and run transactions on them. What the clients see must be linearizable. Values that were read from watched
+//! keys must be unchanged when the transaction takes effect. A request in doubt takes effect completely or not at all.
 
 use std::{
     borrow::Cow,
@@ -22,7 +21,7 @@ use data::check::{Budget, History, Model, Operation, Verdict, search::check as s
 
 const ORACLE: &str = "together";
 
-/// A longer search counts as undecided.
+/// Limit on the search for one pair of keys. A pair that exceeds it counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 
 /// Checks all pairs of keys. Returns how many were undecided.
@@ -51,7 +50,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     Ok(undecided)
 }
 
-/// The requests on each pair of keys, by the prefix of their names.
+/// Groups the requests of database 0 by pair of keys. Each pair is identified by the common prefix of its keys.
 fn by_opening<'h>(history: &'h [Cow<'h, Entry>]) -> BTreeMap<&'h str, Vec<&'h Entry>> {
     let mut pairs: BTreeMap<&str, Vec<&Entry>> = BTreeMap::new();
     let strong = || history.iter().map(AsRef::as_ref).filter(|entry: &&Entry| entry.db == 0);
@@ -60,7 +59,7 @@ fn by_opening<'h>(history: &'h [Cow<'h, Entry>]) -> BTreeMap<&'h str, Vec<&'h En
             pairs.entry(opening).or_default().push(entry);
         }
     }
-    // Some keys with such names have no partner.
+    // Some keys have such a prefix but are not part of a pair.
     pairs.retain(|_, entries| entries.iter().any(|entry| entry.op.keys().len() > 1));
     for entry in strong().filter(|entry| entry.op == Op::FlushDb) {
         pairs.values_mut().for_each(|entries| entries.push(entry));
@@ -68,16 +67,16 @@ fn by_opening<'h>(history: &'h [Cow<'h, Entry>]) -> BTreeMap<&'h str, Vec<&'h En
     pairs
 }
 
-/// The common prefix of the keys of a pair, with its braces: `{p}a` and `{}p}a` belong to different
-/// pairs.
+/// Returns the common prefix of the pair that `key` belongs to, including the braces: `{p}a` and `{}p}a` belong to
+/// different pairs.
 fn opening(key: &str) -> Option<&str> {
-    // With an empty hash tag the pair is in several slots.
+    // With an empty hash tag, the keys of the pair are in different slots.
     let name = key.strip_prefix("{}").or_else(|| key.strip_prefix('{'))?;
     let (_, own) = name.split_once('}')?;
     key.strip_suffix(own)
 }
 
-/// The index of a key in its pair.
+/// Returns the index of a key in its pair, 0 or 1.
 fn place(key: &str) -> usize {
     usize::from(key.ends_with('b'))
 }
@@ -99,7 +98,7 @@ fn operations(entries: &[&Entry]) -> Vec<Operation<Two>> {
     operations
 }
 
-/// Adds what an entry did.
+/// Appends the model operations for `entry` to `operations`.
 fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
     let certain = !matches!(entry.outcome, Outcome::InDoubt | Outcome::Unknown);
     let end = entry.end_us.filter(|_| certain);
@@ -108,7 +107,7 @@ fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
     let client = (entry.op.keys().len() == 2).then_some(entry.client);
     let mut add = |op, outcome: Option<Saw>| {
         let outcome = outcome.filter(|_| end.is_some());
-        // Two single reads of a failed transaction are independent.
+        // The two single-key reads of an aborted transaction are independent of each other.
         let whole = !matches!(&op, Did::Run(steps) if steps.len() == 1);
         let client = client.filter(|_| whole);
         operations.push(Operation { start, end, op, outcome, client });
@@ -159,7 +158,8 @@ fn push(entry: &Entry, operations: &mut Vec<Operation<Two>>) {
     }
 }
 
-/// COPY, RENAME or RENAMENX, and its result.
+/// Converts a COPY, RENAME or RENAMENX and its outcome to the model's operation and reply. Returns `None` for other
+/// requests.
 fn moved(op: &Op, outcome: &Outcome) -> Option<(Did, Saw)> {
     let was = match outcome {
         Outcome::Count(count) => Saw::Was(*count == 1),
@@ -173,7 +173,7 @@ fn moved(op: &Op, outcome: &Outcome) -> Option<(Did, Saw)> {
     })
 }
 
-/// Adds what a transaction did or may have done.
+/// Calls `add` with the operations that a transaction performed or may have performed.
 fn transact(
     entry: &Entry,
     (watched, parts): (bool, &[Part]),
@@ -200,9 +200,9 @@ fn transact(
     }
 }
 
-/// Removes uncertain writes of values that nobody has seen: they explain nothing, and the search
-/// has less to try. If a deletion or a condition shows that there was some value, they stay and get
-/// the same name.
+/// Removes writes with an unknown outcome whose values nobody has read: they explain nothing, and the search has less
+/// to try without them. If a DEL or MSETNX could reveal that some value existed, these writes are kept instead, and all
+/// get the value `Text::UNSEEN`.
 fn forget_unseen(operations: &mut Vec<Operation<Two>>) {
     let seen = operations.iter().flat_map(|operation| match &operation.outcome {
         Some(Saw::Both(held)) => &held[..],
@@ -230,26 +230,26 @@ fn forget_unseen(operations: &mut Vec<Operation<Two>>) {
     }
 }
 
-/// A pair of keys.
+/// The sequential model of a pair of keys.
 #[derive(Clone, Copy, Debug)]
 struct Two;
 
-/// A change of the pair or a read.
+/// An operation on the pair. Each `usize` is the index of a key in the pair.
 #[derive(Clone, Debug, PartialEq)]
 enum Did {
     Clear(usize),
     ClearBoth,
-    /// Copies one value to the other key, if that has none.
+    /// COPY: copies the value of this key to the other key, unless the other key exists.
     Copy(usize),
-    /// Moves one value to the other key.
+    /// RENAME: moves the value of this key to the other key.
     Move(usize),
-    /// The same, if the other key has no value.
+    /// RENAMENX: moves the value of this key to the other key, unless the other key exists.
     MoveFree(usize),
     Read,
     Run(Vec<Step>),
     Set(usize, Text),
     SetBoth(Text),
-    /// Sets both if neither has a value.
+    /// MSETNX: sets both keys if neither exists.
     SetFree(Text),
 }
 
@@ -273,7 +273,7 @@ impl Step {
         }
     }
 
-    /// Executes it and returns its reply.
+    /// Executes the command on the values in `held` and returns its reply.
     fn take(self, held: &mut [Option<Text>; 2]) -> Option<Text> {
         match self {
             Self::Add(place, by) => {
@@ -291,15 +291,15 @@ impl Step {
     }
 }
 
-/// The reply.
+/// The reply to an operation on the pair.
 #[derive(Clone, Debug, PartialEq)]
 enum Saw {
     Both([Option<Text>; 2]),
     Done,
     Moved(bool),
-    /// The reply to each command.
+    /// The reply to each command of a transaction.
     Told(Vec<Option<Text>>),
-    /// Whether anything was done.
+    /// Whether a conditional command took effect.
     Was(bool),
 }
 

@@ -1,13 +1,13 @@
-//! Claims of a node about itself, checked after each of its turns:
+//! Checks what a node claims about itself, after each of its turns:
 //!
-//! - A node reports its data directory as new only if it has never voted with it.
-//! - What a peer has acknowledged, it has applied in the current session.
-//! - After a member has recovered, so many others know that its earlier incarnations are over that
-//!   every majority includes one. It recovers databases 1 and 2 from sync passes that began when
-//!   the sender voted.
+//! - A node reports its data directory as new only if it has never voted with that directory.
+//! - A peer has applied, in the current session, everything that it has acknowledged.
+//! - After a member has recovered, enough other members know that its earlier incarnations have ended, so that every
+//!   majority includes one of them. The member recovers databases 1 and 2 only from repair passes that began while the
+//!   sender was voting.
 //! - KEYS lists only what is in the log.
 //! - A node always reads the first bytes of a connection.
-//! - Rules that the node itself states with [`base::probe::claims::must`] hold.
+//! - The rules that the node's code states with [`base::probe::claims::must`] hold.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,8 +20,8 @@ const ORACLE: &str = "audit";
 #[derive(Debug, Default)]
 pub struct DirectoryIds(BTreeSet<(usize, u64)>);
 
-/// Whether a peer voted when it began a sync pass to a node: for the current pass, and for the last
-/// complete one.
+/// Records, for each `(node, peer)`, whether the peer was voting when it began a repair pass to the node. `begun` is
+/// about the latest pass, and `whole` about the last complete one.
 #[derive(Debug, Default)]
 pub struct RepairPasses {
     begun: BTreeMap<(usize, u16), bool>,
@@ -38,24 +38,24 @@ pub struct Session {
 }
 
 impl RepairPasses {
-    /// The node has ended. What it got counts for that incarnation only.
+    /// Forgets the passes to a node that has stopped. They count only for the incarnation that received them.
     pub fn forget(&mut self, node: usize) {
         self.begun.retain(|(other, _), _| *other != node);
         self.whole.retain(|(other, _), _| *other != node);
     }
 
-    /// A peer begins a sync pass to a node.
+    /// Records that `peer` begins a repair pass to `node`. `votes` is whether the peer is voting.
     pub fn on_begun(&mut self, node: usize, peer: u16, votes: bool) {
         self.begun.insert((node, peer), votes);
     }
 
-    /// The pass is complete.
+    /// Records that the repair pass from `peer` to `node` is complete.
     pub fn on_full_pass(&mut self, node: usize, peer: u16) {
         let votes = self.begun.get(&(node, peer)).copied().unwrap_or_default();
         self.whole.insert((node, peer), votes);
     }
 
-    /// Checks that a node recovered from a peer that voted when the pass began.
+    /// Checks that `peer`, from which `node` has recovered, was voting when its last complete pass began.
     pub fn judge(&self, node: usize, peer: u16) -> Result<(), Failure> {
         if self.whole.get(&(node, peer)).is_some_and(|votes| *votes) {
             return Ok(());
@@ -81,12 +81,13 @@ impl DirectoryIds {
     }
 }
 
-/// A rule that a node has broken, if there is one.
+/// Fails if the node has broken a rule. `broken` is the text of that rule.
 pub fn check_rules(node: usize, broken: Option<&'static str>) -> Result<(), Failure> {
     broken.map_or(Ok(()), |rule| violation(node, &format!("breaks a rule: {rule}")))
 }
 
-/// Checks that a version which a client is told of is in the log.
+/// Checks that a version which was shown to a client is in the log. `is_under_way` is true if the version is still on
+/// its way to the log.
 pub fn check_shown_to_client(
     node: usize,
     claim: &Claim,
@@ -99,8 +100,8 @@ pub fn check_shown_to_client(
     Err(Failure::of_key(ORACLE, claim.db, &claim.key, detail))
 }
 
-/// Checks a recovery: `know` of the others know that the earlier incarnations of the member are
-/// over, or can't be asked because they are down or have lost data.
+/// Checks that at least `needed` other members know of a node's recovery. `know` counts those that know that the node's
+/// earlier incarnations have ended, or that can't be asked because they are down or have lost data.
 pub fn check_recovery(node: usize, know: usize, needed: usize) -> Result<(), Failure> {
     if know >= needed {
         return Ok(());
@@ -110,8 +111,8 @@ pub fn check_recovery(node: usize, know: usize, needed: usize) -> Result<(), Fai
     violation(node, &detail)
 }
 
-/// Checks that a member has applied what `node` counts as acknowledged. It knows of no session, and has
-/// generation 0, after it has started again or found that it has lost data.
+/// Checks that member `by` has applied the stream up to `sent`, the position that `node` counts as acknowledged. A
+/// member with generation 0 passes: it has no session, because it has restarted or has found that it lost data.
 pub fn check_acknowledged(
     (node, sent): (usize, Session),
     (by, applied): (usize, Session),

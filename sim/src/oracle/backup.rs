@@ -1,8 +1,7 @@
-//! A backup of the running cluster has every write that was acknowledged before it began.
+//! Checks that a backup of the running cluster contains every write that was acknowledged before the backup began.
 //!
-//! Its data is checked like a replica that alone was left when the backup ended, by the oracles of
-//! databases 0 to 2. Keys with an expiry are skipped: they may still be there, though readers no
-//! longer see them.
+//! The oracles of databases 0 to 2 check the backup's data as if it were the only replica left when the backup ended.
+//! Keys with an expiry are skipped, because the backup may contain them after readers have stopped seeing them.
 
 use std::collections::BTreeSet;
 
@@ -33,7 +32,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     Ok(undecided)
 }
 
-/// The evidence until `backup` ended, with its data as the only replica.
+/// Returns the evidence up to the end of `backup`, with the backup's data, `replica`, as the only replica.
 fn as_left(observed: &Observed, backup: &Entry, replica: &Replica) -> Observed {
     let Op::Backup { databases } = &backup.op else { return Observed::default() };
     let end_us = backup.end_us.unwrap_or(u64::MAX);
@@ -55,7 +54,8 @@ fn as_left(observed: &Observed, backup: &Entry, replica: &Replica) -> Observed {
             false => Some(Entry { end_us: None, outcome: Outcome::Unknown, ..entry.clone() }),
         }
     });
-    // Such a write may be lost to the cluster already, and be replaced before its node can save it.
+    // Treat every write to a node that missed a removal of tombstones as unmerged. Such a write may already be lost to
+    // the cluster, and be overwritten before its node can save it to a file.
     let apart = history.iter().filter(|entry| observed.left_out.contains(&entry.node));
     let given_up =
         apart.filter_map(|entry| Some(((entry.db, entry.key()?.into()), entry.value()?.into())));
@@ -76,7 +76,8 @@ fn as_left(observed: &Observed, backup: &Entry, replica: &Replica) -> Observed {
     }
 }
 
-/// Keys with an expiry, and keys that are used in one request with them.
+/// Returns the keys that are not checked: those with an expiry and, transitively, those that share a request with one
+/// of them.
 fn left_out<'o>(history: &[&'o Entry], replica: &'o Replica) -> BTreeSet<(u8, &'o [u8])> {
     let ends = replica.records.iter().filter(|(_, state)| state.expires_at_ms.is_some());
     let mut keys: BTreeSet<(u8, &[u8])> = ends.map(|((db, key), _)| (*db, &key[..])).collect();
@@ -100,7 +101,8 @@ mod tests {
     use super::*;
     use crate::oracle::{Taken, samples};
 
-    /// Checks a backup of database 2 that ran from 50 to 60.
+    /// Checks a backup of database 2 that ran from time 50 to 60 and contains `replica`. Returns the violation, if
+    /// there is one.
     fn wrong(mut history: Vec<Entry>, replica: Replica) -> Option<String> {
         let (op, outcome) = (Op::Backup { databases: vec![2] }, Outcome::Done);
         let (start_us, end_us) = (50, Some(60));

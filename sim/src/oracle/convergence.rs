@@ -1,4 +1,4 @@
-//! Once no faults or writes occur any more, all replicas become identical.
+//! Checks that all replicas become identical once faults and writes have ended.
 
 use std::fmt::Write as _;
 
@@ -9,7 +9,7 @@ use super::{DbKey, Failure, Kind, Replica, State, brief};
 /// The databases that converge without a leader.
 pub const LEADERLESS: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
 
-/// The first difference between replicas in these databases.
+/// Returns the first difference between the replicas in the databases `dbs`, as a failure.
 pub fn difference(replicas: &[(usize, Replica)], dbs: &[Db]) -> Option<Failure> {
     let ((_, first), others) = replicas.split_first()?;
     let same = |other: &Replica| {
@@ -54,9 +54,9 @@ pub fn difference(replicas: &[(usize, Replica)], dbs: &[Db]) -> Option<Failure> 
     Some(failure)
 }
 
-/// Leaves out what remains of a value that expired while the clocks were ahead, if no replica has anything else of its
-/// key. A node that had not removed it when they were set back must wait for that time again. Returns whether there was
-/// any.
+/// Removes from `replicas` the tombstones of values that expired while the clocks were ahead, if no replica has a
+/// different record for the key. A node that still had such a tombstone when the clocks were set back must wait for the
+/// expiry time again before it removes it. Returns whether there were any.
 pub fn leave_out_early_remains(replicas: &mut [(usize, Replica)], wall_ms: u64) -> bool {
     let is_early = |state: &State| state.is_over() && state.expires_at_ms > Some(wall_ms);
     let of = |key| replicas.iter().filter_map(move |(_, replica)| replica.records.get(key));
@@ -72,7 +72,7 @@ pub fn leave_out_early_remains(replicas: &mut [(usize, Replica)], wall_ms: u64) 
     !early.is_empty()
 }
 
-/// The records of these databases.
+/// Returns the replica's records in the databases `dbs`.
 fn held<'a>(
     replica: &'a Replica,
     dbs: &'a [Db],

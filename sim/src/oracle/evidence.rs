@@ -17,31 +17,31 @@ use base::record::Record;
 /// The evidence of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Observed {
-    /// No node ever lost durable data, so no acknowledged write may be lost.
+    /// Whether no node ever lost durable data. If so, no acknowledged write may be lost.
     pub no_data_lost: bool,
-    /// All replicas became identical, so their data is final.
+    /// Whether all replicas became identical, so that their data is final.
     pub settled: bool,
-    /// All requests, in order of sending.
+    /// All requests, in the order in which they were sent.
     pub history: Vec<Entry>,
     /// Backups of the running cluster.
     pub backups: Vec<Taken>,
-    /// The data of each node that was up in the end.
+    /// The number and data of each node that was up at the end of the run.
     pub replicas: Vec<(usize, Replica)>,
-    /// The nodes that voted in the end.
+    /// The nodes that were voting at the end of the run.
     pub voting: Vec<usize>,
-    /// Then `quorum` is that of the last map.
+    /// Whether the case has membership changes. If so, `quorum` refers to the last configuration.
     pub members_change: bool,
     /// The members that were removed as dead.
     pub dropped: Vec<usize>,
-    /// Keys and values of the writes that a node has given up after a long absence.
+    /// The key and value of each write that a node dropped after a long absence and saved in an `unmerged` file.
     pub unmerged: BTreeSet<(DbKey, Vec<u8>)>,
-    /// The nodes without which the others have removed tombstones.
+    /// The nodes that were away while the others removed tombstones.
     pub left_out: BTreeSet<usize>,
     /// The size of a majority.
     pub quorum: usize,
     /// What databases 0 and 1 may have lost.
     pub lost: DisasterLoss,
-    /// Nodes that got SIGTERM. None if requests to other nodes may fail for another reason.
+    /// The graceful stops (SIGTERM) of nodes. `None` if requests to other nodes may also fail for another reason.
     pub stops: Option<Stops>,
     /// The largest difference between clocks, even if they are read at different times.
     pub skew_us: u64,
@@ -49,45 +49,45 @@ pub struct Observed {
     pub clocks_set_back: Vec<usize>,
     /// When the run ended.
     pub now_us: u64,
-    /// The least time for which a node keeps an expired record.
+    /// The minimum time for which a node keeps an expired record.
     pub grace_us: u64,
-    /// The keys that a node had during a whole SCAN, KEYS or DBSIZE, by the last entry of that.
+    /// The keys that a node had throughout a SCAN iteration, KEYS or DBSIZE, by the history index of its last request.
     /// Event simulator only.
     pub held: BTreeMap<usize, Held>,
 }
 
-/// What databases 0 and 1 may have lost in a disaster recovery start, which continues with whatever
-/// some disk has. That can be a write that was acknowledged shortly before the first disk lost
-/// data, or between that and the start, and a deletion that only lost disks knew of.
+/// Tracks which writes databases 0 and 1 may have lost in a disaster recovery start, which continues with whatever some
+/// disk still has. It can lose a write that was acknowledged shortly before the first disk lost data, or between then
+/// and the start. It can also lose a deletion that only the lost disks had recorded.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DisasterLoss {
     /// When the first disk lost data.
     first_us: Option<u64>,
-    /// When the last disaster recovery start was.
+    /// The time of the last disaster recovery start.
     cold_us: Option<u64>,
 }
 
 impl DisasterLoss {
-    /// The longest time between an acknowledgement and the sync.
+    /// The longest time between the acknowledgement of a write and its sync to disk.
     const TAIL_US: u64 = 1_100_000;
 
-    /// A disk may have lost what was written shortly before this time, or later.
+    /// Records that a disk may have lost what was written shortly before `since_us`, or later.
     pub fn on_loss(&mut self, since_us: u64) {
         let first_us = self.first_us.get_or_insert(since_us);
         *first_us = since_us.min(*first_us);
     }
 
-    /// The cluster has made a disaster recovery start.
+    /// Records that the cluster has made a disaster recovery start.
     pub const fn on_disaster_start(&mut self, now_us: u64) {
         self.cold_us = Some(now_us);
     }
 
-    /// When the last disaster recovery start was.
+    /// Returns the time of the last disaster recovery start.
     pub const fn last_start_us(&self) -> Option<u64> {
         self.cold_us
     }
 
-    /// Whether a write to the key may be lost.
+    /// Returns whether any write among `entries` may have been lost.
     pub(super) fn concerns(&self, entries: &[&Entry]) -> bool {
         let Some(cold_us) = self.cold_us else { return false };
         let from_us =
@@ -121,13 +121,12 @@ pub struct State {
 }
 
 impl State {
-    /// Whether it is the rest of an expired value.
+    /// Returns whether the record is the tombstone of an expired value.
     pub(super) const fn is_over(&self) -> bool {
         self.value.is_none() && self.expires_at_ms.is_some()
     }
 
-    /// Whether it is the same record. One replica may already have removed the value after its
-    /// expiry.
+    /// Returns whether both are the same record. They still are if one replica has already dropped the expired value.
     pub(super) fn is_same(&self, other: &Self) -> bool {
         let same = (self.version, self.expires_at_ms) == (other.version, other.expires_at_ms);
         same && (self.value == other.value || self.is_over() || other.is_over())
@@ -135,13 +134,15 @@ impl State {
 }
 
 impl Observed {
-    /// Whether a node has given up this write of database 2. In database 1 that excuses nothing.
+    /// Returns whether `entry` is a write to database 2 that a node dropped after a long absence. In database 1 such a
+    /// drop never excuses a lost write.
     pub(super) fn is_unmerged(&self, entry: &Entry) -> bool {
         let written = entry.key().zip(entry.value()).filter(|_| entry.db == 2);
         written.is_some_and(|(key, value)| self.unmerged.contains(&((2, key.into()), value.into())))
     }
 
-    /// The evidence without what members that were removed as dead answered from their own copy.
+    /// Returns the evidence with the outcome set to unknown for each request that a member answered from its local data
+    /// alone, if that member was removed as dead.
     pub(super) fn without_dropped(&self) -> Cow<'_, Self> {
         let mut rest = Cow::Borrowed(self);
         for (index, entry) in self.history.iter().enumerate() {
@@ -154,14 +155,16 @@ impl Observed {
         rest
     }
 
-    /// An expired record may be removed if some clock showed its expiry before this time.
+    /// Returns the cutoff for expired records: one may have been removed if some clock showed it as expired before this
+    /// time.
     pub(super) const fn gone_until_us(&self) -> u64 {
-        // A clock that jumps skips a part of that time.
+        // A clock that jumps forward skips part of the grace period.
         self.now_us.saturating_sub(self.grace_us.saturating_sub(self.skew_us))
     }
 }
 
-/// What a node has of a database as clients see it: of database 0 the table of the log, not an old one.
+/// Returns a node's records of a database, as clients see them. For database 0 they come from the table that the Raft
+/// log maintains, not from a table left by a release before Raft.
 pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
     let first = |(db, record)| (db == StrongDb::FIRST).then_some(record);
     let strong = (db == Db::STRONG).then(|| store.strong.records().filter_map(first));
@@ -171,7 +174,7 @@ pub fn records(store: &Store, db: Db) -> impl Iterator<Item = Record<'_>> {
         .chain((db != Db::STRONG).then(|| store.records(db)).into_iter().flatten())
 }
 
-/// It changes with these records.
+/// Returns a value that changes whenever the result of `records` changes.
 pub fn digest(store: &Store, db: Db) -> u128 {
     if db == Db::STRONG {
         store.strong.version().to_bits()
@@ -201,29 +204,29 @@ impl Replica {
 /// A finished backup.
 #[derive(Clone, Debug)]
 pub struct Taken {
-    /// Its entry in the history.
+    /// The index of the backup's entry in the history.
     pub entry: usize,
     pub replica: Replica,
 }
 
-/// Nodes that got SIGTERM while nothing else went wrong.
+/// The nodes that were stopped with SIGTERM in a run without other faults.
 #[derive(Clone, Debug, Default)]
 pub struct Stops {
     pub away: Vec<Away>,
-    /// The number of clients in the workload. The others only check the end of the run.
+    /// The number of clients in the workload. Any further clients only make the checks at the end of the run.
     pub clients: usize,
     /// How long a client waits for a reply.
     pub patience_us: u64,
 }
 
-/// The time in which a node could not serve.
+/// A period in which a node could not serve requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Away {
     pub node: usize,
     pub from_us: u64,
-    /// None if it never came back.
+    /// When the node was back, or `None` if it never came back.
     pub until_us: Option<u64>,
 }
 
-/// The keys that a node had during a whole iteration, and whether each was written meanwhile.
+/// The keys that a node had throughout an iteration, and for each one whether it was written during the iteration.
 pub type Held = BTreeMap<Vec<u8>, bool>;

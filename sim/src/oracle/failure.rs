@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A violation.
+/// A violation that an oracle or a simulator has found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     pub kind: Kind,
@@ -30,24 +30,24 @@ impl Failure {
         Self { kind, oracle, key: None, detail: detail.to_owned() }
     }
 
-    /// A violation of safety for one key.
+    /// Returns a safety violation that concerns one key.
     pub fn of_key(oracle: &'static str, db: u8, key: &[u8], detail: String) -> Self {
         let key = format!("{} in database {db}", String::from_utf8_lossy(key));
         Self { kind: Kind::Safety, oracle, key: Some(key), detail }
     }
 
-    /// Whether both have the same oracle and key.
+    /// Returns whether both failures have the same kind, oracle and key.
     pub fn is_like(&self, other: &Self) -> bool {
         self.kind == other.kind && self.oracle == other.oracle && self.key == other.key
     }
 
-    /// The database and key.
+    /// Returns the database and key that the failure concerns, if any.
     pub fn db_key(&self) -> Option<(u8, String)> {
         let (key, db) = self.key.as_ref()?.rsplit_once(" in database ")?;
         Some((db.parse().ok()?, key.to_owned()))
     }
 
-    /// Adds the time that was waited.
+    /// Appends to the detail how long the simulator waited.
     pub fn after(mut self, waited_ms: u64) -> Self {
         self.detail = format!("{} (waited {waited_ms} ms)", self.detail);
         self

@@ -1,8 +1,7 @@
-//! A value that was acknowledged before a FLUSHDB on the same node never comes back.
+//! Checks that a value which was acknowledged before a FLUSHDB on the same node never comes back.
 //!
-//! The version of a flush is above all that its node has assigned or seen. So once it is
-//! acknowledged, readers on that node no longer see earlier values, and in the end no replica has
-//! them.
+//! A flush gets a version above all versions that its node has assigned or seen. So once the flush is acknowledged,
+//! readers on that node don't see earlier values, and at the end of the run no replica has them.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +13,7 @@ use crate::{
 
 const ORACLE: &str = "flushed";
 
-/// Checks all flushes, if no node lost durable data.
+/// Checks all flushes. Valid only if no node lost durable data.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let parts = apart(&observed.history);
     let history = || parts.iter().map(AsRef::<Entry>::as_ref);
@@ -40,7 +39,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
             let values = held.filter_map(|(_, state)| state.value.as_deref());
             holders.extend(values.filter_map(|v| Some((node, v, dead.get(v)?))).next());
         }
-        // In the strong database a member without a leader may lack a flush. A majority may not.
+        // In the strong database a member without a leader may have missed the flush, but a majority must not have.
         let some = if flush.db == 0 { observed.quorum.max(1) } else { 1 };
         if let Some((node, value, key)) = holders.first().filter(|_| holders.len() >= some) {
             let value = brief(Some(value));
@@ -61,7 +60,8 @@ mod tests {
         told_of(None, read, vec![(0, replica)])
     }
 
-    /// With a `quorum` it is the strong database, otherwise the eventual one.
+    /// Runs the oracle on a history with a flush and returns the violation, if there is one. Uses database 0 if
+    /// `quorum` is given, and database 2 otherwise.
     fn told_of(
         quorum: Option<usize>,
         read: Option<&str>,

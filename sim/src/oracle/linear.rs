@@ -1,13 +1,13 @@
-//! Databases 0 and 1 are linearizable, key by key (docs/protocol.md#invariants, I15), and what
-//! majorities of replicas have in the end is a value that a read may return (I16). In database 1
-//! concurrent DELs of a key may all report that they deleted it.
+//! Checks that databases 0 and 1 are linearizable, key by key (docs/protocol.md#invariants, I15), and that the final
+//! value on each majority of the replicas is one that a read may return (I16). In database 1 concurrent DELs of a key
+//! may all report that they deleted it.
 //!
-//! In database 0 a value expires at one moment, when the clock of a leader says so. In database 1
-//! each reader uses the clock of its node: as soon as any clock may show that the value has
-//! expired, some readers may find it and others not.
+//! In database 0 a value expires at a single moment, determined by a leader's clock. In database 1 each reader uses the
+//! clock of its node: as soon as any clock may show that the value has expired, some readers may find it and others
+//! not.
 //!
-//! A write in doubt, or without a reply, may take effect once at any later time, or never. A
-//! refused write is left out, so its value counts as written by nobody.
+//! A write in doubt, or without a reply, may take effect once at any later time, or never. A refused write is left out,
+//! so its value counts as written by nobody.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +27,7 @@ use terms::{by_own_clock, end_of_term};
 const ORACLE: &str = "linear";
 const ORACLE_HELD: &str = "chosen";
 
-/// A longer search counts as undecided.
+/// Limit on the search for one key. A key that exceeds it counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 
 /// Checks all keys. Returns how many were undecided.
@@ -36,7 +36,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     let history = in_order(&observed.history);
     let history: Vec<&Entry> = history.iter().map(AsRef::as_ref).collect();
     let flushed = history.iter().any(|entry| entry.db == 1 && entry.op == Op::FlushDb);
-    // Which writes survive a flush depends on their versions.
+    // Skip database 1 if it was flushed, because which writes survive a flush depends on their versions.
     let quorum = (!flushed).then_some(1);
     let several = |entry: &&Entry| {
         matches!(
@@ -56,7 +56,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         let operations = operations(key, &entries, observed.skew_us);
         let final_reads =
             if observed.settled { final_reads(observed, (db, key), &operations) } else { vec![] };
-        // If the final value fits into an order, the history has one too.
+        // Shortcut: if the history is linearizable with the final read, it is also linearizable without it.
         if let [read] = &final_reads[..]
             && verdict(operations.iter().chain([read]).cloned().collect()) == Verdict::Linearizable
         {
@@ -80,7 +80,8 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     Ok(undecided)
 }
 
-/// Reads that return the newest record of each majority of the voting replicas.
+/// Returns synthetic reads at the end of the run, one for each value that is the newest on some majority of the voting
+/// replicas.
 fn final_reads(
     observed: &Observed,
     (db, key): (u8, &str),
@@ -97,7 +98,7 @@ fn final_reads(
         let states = held.iter().enumerate().filter(|(index, _)| members & 1 << index != 0);
         let state = states.filter_map(|(_, state)| *state).max_by_key(|state| state.version);
         if db == 0 && state.is_some_and(|state| state.expires_at_ms.is_some()) {
-            // A read may find it or not.
+            // The value has an expiry, so a read may or may not find it.
             continue;
         }
         let value = state.and_then(|state| state.value.as_deref()).map(Text::of);
@@ -105,7 +106,7 @@ fn final_reads(
     }
     let at = operations.iter().filter_map(|operation| operation.end.max(Some(operation.start)));
     let at = at.max().unwrap_or(0) + 1;
-    // As if a client had read it.
+    // Model each final value as if a client had read it.
     let read = |(found, is_over): (Option<Text>, bool)| {
         let outcome = Some(StringsOutcome::Found(found));
         let op = match found {
@@ -119,7 +120,7 @@ fn final_reads(
     newest.into_iter().map(read).collect()
 }
 
-/// Checks that the final value of a majority can be read after everything else.
+/// Checks that `read`, which returns the final value of a majority, can follow all other operations.
 fn check_final_value(
     (db, key): (u8, &str),
     operations: &[Operation<Strings>],
@@ -132,7 +133,7 @@ fn check_final_value(
     Err(Failure::of_key(ORACLE_HELD, db, key.as_bytes(), detail))
 }
 
-/// Where the longest possible order ends. The requests are printed elsewhere.
+/// Describes where the longest valid order of the operations ends. The requests themselves are printed elsewhere.
 fn describe_violation(operations: &[Operation<Strings>], violation: &Violation) -> String {
     let count = operations.len();
     let stuck = violation.operations.first().and_then(|index| operations.get(*index));
@@ -150,7 +151,7 @@ fn verdict(mut operations: Vec<Operation<Strings>>) -> Verdict {
     search(&history, &BUDGET)
 }
 
-/// The requests in a database, by key, in the order of the history. A flush concerns every key.
+/// Groups the requests of a database by key, in the order of the history. A flush is listed under every key.
 fn by_key<'h>(db: u8, history: &[&'h Entry]) -> BTreeMap<(u8, &'h str), Vec<&'h Entry>> {
     let mut keys: BTreeMap<(u8, &str), Vec<&Entry>> = BTreeMap::new();
     let mut flushes = Vec::new();
@@ -174,14 +175,14 @@ fn operations(key: &str, entries: &[&Entry], skew_us: u64) -> Vec<Operation<Stri
     for (entry, term) in entries.iter().zip(&terms) {
         operations.extend(operation(key, entry, *term, ends));
     }
-    // In the quorum database a value does not expire for all readers at once.
+    // Only database 0 gets an expiry operation: in database 1 a value does not expire for all readers at once.
     let strong = entries.iter().zip(terms).filter(|(entry, _)| entry.db == 0);
     operations.extend(strong.filter_map(|(entry, term)| end_of_term(entry, term?, skew_us)));
     operations
 }
 
-/// What an entry did to a key or may have done. `ends` says whether some value of the key has an
-/// expiry.
+/// Returns the model operation that `entry` performed, or may have performed, on `key`. `term` is the expiry that the
+/// entry sets, and `ends` is whether any value of the key has an expiry.
 pub(super) fn operation(
     key: &str,
     entry: &Entry,
@@ -196,13 +197,13 @@ pub(super) fn operation(
             let span = (entry.start_us, entry.end_us.unwrap_or(u64::MAX));
             StringsOp::Left { told: *told, span }
         }
-        // A watched key had changed, so it only read.
+        // A watched key had changed, so the transaction only read.
         (Op::Swap { .. }, Outcome::Found(_)) => StringsOp::Read,
         (other, _) => op_of(other, term)?,
     };
     let (start, end) = (entry.start_us, entry.end_us);
-    // Whether it deleted this key is uncertain. A value that had expired for this client may still
-    // exist for others.
+    // A multi-key DEL in database 1 may or may not have deleted this key, unless it counted all of its keys: a value
+    // that had expired for this client may still exist for others.
     let may = matches!(entry.op, Op::MDel { .. }) && entry.db == 1 && ends;
     let end = end.filter(|_| !may || entry.outcome == Outcome::Count(entry.op.keys().len() as i64));
     let outcome = match &entry.outcome {
@@ -211,7 +212,7 @@ pub(super) fn operation(
             let pending = Operation { start, end: None, op, outcome: None, client: None };
             return (!entry.op.is_read()).then_some(pending);
         }
-        // It writes a tombstone in any case.
+        // In database 1 such a DEL writes a tombstone in any case, so its count is not checked.
         Outcome::Count(1..) if entry.db == 1 && op == StringsOp::Delete => None,
         Outcome::Count(count) => count_of(&entry.op, *count),
         Outcome::Done => was(&entry.op, true),
@@ -230,7 +231,7 @@ pub(super) fn operation(
     Some(Operation { start, end, op, outcome, client })
 }
 
-/// What a count says about one of the keys.
+/// Returns what the integer reply `count` implies for a single key of `op`.
 fn count_of(op: &Op, count: i64) -> Option<StringsOutcome> {
     let keys = op.keys().len() as i64;
     match op {
@@ -316,7 +317,7 @@ fn op_of(op: &Op, term: Option<Term>) -> Option<StringsOp> {
     })
 }
 
-/// Gives one name to all uncertain writes whose values nobody has seen or compared with. That
+/// Gives the same value to all writes with an unknown outcome whose values nobody has read or compared with. That
 /// leaves the search less to try.
 fn merge_unseen(operations: &mut [Operation<Strings>]) {
     if operations.iter().any(|operation| matches!(operation.op, StringsOp::Append(_))) {
@@ -342,8 +343,8 @@ fn merge_unseen(operations: &mut [Operation<Strings>]) {
         }
         _ => None,
     };
-    // Their expiries are merged too, unless another request depends on them: all may expire with
-    // the first.
+    // Merge their expiries too, unless an `Expire` operation refers to an expiry by name. Each of the values may then
+    // expire from the earliest of their expiry times on.
     let named = |operation: &Operation<Strings>| matches!(operation.op, StringsOp::Expire(_));
     let terms = || operations.iter().filter_map(unseen).flatten();
     let first = terms().map(|term| term.over_from).min();

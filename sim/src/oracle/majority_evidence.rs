@@ -1,11 +1,11 @@
-//! What a node believes to be on a majority is there, and stays there.
+//! Checks that a record which a node believes to be on a majority really is there, and stays there.
 //!
-//! An operation of database 1 is answered when a majority has the record. At that moment, and whenever a member begins
-//! to vote again, only so few running voters may lack the version that the others and the nodes that are down can be
-//! a majority. Each voter that was counted has the version.
+//! An operation on database 1 is answered when a majority has the record. At that moment, and whenever a member begins
+//! to vote again, the running voters that have the version, together with the nodes that are down, must form a
+//! majority. Each voter that was counted must have the version.
 //!
-//! Keys with a tombstone, an expiry or a flush are skipped, because their records may be removed
-//! once all nodes have them.
+//! Keys with a tombstone, an expiry or a flush are skipped, because their records may be removed once all nodes have
+//! them.
 
 use std::collections::BTreeMap;
 
@@ -31,11 +31,11 @@ pub struct MajorityEvidence {
 /// The voting members.
 #[derive(Clone, Copy, Debug)]
 pub struct Voters<'a> {
-    /// The data of those that are up.
+    /// The number and store of each voting member that is up.
     pub stores: &'a [(usize, &'a Store)],
-    /// A bit for each of them that majorities count: a learner has none.
+    /// Bit set of the members that count towards a majority. Learners are not in it.
     pub counted: u64,
-    /// How many of them may lack what a majority has.
+    /// The largest number of counted members that may lack a record which a majority has.
     pub lacking_max: usize,
 }
 
@@ -47,7 +47,7 @@ impl<'a> Voters<'a> {
 }
 
 impl MajorityEvidence {
-    /// So many nodes have lost data that no earlier claim needs to hold.
+    /// Forgets all claims. Called when so many nodes have lost data that no earlier claim needs to hold.
     pub fn forget(&mut self) {
         self.claims.clear();
     }
@@ -74,7 +74,7 @@ impl MajorityEvidence {
         let own = voters.stores.iter().find(|(at, _)| *at == node);
         let own = own.zip(Db::ALL.get(usize::from(name.0)));
         let own = own.and_then(|((_, store), db)| store.get(*db, &name.1));
-        // After a newer record, the value can't be checked any more.
+        // The claim can't be checked once the node has a newer record, or if its record may be removed.
         let stays = own.is_some_and(|record| {
             let lasts = record.value.is_some() && record.expires_at_ms.is_none();
             lasts && record.version.to_bits() <= version
@@ -114,7 +114,7 @@ fn judge(
             lacking.push(format!("n{node}"));
         }
     }
-    // If nobody has the record, the tombstone that deleted it may be removed too.
+    // If no voter has the record, it may have been deleted and its tombstone removed since.
     if may_go || !held || lacking.len() <= voters.lacking_max {
         return Ok(());
     }
@@ -123,7 +123,7 @@ fn judge(
     Err(Failure::of_key(ORACLE, *number, key, detail))
 }
 
-/// Checks that each of these voters has the version.
+/// Checks that each voter in the bit set `members` has the version, or a newer one.
 fn judge_each(
     (number, key): &DbKey,
     (version, by): (u128, usize),

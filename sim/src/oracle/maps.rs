@@ -1,4 +1,4 @@
-//! Each epoch has one map, which follows from the one before (M1 and M4 of
+//! Checks that each epoch has one membership configuration (`Map`), which follows from the previous one (M1 and M4 of
 //! `docs/reconfiguration.md`).
 
 use base::members::{Map, Member, Stage};
@@ -7,7 +7,7 @@ use super::{Failure, Kind};
 
 const ORACLE: &str = "maps";
 
-/// The maps that nodes have adopted, by epoch.
+/// The configurations that nodes have adopted, in order of epoch.
 #[derive(Debug)]
 pub struct Maps(Vec<Map>);
 
@@ -24,12 +24,12 @@ impl Maps {
         &self.0[self.0.len() - 1]
     }
 
-    /// The map before the newest.
+    /// Returns the configuration before the newest one.
     pub fn previous(&self) -> Option<&Map> {
         self.0.iter().nth_back(1)
     }
 
-    /// Checks the map that a node has.
+    /// Checks the configuration that a node has, and records it if its epoch is new.
     pub fn note(&mut self, node: usize, map: &Map) -> Result<(), Failure> {
         let wrong = if map.epoch > self.newest().epoch {
             let wrong = wrong_step(self.newest(), map);

@@ -1,7 +1,6 @@
-//! Oracles: they check a run by what clients saw and what the replicas have in the end.
+//! The oracles, which check a run using what clients saw and what the replicas contain at the end.
 //!
-//! An oracle knows no simulator. It reports the first violation: its own name, the key, and the
-//! reason.
+//! An oracle does not depend on a simulator. It reports the first violation: its own name, the key, and the reason.
 
 use crate::{describe, history::Outcome};
 pub use evidence::{
@@ -33,7 +32,8 @@ pub mod thin_air;
 pub mod version_monotonicity;
 pub mod wait;
 
-/// Runs all oracles that need no waiting. Returns how many histories were undecided.
+/// Runs the oracles that need only the recorded evidence, with no further simulated time. Returns how many histories
+/// were undecided.
 pub fn check(observed: &Observed) -> Result<u64, Failure> {
     for entry in &observed.history {
         if let Outcome::Wrong(reply) = &entry.outcome {
@@ -57,12 +57,12 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     Ok(undecided)
 }
 
-/// The beginning of a value.
+/// Formats a value without its padding, or `None` as a tombstone.
 fn brief(value: Option<&[u8]>) -> String {
     value.map_or_else(|| "a tombstone".to_owned(), describe::value)
 }
 
-/// Made-up evidence for the tests of oracles.
+/// Synthetic evidence for the tests of the oracles.
 #[cfg(test)]
 mod samples {
     use super::{Replica, State};

@@ -1,4 +1,4 @@
-//! Made-up histories that must pass or fail.
+//! Tests of the oracle for pairs of keys, with synthetic histories that must pass or fail.
 
 use super::*;
 
@@ -156,7 +156,7 @@ fn watched_keys_have_not_changed_when_the_transaction_takes_effect() {
     assert!(!swap(&["v2", "v2", "OK", "v2"]));
     assert!(swap(&["v1", "v2", "OK", "v2"]), "one had changed");
     assert!(swap(&["v1", "v1", "OK", "v2"]), "both had");
-    // The transaction failed, and its reads are independent.
+    // The transaction was aborted, so its reads are independent of each other.
     let both_keys = [part("set", 0, "v3"), part("set", 1, "v3")];
     let failed = |replies: &[&str], after: &str| {
         let read = read([Some(after); 2], (20, 21));
@@ -204,7 +204,7 @@ fn msetnx_in_doubt_overwrites_nothing() {
     }
     let over = read([Some("v1"), None], (7, 8));
     assert!(wrong(&[set(0, "v0", (0, 0)), doubt(), over]), "one was there all the time");
-    // It may explain why another MSETNX failed, though nobody has seen it.
+    // An MSETNX in doubt may explain why another MSETNX failed, even if nobody has read its value.
     let other = |outcome| unless("v2", (3, 4), outcome);
     assert!(!wrong(&[doubt(), other(Outcome::Count(0))]));
     assert!(wrong(&[unless("v1", (1, 2), Outcome::Refused), other(Outcome::Count(0))]));

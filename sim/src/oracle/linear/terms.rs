@@ -1,4 +1,4 @@
-//! Values with an expiry, and readers that find them expired.
+//! Models values with an expiry, and readers that find them expired. A `Term` is an expiry, not a Raft term.
 
 use crate::{
     case::Op,
@@ -7,7 +7,7 @@ use crate::{
 };
 use data::check::Operation;
 
-/// The expiry that an entry sets. `index` identifies the entry.
+/// Returns the expiry that an entry sets, if any. `index` identifies the entry.
 pub(in crate::oracle) fn term(entry: &Entry, index: usize, skew_us: u64) -> Option<Term> {
     let for_us = for_ms(&entry.op)? * 1000;
     let over_from = (entry.start_us + for_us).saturating_sub(skew_us).max(entry.start_us);
@@ -26,7 +26,8 @@ const fn for_ms(op: &Op) -> Option<u64> {
     }
 }
 
-/// The moment at which a value expires: when the clock of the leader says so.
+/// Returns the operation that expires the value of `entry` in database 0, at the moment when the leader's clock reaches
+/// the expiry.
 pub(super) fn end_of_term(entry: &Entry, term: Term, skew_us: u64) -> Option<Operation<Strings>> {
     let Term { name, over_from: start, .. } = term;
     let for_ms = for_ms(&entry.op)?;
@@ -40,7 +41,8 @@ pub(super) fn end_of_term(entry: &Entry, term: Term, skew_us: u64) -> Option<Ope
     Some(Operation { start, end, op: StringsOp::Expire(name), outcome: None, client: None })
 }
 
-/// A read or DEL in the quorum database that finds nothing. It depends on the clock of its node.
+/// Returns the operation for a read or DEL in database 1 that found no value under `key`, or `None` for any other
+/// entry. That result depends on the clock of the entry's node.
 pub(super) fn by_own_clock(key: &str, entry: &Entry) -> Option<Operation<Strings>> {
     let nothing = match (&entry.op, &entry.outcome) {
         (Op::Get { .. }, Outcome::Missing) => true,

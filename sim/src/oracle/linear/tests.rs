@@ -1,4 +1,4 @@
-//! Made-up histories that must pass or fail.
+//! Tests of the linearizability oracle, with synthetic histories that must pass or fail.
 
 use super::*;
 use crate::{
@@ -298,7 +298,7 @@ fn pttl_fits_the_expiry() {
     let ever = || samples::set("k", "v1", 0, (10_000, Some(12_000)));
     assert!(fine(&[ever(), left((30_000, 30_001), -1)]));
     assert!(!fine(&[ever(), left((30_000, 30_001), 30)]));
-    // It may have been set late, but not for longer.
+    // A SET in doubt may take effect late, but its TTL can't be longer than requested.
     let doubt = || Entry { end_us: None, outcome: Outcome::Unknown, ..set() };
     assert!(fine(&[doubt(), left((300_000, 300_001), 52)]));
     assert!(!fine(&[doubt(), left((300_000, 300_001), 53)]));

@@ -1,8 +1,8 @@
-//! A client that tracks keys never keeps a stale value unwarned.
+//! Checks client-side caching: a tracking client never keeps a stale value without receiving an invalidation.
 //!
-//! Its cache takes replies and invalidations in the order in which they come. So an invalidation that overtakes the
-//! reply with the old value leaves that value there. A later read does not replace a cached value either: the change
-//! between the two must be told too.
+//! The client's cache applies replies and invalidations in the order in which they arrive. So an invalidation that
+//! overtakes the reply with the old value leaves that value cached. A later read does not replace a cached value
+//! either: a change between the two reads needs an invalidation too.
 
 use super::{Answer, Heard, History, Request, Transcript};
 use crate::{
@@ -12,7 +12,8 @@ use crate::{
 
 pub const ORACLE: &str = "caches";
 
-/// `current` says what a read of a key would find now. If nobody can know, no client may have cached it.
+/// Checks that every value which is still cached at the end is current. `current` returns what a read of a key would
+/// find now, or `None` if there is no leader to ask, in which case no client may have the key cached.
 pub fn check_end(history: &History, current: impl Fn(u8) -> Option<Answer>) -> Result<(), Failure> {
     let open = history.transcripts.iter().filter(|transcript| transcript.is_open);
     for (key, read) in open.flat_map(|transcript| cached(history, transcript)) {
@@ -26,7 +27,7 @@ pub fn check_end(history: &History, current: impl Fn(u8) -> Option<Answer>) -> R
     Ok(())
 }
 
-/// The keys and reads that were not invalidated.
+/// Returns the reads of a connection that were not invalidated, each with its key.
 fn cached<'a>(history: &'a History, transcript: &Transcript) -> Vec<(u8, &'a Request)> {
     let mut cache = Vec::new();
     let Manner::Caches { no_loop, .. } = transcript.manner else { return cache };

@@ -1,4 +1,4 @@
-//! What the parties of a run have sent and heard.
+//! What the Pub/Sub and caching clients of a run have sent and received. A *party* is one such client connection.
 
 use std::fmt;
 
@@ -6,9 +6,9 @@ use crate::case::{Channel, Deed, Manner, Topic};
 
 #[derive(Debug, Default)]
 pub struct History {
-    /// By their numbers, which is the order in which they were sent.
+    /// All requests, indexed by their number, which is the order in which they were sent.
     pub requests: Vec<Request>,
-    /// By party.
+    /// What each connection received, indexed by party.
     pub transcripts: Vec<Transcript>,
 }
 
@@ -25,47 +25,47 @@ pub struct Request {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// The message is published, to so many subscribers.
+    /// The message was published to this many subscribers.
     Count(usize),
     Done,
     InDoubt,
     Journal(Vec<usize>),
     Nil,
-    /// It has no effect, and never will.
+    /// The request had no effect, and never will.
     Refused,
     /// No reply.
     Unknown,
-    /// The one that the request with this number has written.
+    /// The value that the request with this number wrote.
     Value(usize),
-    /// A reply that this request can't have.
+    /// A reply that is not valid for this request.
     Wrong(String),
 }
 
-/// What came on one connection.
+/// Everything that one connection received.
 #[derive(Clone, Debug)]
 pub struct Transcript {
     pub node: usize,
     pub manner: Manner,
-    /// In order, with the times.
+    /// The replies and pushes in order of arrival, each with its time in microseconds.
     pub heard: Vec<(u64, Heard)>,
-    /// Both sides have the connection at the end of the run.
+    /// Whether the connection is open on both sides at the end of the run.
     pub is_open: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Heard {
-    /// To the request with this number.
+    /// The reply to the request with this number.
     Answer(usize),
-    /// These keys have changed, or any may have.
+    /// An invalidation of these keys, or of all keys if `None`.
     Invalid(Option<Vec<u8>>),
-    /// That of the request with this number, by a subscription to this topic.
+    /// The message that request `number` published to `channel`, received through a subscription to `topic`.
     Message { topic: Topic, channel: Channel, number: usize },
     /// Something that no node may send.
     Wrong(String),
 }
 
 impl History {
-    /// A line for each request and for each push, in order of time.
+    /// Returns one line for each request and each push, in order of time.
     pub fn lines(&self) -> Vec<String> {
         let requests = self.requests.iter().map(|it| (it.start_us, it.to_string()));
         let mut lines: Vec<(u64, String)> = requests.collect();
@@ -89,7 +89,7 @@ impl History {
 }
 
 impl Request {
-    /// When its client learnt that its message is published.
+    /// Returns when the client received the confirmation that its message was published.
     pub fn acknowledged_us(&self) -> Option<u64> {
         self.end_us.filter(|_| matches!(self.answer, Answer::Count(_)))
     }

@@ -1,7 +1,8 @@
-//! Subscribers at every node get every committed message once and in one order, or are closed.
+//! Checks Pub/Sub: subscribers at every node receive every committed message once and in the same order, or their
+//! connection is closed.
 //!
-//! Only what clients saw counts. A transaction or script appends its number to a list, the *journal*, before it
-//! publishes. So the journal tells which of them were committed and in which order, also if no reply came.
+//! The oracle uses only what clients saw. A transaction or script appends its number to a list, the *journal*, before
+//! it publishes. So the journal shows which of them were committed and in which order, even if no reply arrived.
 
 use super::{Failure, Kind};
 use crate::case::Deed;
@@ -19,14 +20,15 @@ pub const ORACLE: &str = "messages";
 #[derive(Debug)]
 pub struct Evidence<'a> {
     pub history: &'a History,
-    /// Earlier writes may be gone, by FLUSHALL or a disaster recovery start.
+    /// Writes before this time may have been lost to a FLUSHALL or a disaster recovery start.
     pub since_us: u64,
-    /// When the term, the leader or the links of some node changed.
+    /// The times at which the term, the leader or the links of some node changed.
     pub stirs_us: &'a [u64],
 }
 
 impl Evidence<'_> {
-    /// Whether the journal has a request from its commit on, for good.
+    /// Returns whether `sent`, once committed, is in the journal and stays there: it writes to the journal, and no
+    /// flush or disaster recovery start can remove it.
     fn is_kept(&self, sent: &Request) -> bool {
         let flushes = self.history.requests.iter().filter(|it| it.deed == Deed::Flush);
         let over_us = |it: &Request| it.end_us.filter(|_| it.answer != Answer::InDoubt);
@@ -36,7 +38,7 @@ impl Evidence<'_> {
     }
 }
 
-/// What must hold at any time.
+/// Checks the rules that must hold at any time.
 pub fn check(evidence: &Evidence<'_>) -> Result<(), Failure> {
     check_forms(evidence.history)?;
     let all = subscriptions::all(evidence.history).map_err(failure)?;
@@ -55,7 +57,8 @@ pub fn check(evidence: &Evidence<'_>) -> Result<(), Failure> {
     evidence.history.requests.iter().try_for_each(|sent| check_count(evidence, &all, sent))
 }
 
-/// What must hold once all is calm. `last` has a message for each channel, or is None if nobody can publish.
+/// Checks the rules that must hold at the end, once the faults have stopped. `last` has the final PUBLISH to each
+/// channel, or is `None` if there is no leader to publish them.
 pub fn check_end(evidence: &Evidence<'_>, last: Option<&[&Request]>) -> Result<(), Failure> {
     let late = |detail: String| Err(Failure::new(Kind::Liveness, ORACLE, &detail));
     let (mut open, order) =
@@ -90,7 +93,7 @@ fn check_forms(history: &History) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The committed messages that came after a subscription began, and that it has not got.
+/// Returns the committed messages that came after a subscription began, and that it has not received.
 fn missed<'a>(
     evidence: &'a Evidence<'_>,
     order: &'a Order,
@@ -109,7 +112,8 @@ fn missed<'a>(
     })
 }
 
-/// A transaction or script that has published has also written, and whoever gets its message can read that.
+/// Checks that a transaction or script that published a message also wrote to the journal, and that a receiver of the
+/// message can read that write. Returns the order of the committed messages.
 fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
     let requests = &evidence.history.requests;
     let is_blind = |look: &&Request| match look.deed {
@@ -144,8 +148,9 @@ fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
     Order::of(evidence.history, journal).map_err(failure)
 }
 
-/// PUBLISH counts those who get its message, and nobody who has not asked for it or has unsubscribed. A leader knows
-/// of a change of subscriptions only as long as it stays, and its links do.
+/// Checks the count in the reply to a PUBLISH. It must include the subscribers that received the message, and no client
+/// that never subscribed or has unsubscribed. A leader is required to know of a change of subscriptions only while the
+/// leader and its links stay the same.
 fn check_count(
     evidence: &Evidence<'_>,
     all: &[Subscription<'_>],
@@ -160,7 +165,7 @@ fn check_count(
         let span_us = change.start_us.min(sent.start_us)..=end_us;
         !evidence.stirs_us.iter().any(|at_us| span_us.contains(at_us))
     };
-    // A subscription in a transaction takes effect before the leader hears of it.
+    // A subscription in a transaction takes effect before the leader learns of it.
     let heard = all.iter().filter(|it| it.journal().is_none() || it.precedes(sent));
     let least = heard.filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
     let asked = evidence.history.requests.iter().filter(|it| {

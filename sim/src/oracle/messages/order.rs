@@ -1,4 +1,4 @@
-//! What is known of the order of the messages that were committed.
+//! The partial order of the committed Pub/Sub messages, as far as clients observed it.
 
 use std::collections::BTreeSet;
 
@@ -8,12 +8,13 @@ use super::{Heard, History};
 pub(super) struct Order {
     /// The numbers of the messages that were acknowledged, delivered or found in the journal, sorted.
     pub(super) committed: Vec<usize>,
-    /// By their places in that list: whether the first comes before the second.
+    /// `precedes[i][j]` is whether message `committed[i]` comes before message `committed[j]`.
     precedes: Vec<Vec<bool>>,
 }
 
 impl Order {
-    /// One order must explain what each connection got, the journal, the pipelines and the times of the requests.
+    /// Derives the order from what each connection received, the journal, the pipelines and the times of the requests.
+    /// Fails if no single order explains them all.
     pub(super) fn of(history: &History, journal: &[usize]) -> Result<Self, String> {
         let number = |(_, heard): &(u64, Heard)| match heard {
             Heard::Message { number, .. } => Some(*number),
@@ -26,7 +27,7 @@ impl Order {
         let committed: Vec<usize> = committed.collect::<BTreeSet<_>>().into_iter().collect();
         let precedes = vec![vec![false; committed.len()]; committed.len()];
         let mut order = Self { committed: committed.clone(), precedes };
-        // A client may get a message by its channel, and then by a pattern.
+        // A client may receive the same message twice in a row: by its channel, and then by a pattern.
         let pairs = rows.iter().flat_map(|row| row.windows(2)).filter(|pair| pair[0] != pair[1]);
         pairs.for_each(|pair| order.add(pair[0], pair[1]));
         for first in acknowledged {

@@ -1,4 +1,4 @@
-//! The subscriptions of a run as their clients saw them, each from its confirmation on.
+//! The subscriptions of a run as their clients saw them. Each one starts when it is confirmed.
 
 use std::{collections::BTreeMap, fmt};
 
@@ -8,21 +8,23 @@ use crate::case::{Deed, Topic};
 #[derive(Debug)]
 pub(super) struct Subscription<'a> {
     pub(super) topic: Topic,
-    /// The confirmed requests that have begun and ended it.
+    /// The confirmed request that began the subscription. `ended` is the one that ended it.
     pub(super) begun: &'a Request,
     pub(super) ended: Option<&'a Request>,
-    /// It lasts to the end of the run.
+    /// Whether the subscription lasts until the end of the run.
     pub(super) is_open: bool,
-    /// The numbers of its messages, in order.
+    /// The numbers of the messages that the subscription received, in order.
     pub(super) got: Vec<usize>,
 }
 
-/// Each message must be one that was sent to its channel, and come once, to a client that has subscribed.
+/// Returns all subscriptions of a run. Fails unless each received message was published to its channel, and arrived
+/// only once, at a client that had subscribed.
 pub(super) fn all(history: &History) -> Result<Vec<Subscription<'_>>, String> {
     let mut all = Vec::new();
     for (party, Transcript { heard, is_open, .. }) in history.transcripts.iter().enumerate() {
         let mut current = BTreeMap::<Topic, Subscription<'_>>::new();
-        // A node that fails a change of subscriptions closes the connection. The replies behind that confirm nothing.
+        // When a change of subscriptions fails, the node closes the connection. Any replies after that error confirm
+        // nothing.
         let mut is_closing = false;
         for (_, heard) in heard {
             if let Heard::Message { topic, channel, number } = *heard {
@@ -66,12 +68,12 @@ impl Subscription<'_> {
         request.deed.channel().is_some_and(|channel| self.topic.covers(channel))
     }
 
-    /// Whether it was confirmed before a request was sent.
+    /// Returns whether the subscription was confirmed before `request` was sent.
     pub(super) fn precedes(&self, request: &Request) -> bool {
         self.begun.end_us.is_some_and(|end_us| end_us < request.start_us)
     }
 
-    /// What the transaction that began it has found in the journal.
+    /// If a transaction began the subscription, returns what that transaction read from the journal.
     pub(super) fn journal(&self) -> Option<&[usize]> {
         if let Answer::Journal(journal) = &self.begun.answer { Some(journal) } else { None }
     }

@@ -1,11 +1,11 @@
-//! Made-up runs that keep the rules, and others that break one.
+//! Tests of the Pub/Sub and cache oracles, with synthetic runs that obey the rules or break one.
 
 use super::*;
 use crate::case::{Channel, Form, Manner, Mode, Topic};
 
 const ART: Topic = Topic::One(Channel::Art);
 
-/// A made-up run of three parties. Each request is answered before the next one is sent.
+/// A synthetic run with three clients. Each request is answered before the next one is sent.
 struct Run(History);
 
 impl Run {
@@ -15,7 +15,7 @@ impl Run {
         Self(History { requests: Vec::new(), transcripts: vec![transcript; 3] })
     }
 
-    /// The parties 0 and 1 have subscribed.
+    /// Returns a run in which clients 0 and 1 have subscribed.
     fn subscribed() -> Self {
         let mut run = Self::new();
         (0..2).for_each(|party| _ = run.ask(party, Deed::Subscribe(ART), Answer::Done));
