@@ -11,13 +11,13 @@ use clap::error::{ContextKind, ErrorKind};
 
 use super::failure::Failure;
 
-/// Flags of a node that take addresses without a login.
+/// The flags of a node that take addresses without a user or password.
 const NODE_ADDRESS_FLAGS: [&str; 4] = ["--advertise", "--join", "--listen", "--peers"];
-/// Commands whose arguments are lists of addresses. `quorate PORT` takes lists too.
+/// Subcommands whose arguments are lists of addresses. `quorate PORT` takes lists too.
 const WITH_LISTS: [&str; 6] = ["bench", "check", "members", "shards", "status", "top"];
-/// Flags of other commands that take such a list.
+/// The flags with which other subcommands take a list of addresses.
 const LIST_FLAGS: [&str; 5] = ["--from", "--host", "--to", "-h", "-u"];
-/// A password may end with a comma.
+/// Flags that take a password. A password may end with a comma, which must not be taken for an unfinished list.
 const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
 
 pub(super) fn normal(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
@@ -36,7 +36,8 @@ pub(super) fn normal(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsStr
     normal
 }
 
-/// Refuses a password in the addresses of a node. clap would split it at its commas, and errors would show the parts.
+/// Refuses a password in the address flags of a node. clap would split the password at its commas, and error messages
+/// would show the parts.
 pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
     let mut before = String::new();
     for argument in arguments.iter().map(|argument| argument.to_string_lossy()) {
@@ -52,7 +53,8 @@ pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// An error in the arguments of a subcommand, with a pointer for those who type the flags of redis-cli.
+/// Converts a clap error in the arguments of a subcommand into a failure. Adds a hint for users who type the flags of
+/// redis-cli.
 pub(super) fn refusal(error: clap::Error) -> Failure {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     if error.kind() == ErrorKind::UnknownArgument
@@ -74,7 +76,7 @@ fn ends_in_open_list(arguments: &[OsString]) -> bool {
         _ => before.to_string_lossy(),
     };
     let is_list = match &*command {
-        // Later words may be those of a command for the node.
+        // Later arguments may belong to the command that is sent to the node.
         "cli" => arguments.len() == 4 && LIST_FLAGS.contains(&&*flag),
         name if WITH_LISTS.contains(&name) || name.starts_with(is_digit) => {
             !PASSWORD_FLAGS.contains(&&*flag)
@@ -84,7 +86,8 @@ fn ends_in_open_list(arguments: &[OsString]) -> bool {
     is_list && text.ends_with(',')
 }
 
-/// Whether a word is one or more addresses of nodes and can't be a command for one. A host name alone could be either.
+/// Returns whether an argument is one or more node addresses and can't be a Redis command. A bare host name could be
+/// either, so it does not count.
 pub(super) fn is_address(word: &OsStr) -> bool {
     word.to_str().is_some_and(|word| {
         let is_port = !word.is_empty() && word.chars().all(is_digit);

@@ -1,9 +1,9 @@
-//! `quorate backup`: the data of a running cluster in one file, or that of one node.
+//! `quorate backup`: writes the data of a running cluster, or of one node, to one file.
 //!
-//! `--from` asks the nodes ([`super::backup_from`]). DIR is read as it is on the disk, checkpoint and
-//! log, up to some frame of the log: the copy is the state of the node at that moment, whatever it
-//! writes meanwhile. Either way the file has the keys with their versions. Deleted keys of databases 1
-//! and 2 are in it as tombstones.
+//! With `--from` the data is requested from the nodes ([`super::backup_from`]). With DIR the checkpoint and the log are
+//! read from disk, up to some frame of the log: the backup is the state of the node at that moment, whatever the node
+//! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
+//! included as tombstones.
 
 use super::{
     Failure,
@@ -36,7 +36,7 @@ use std::{
     time::{Instant, SystemTime},
 };
 
-/// The ACL rules that allow all requests of `--from`.
+/// The ACL rules that allow all requests that `--from` sends.
 const USER_RULES: &str = "%R~* alldbs +info +status +select +snapshot +records";
 
 const EXAMPLES: &str = "\
@@ -96,7 +96,7 @@ pub(crate) struct Backup {
 }
 
 impl Backup {
-    /// Writes the file.
+    /// Writes the backup file and prints a report.
     pub(crate) fn run(self) -> Result<(), Failure> {
         let (begun, mut contents) = (Instant::now(), Contents::default());
         let mut output = OutputFile::create(&self.file)?;
@@ -148,19 +148,20 @@ impl Backup {
         };
         match output.path {
             Some(_) => say(format_args!("{report}")),
-            // Standard output has the backup. A closed stderr is no error.
+            // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
         Ok(())
     }
 
-    /// Passes on the entries of the cluster of `--from`, and returns how complete they are.
+    /// Passes the entries of the `--from` cluster to `push`. Returns a text for the report that says how complete they
+    /// are.
     fn copy_cluster(
         &self,
         push: impl FnMut(Entry<'_>) -> Result<(), Failure>,
     ) -> Result<String, Failure> {
         let from = Targets::parse(self.from.as_deref().unwrap_or_default())?;
-        // A refusal would end the nightly backups of those who pass the URL of their application.
+        // Only a warning: an error would break the nightly backups of users who pass their application's URL.
         if let Some(db) = from.database().filter(|db| *db != 0) {
             warn(format_args!(
                 "the backup is not limited to database {db} of the URL; `quorate restore --only-db {db}` restores \
@@ -169,7 +170,7 @@ impl Backup {
         }
         match backup_from::gather(&from, &self.login.access()?, &DbFlag::wanted(&self.db), push) {
             Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
-            // A node names only the first permission that is missing.
+            // A node reports only the first missing permission, so list them all.
             Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
                 "{why}\nThe user of a backup needs these rules: {USER_RULES}"
             ))),
@@ -235,7 +236,7 @@ fn write_copy(
         push(entry)
     });
     let misfits = finished.map_err(|error| output.failure(&error))?;
-    // After a repair the node itself passes over such changes, and the report says that something is lost.
+    // After a repair the node itself skips changes that don't fit their key, and the report says that data was lost.
     if misfits > 0 && !read.has_lost() {
         return Err(Failure::Refused(format!(
             "{shown} is damaged, and a backup would hide that: {}; use another node, or --from HOST:PORT",
@@ -248,7 +249,7 @@ fn write_copy(
     Ok(())
 }
 
-/// How complete the copy of one node is, as far as its files tell.
+/// Describes how complete the backup of one node is, as far as its files show.
 fn completeness(dir: &Path, read: &DirectoryRead) -> String {
     let DirectoryRead { verified, strong, .. } = read;
     let end = if verified.clean { "was stopped" } else { "runs or was killed" };
@@ -288,7 +289,7 @@ fn completeness(dir: &Path, read: &DirectoryRead) -> String {
     )
 }
 
-/// When a node last wrote to its log.
+/// Returns the latest modification time of the log files in `dir`, in Unix milliseconds.
 fn last_written_ms(dir: &Path) -> Option<u64> {
     let files = std::fs::read_dir(dir).ok()?.filter_map(Result::ok);
     let files = files.filter(|file| file.file_name().as_encoded_bytes().starts_with(b"log-"));
@@ -297,7 +298,7 @@ fn last_written_ms(dir: &Path) -> Option<u64> {
     Some(since.as_millis() as u64)
 }
 
-/// Which state of which node was copied.
+/// Describes which node was backed up, and up to which frame of its log.
 fn moment(read: &DirectoryRead) -> String {
     let verified = &read.verified;
     let frame = format!("the state after frame {}", verified.last);

@@ -21,36 +21,37 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{failure::Failure, input_file::InputFile, progress::Progress, shard_part::ShardPart};
 
-/// A backup in format 1 is the checkpoint of this name, and begins with these bytes.
+/// A backup in format 1 is a checkpoint file. It is read under this name, and begins with `CHECKPOINT_MAGIC`.
 const NAME: &str = "checkpoint-0000000000000001";
 const CHECKPOINT_MAGIC: &[u8] = b"quorachk";
 const ADVICE: &str = "restore takes a file that `quorate backup` wrote, import one of Redis";
 
 type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 
-/// What a backup has.
+/// A summary of what a backup contains, collected entry by entry.
 #[derive(Debug, Default)]
 pub(super) struct Contents {
-    /// Those outside of the image.
+    /// Number of records outside the snapshot of the strong databases, tombstones included.
     records: u64,
     pub(super) tombstones: u64,
-    /// Those of them with a value, by database.
+    /// Number of records outside the snapshot that have a value, by database.
     keys: [u64; Db::STORED_COUNT],
-    /// Records up to these versions are dead, wherever in the file they are.
+    /// The version of the latest flush of each database. Records up to this version are deleted, wherever in the file
+    /// they are.
     pub(super) flushed: [Option<Version>; Db::STORED_COUNT],
-    /// Of keys and versions in their order.
+    /// A hash of all keys and their versions, in file order.
     pub(super) digest: u64,
-    /// The version of the image of the strong databases, if there is one.
+    /// The version of the snapshot of the strong databases, if the backup has one.
     pub(super) image: Option<Version>,
-    /// Its keys, by database.
+    /// Number of keys in the snapshot, by database.
     image_keys: [u64; StrongDb::COUNT],
-    /// The cluster ran with `--strong-databases all`.
+    /// Whether the cluster ran with `--strong-databases all`.
     all_are_strong: bool,
-    /// Database 0 is in records, as releases before Raft have it.
+    /// Whether database 0 is stored as records, as releases before Raft store it.
     has_old_table: bool,
     reader: BackupReader,
     parts: u64,
-    /// The first parts, of images that broke off.
+    /// Number of leading parts that belong to aborted snapshots and must be skipped.
     void_parts: u64,
 }
 
@@ -73,7 +74,7 @@ impl Contents {
         Ok(())
     }
 
-    /// Checks what shows only after the last entry.
+    /// Runs the checks that are possible only after the last entry.
     pub(super) fn finish(&self) -> io::Result<()> {
         if self.has_old_table && self.image.is_some() {
             return Err(invalid("it has database 0 twice, as records and as an image"));
@@ -81,7 +82,7 @@ impl Contents {
         self.reader.finish().map_err(invalid)
     }
 
-    /// Whether some values are in pieces, which earlier releases can't read.
+    /// Whether some values are split into pieces, which earlier releases can't read.
     pub(super) const fn has_pieces(&self) -> bool {
         self.reader.has_pieces()
     }
@@ -90,19 +91,20 @@ impl Contents {
         self.records + self.image_keys.iter().sum::<u64>()
     }
 
-    /// Records with a value. [`Db::STRONG`] stands for all strong databases.
+    /// Returns the number of records with a value in a database. [`Db::STRONG`] stands for all strong databases.
     pub(super) fn keys(&self, db: Db) -> u64 {
         if db == Db::STRONG { self.strong_keys().iter().sum() } else { self.keys[db.index()] }
     }
 
-    /// The same for each strong database.
+    /// Returns the number of keys in each strong database.
     pub(super) fn strong_keys(&self) -> [u64; StrongDb::COUNT] {
         let mut keys = self.image_keys;
         keys[0] += self.keys[Db::STRONG.index()];
         keys
     }
 
-    /// Whether the numbers 1 and 2 name strong databases here, so that the other levels go by their names.
+    /// Whether databases 1 and 2 are strong in this backup, so that the quorum and eventual levels are addressed by
+    /// name.
     pub(super) fn are_all_strong(&self) -> bool {
         self.all_are_strong
             || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.image_keys[db.index()] > 0)
@@ -135,7 +137,7 @@ fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Erro
     io::Error::new(ErrorKind::InvalidData, why)
 }
 
-/// A backup that was found intact.
+/// A backup file that has been checked and found intact.
 #[derive(Debug)]
 pub(super) struct BackupFile {
     pub(super) input: InputFile,
@@ -146,14 +148,14 @@ pub(super) struct BackupFile {
 #[derive(Debug)]
 pub(super) struct Header {
     pub(super) format: u16,
-    /// None in format 1.
+    /// When the backup began, in Unix milliseconds. `None` in format 1.
     pub(super) begun_ms: Option<u64>,
-    /// If it is the backup of one of several shards.
+    /// The shard's state, if this is the backup of one of several shards.
     layout: Option<Layout>,
 }
 
 impl BackupFile {
-    /// Opens a backup and reads it from end to end.
+    /// Opens a backup and checks it by reading it to the end.
     pub(super) fn check(path: &Path) -> Result<Self, Failure> {
         let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
@@ -161,7 +163,7 @@ impl BackupFile {
         let mut note = |entry: Entry<'_>| contents.note(entry).map_err(malformed);
         let header = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
         contents.finish().map_err(malformed)?;
-        // No checksum tells the formats with pieces from those without.
+        // No checksum distinguishes the formats with pieces from those without, so compare with the contents.
         if archive::has_pieces(header.format) && !contents.has_pieces() {
             return Err(malformed(invalid(
                 "damaged: its content is not of the format that it names",
@@ -170,12 +172,14 @@ impl BackupFile {
         Ok(Self { input, contents, header })
     }
 
-    /// None if it has a whole cluster, or is too old to say.
+    /// Returns the part of a sharded cluster that the backup covers. `None` if it covers a whole cluster, or if its
+    /// format is too old to record that.
     pub(super) fn part(&self) -> Option<ShardPart<'_>> {
         self.header.layout.as_ref().map(ShardPart)
     }
 
-    /// Calls `visit` with every entry that counts, and `progress` now and then with the bytes that were read.
+    /// Calls `visit` with every entry, except the parts of aborted snapshots. Calls `progress` periodically with the
+    /// number of bytes read.
     pub(super) fn walk(
         &self,
         visit: &mut Visit<'_>,
@@ -214,7 +218,7 @@ fn read(
     Ok(Header { format: reader.format, begun_ms: Some(reader.begun_ms), layout })
 }
 
-/// A backup in format 1 as a read-only [`Disk`], for the code that reads data directories.
+/// Presents a backup in format 1 as a read-only [`Disk`], for the code that reads data directories.
 struct Checkpoint<'a>(&'a InputFile);
 
 impl Checkpoint<'_> {

@@ -1,6 +1,6 @@
-//! `quorate backup --from`: asks the nodes of a running cluster for what a copy of it takes
-//! ([`node::backup`]): one node for an image of the strong databases, and several for the records of the others.
-//! With several shards the image is made of theirs ([`super::backup_shards`]).
+//! `quorate backup --from`: requests the data for a backup from the nodes of a running cluster ([`node::backup`]). One
+//! node provides a snapshot of the strong databases, and several nodes provide the records of the other databases. With
+//! several shards, their snapshots are combined into one ([`super::backup_shards`]).
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -29,21 +29,21 @@ use super::{
     top::Sample,
 };
 
-/// A node that votes.
+/// A voting node that data is copied from.
 struct Source {
     name: String,
     connection: Connection,
-    /// The database that the connection has chosen.
+    /// The database that is selected on the connection.
     db: Db,
-    /// The connection has failed.
+    /// Whether the connection has failed.
     is_lost: bool,
 }
 
-/// Why a node has shown no whole image.
+/// Why a node did not provide a complete snapshot.
 enum NoImage {
-    /// Its release is from before Raft.
+    /// The node runs a release from before Raft.
     TooOld,
-    /// It has refused to begin, and the connection can be used further.
+    /// The node refused to start a snapshot. The connection is still usable.
     Refused(String),
     Lost(io::Error),
     /// The backup can't be written.
@@ -53,21 +53,21 @@ enum NoImage {
 /// All nodes of the cluster.
 struct Nodes {
     sources: Vec<Source>,
-    /// Those that can't be copied from, and why.
+    /// One message for each node that can't be copied from, with its name and the reason.
     missing: Vec<String>,
-    /// How many there are.
+    /// Number of members, including the missing ones.
     all: usize,
     quorum: usize,
     slots: u32,
-    /// By the number of the database, as the first node counts them.
+    /// Number of keys by database number, as reported by the first node.
     keys: [u64; StrongDb::COUNT],
     all_are_strong: bool,
-    /// They are one of several shards.
+    /// Whether the nodes form one of several shards.
     is_shard: bool,
 }
 
-/// Copies these databases from the cluster of the nodes at `from`. [`Db::STRONG`] stands for all strong ones.
-/// Returns the number of its shards.
+/// Copies the databases in `wanted` from the cluster at `from`, and passes each entry to `visit`. [`Db::STRONG`] stands
+/// for all strong databases. Returns the number of shards in the cluster.
 pub(super) fn gather(
     from: &Targets,
     access: &Access,
@@ -76,7 +76,7 @@ pub(super) fn gather(
 ) -> Result<usize, Failure> {
     let access = access.to_all(from)?.needed(true);
     let (target, _) = from.enter(&access, BUSY_TIMEOUT)?;
-    // The others will want the same.
+    // Use the same credentials for the other nodes.
     let access = access.to(&target)?;
     let needs_all = wanted.contains(&Db::EVENTUAL);
     let mut nodes = Nodes::find(&target, &access, needs_all)?;
@@ -85,7 +85,7 @@ pub(super) fn gather(
         nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &access, needs_all)?;
     }
     let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
-    // Rather now than after the other databases are copied.
+    // Fail early if there are too few nodes, rather than after the other databases have been copied.
     for db in &levels {
         let needed = if *db == Db::EVENTUAL { nodes.all } else { nodes.quorum };
         if nodes.sources.len() < needed {
@@ -120,8 +120,9 @@ pub(super) fn gather(
     Ok(count)
 }
 
-/// Copies database 1 or 2 from all shards. What a shard shows of a slot counts only if it has owned the slot in one
-/// epoch before and after that. Its flushes and tombstones mean nothing to the others, so only values are copied.
+/// Copies database 1 or 2 from all shards. A shard's records for a slot count only if the shard owned the slot, in the
+/// same epoch, before and after they were read. A shard's flushes and tombstones don't apply to other shards, so only
+/// values are copied.
 fn copy_level(
     shards: &mut Shards<'_>,
     db: Db,
@@ -176,8 +177,8 @@ fn copy_level(
 }
 
 impl Nodes {
-    /// Connects to all nodes that one knows of. It waits for a busy node if the copy needs all nodes, or if the others
-    /// can no longer make a majority.
+    /// Connects to all members that `target` knows. Waits for a busy node if the backup needs all nodes, or if there
+    /// would be no majority without that node.
     fn find(target: &Target, access: &Access, needs_all: bool) -> Result<Self, Failure> {
         let failed = |error| Failure::Remote(format!("can't talk to {target}: {error}"));
         let (mut connection, sample) = meet(target, access).map_err(failed)?;
@@ -208,7 +209,7 @@ impl Nodes {
         for member in sample.members() {
             let name = member.name.clone();
             let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
-            // One missing node too many ends the backup, so it is no use to wait for those after it.
+            // Wait only for a node that the backup can't do without. Once too many are missing, it fails anyway.
             let spare = if needs_all { 0 } else { all.saturating_sub(quorum) };
             let met =
                 met.and_then(|target| meet(&target, &access.needed(nodes.missing.len() == spare)));
@@ -226,14 +227,15 @@ impl Nodes {
         Ok(nodes)
     }
 
-    /// About how many keys these databases have.
+    /// Returns the approximate number of keys in the databases in `wanted`.
     fn keys_of(&self, wanted: &[Db]) -> u64 {
         let level = |number| Db::new(number).filter(|_| !self.all_are_strong).unwrap_or(Db::STRONG);
         let chosen = (0..).zip(self.keys).filter(|(number, _)| wanted.contains(&level(*number)));
         chosen.map(|(_, keys)| keys).fold(0, u64::saturating_add)
     }
 
-    /// Takes the image of one node. If that fails, the image of the next one makes it void.
+    /// Copies the snapshot of the strong databases from one node. If that fails, tries the next node, whose snapshot
+    /// supersedes the incomplete one.
     fn copy_strong(
         &mut self,
         output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
@@ -253,7 +255,7 @@ impl Nodes {
                     "it runs an earlier release".to_owned()
                 }
             };
-            // The others are no majority, so they have no log yet.
+            // The upgraded nodes are not a majority, so there is no Raft log yet.
             if old.len() >= self.quorum {
                 return self.merge(old, &[Db::STRONG], output);
             }
@@ -265,7 +267,7 @@ impl Nodes {
         )))
     }
 
-    /// Merges the records that these nodes have of some databases.
+    /// Merges the records that the nodes in `sources` have of the databases in `wanted`, and writes them to `output`.
     fn merge(
         &mut self,
         sources: Vec<usize>,
@@ -283,12 +285,13 @@ impl Nodes {
         })
     }
 
-    /// The sources that have not failed.
+    /// Returns the indexes of the sources whose connection has not failed.
     fn left(&self) -> Vec<usize> {
         (0..self.sources.len()).filter(|node| !self.sources[*node].is_lost).collect()
     }
 
-    /// Whether keys may have left them. That takes every member, so the first one that answers knows it.
+    /// Returns whether the cluster has become a shard, so that keys may have moved away. That change needs every
+    /// member, so the first node that answers knows about it.
     fn have_become_shard(&mut self) -> bool {
         let mut left = self.sources.iter_mut().filter(|source| !source.is_lost);
         let info = left.find_map(|source| source.connection.ask(&["INFO", "strong"]).ok());
@@ -297,7 +300,7 @@ impl Nodes {
         })
     }
 
-    /// Asks them for all records of these databases. `drain` is called after each answer.
+    /// Requests all records of the databases in `wanted` from the nodes in `sources`. Calls `drain` after each reply.
     fn copy(
         &mut self,
         sources: Vec<usize>,
@@ -328,11 +331,11 @@ impl Nodes {
         self.missing.push(format!("{}: {error}", source.name));
     }
 
-    /// Asks one of them for records, and gives them to the copy.
+    /// Requests the records at the cursor `at` from one node, and passes them to `copy`.
     fn ask(&mut self, node: usize, db: Db, at: [u64; 3], copy: &mut ClusterCopy) -> io::Result<()> {
         let source = self.sources.get_mut(node).ok_or(io::ErrorKind::NotFound)?;
         if source.db != db {
-            // Its number may be that of a strong database.
+            // Select the database by name, because its number may refer to a strong database.
             source.ask(&["SELECT", db.name()])?;
             source.db = db;
         }
@@ -365,7 +368,7 @@ fn meet(target: &Target, access: &Access) -> io::Result<(Connection, Sample)> {
 }
 
 impl Source {
-    /// Passes on the node's image of the strong databases.
+    /// Streams the node's snapshot of the strong databases to `output`.
     fn copy_image(
         &mut self,
         output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
@@ -383,7 +386,7 @@ impl Source {
             }
             let piece = reader.take(reply.text().unwrap_or_default());
             let piece = piece.map_err(|error| NoImage::Lost(io::Error::other(error)))?;
-            // The node's parts may be too long for a block of the file.
+            // The node's parts may be too long for a block of the file, so they are re-encoded.
             let mut write =
                 |part: &[u8]| (output.visit)(Entry::Strong(part)).map_err(NoImage::Output);
             match (piece, &mut image) {
@@ -410,7 +413,7 @@ impl Source {
     }
 }
 
-/// Where a walk goes on, and entries.
+/// Parses a reply to RECORDS into the cursor for the next request and the encoded entries.
 fn read_piece(reply: &Value) -> Option<([u64; 3], &[u8])> {
     let Value::Array(parts) = reply else { return None };
     let [slot, layout, place, entries] = parts.as_slice() else { return None };

@@ -1,12 +1,12 @@
-//! Where `quorate backup --from` puts what the nodes show.
+//! The destination of the entries that `quorate backup --from` receives, with its progress display.
 
 use super::{output::keys, progress::Progress};
 
 pub(super) struct Output<V> {
-    /// Takes each entry.
+    /// Called with each entry.
     pub(super) visit: V,
     progress: Progress,
-    /// Keys so far, and about how many there are.
+    /// Number of keys copied so far, out of an estimated `total`.
     pub(super) copied: u64,
     total: u64,
 }

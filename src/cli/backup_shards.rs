@@ -1,8 +1,10 @@
-//! `quorate backup --from` with several shards: one image of the strong databases, made of images of the shards.
+//! `quorate backup --from` with several shards: combines the shards' snapshots into one snapshot of the strong
+//! databases.
 //!
-//! Each of these comes with the shard's layout of the same moment, and counts only for slots that the shard served
-//! then and that the backup still lacks. So no slot is there twice, and neither is what a move has left behind. A slot
-//! that was on its way, or has gone to a shard whose turn is over, is fetched in another round.
+//! Each shard's snapshot comes with the shard's state (`Layout`) at the same moment. It is used only for the slots that
+//! the shard served then and that the backup still lacks. So no slot is included twice, and neither are the keys that a
+//! slot move has left behind. A slot that was being moved, or has moved to a shard that was already copied, is fetched
+//! in another round.
 
 use std::{
     collections::BTreeSet,
@@ -27,31 +29,32 @@ use super::{
     resp::{Access, BUSY_TIMEOUT, Connection, Target, Value},
 };
 
-/// How often the copy begins, if nodes fail in the midst of it.
+/// Maximum number of attempts, if nodes fail in the middle of the copy.
 const ATTEMPTS_MAX: usize = 5;
-/// Between two rounds, if the first has found no slot.
+/// The pause before the next round, after a round that copied no slot.
 pub(super) const PAUSE: Duration = Duration::from_millis(20);
-/// The version of an image comes before its keys, and must be above theirs. The high half of a shard's versions rises
-/// by one with an election or a move, and that of a new shard is ahead by less than this.
+/// Added to the high half of the highest version among the shards, to get the version of the combined snapshot. That
+/// version is written before the keys, and must be higher than theirs. The high half of a shard's versions rises by one
+/// with an election or a slot move, and that of a new shard is ahead by less than this.
 const VERSION_LEAD: u128 = 1 << 33;
 
 /// The shards of a running cluster.
 pub(super) struct Shards<'a> {
     access: &'a Access,
-    /// The newest one that a node has shown.
+    /// The newest list of shards that any node has sent.
     plan: Plan,
-    /// Nodes that have failed. They are asked last.
+    /// Nodes that have failed. They are tried last.
     failed: BTreeSet<MemberAddress>,
 }
 
-/// Why an attempt has ended.
+/// Why an attempt failed.
 enum Broken {
-    /// Another attempt may succeed.
+    /// A node's snapshot broke off or can't be used. Another attempt may succeed.
     Image(String),
     Backup(Failure),
 }
 
-/// What one node shows of some slots.
+/// One node's snapshot of a range of slots, while it is being received.
 struct Image {
     connection: Connection,
     request: [String; 3],
@@ -72,7 +75,7 @@ impl<'a> Shards<'a> {
         self.plan.shards.len()
     }
 
-    /// A member of a shard that answers for it.
+    /// Returns a member of the shard that can provide a snapshot.
     pub(super) fn member_of(&mut self, shard: ShardId) -> Result<Target, Failure> {
         let (address, _) = self.open(shard, &(0..1)).map_err(no_backup)?;
         Target::parse(&address.to_string())
@@ -82,14 +85,15 @@ impl<'a> Shards<'a> {
         self.plan.targets.slots()
     }
 
-    /// Such a member, and who has the keys of databases 1 and 2 by all that its shard has committed.
+    /// Returns a member of the shard that can provide a snapshot, and the owner of each slot in databases 1 and 2,
+    /// according to everything that the shard has committed.
     pub(super) fn owners_of_levels(&mut self, shard: ShardId) -> Result<(Target, Owners), String> {
         let (address, image) = self.open(shard, &(0..1))?;
         let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
         Ok((target, image.layout.holding.levels.owners))
     }
 
-    /// Writes one image with all slots. If an attempt fails, the next one makes it void.
+    /// Writes one snapshot with all slots. If an attempt fails, the next one supersedes what it wrote.
     pub(super) fn copy_strong(
         &mut self,
         output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
@@ -141,15 +145,15 @@ impl<'a> Shards<'a> {
         writer.finish(|part| write(output, part))
     }
 
-    /// A version above those of all shards. Its low half is the time, so that two backups differ in it whichever shard
-    /// was written to between them.
+    /// Returns a version higher than those of all shards. Its low half is the current time, so that two backups have
+    /// different versions whichever shard was written to between them.
     fn version(&mut self) -> Result<Version, String> {
         let (mut last, mut highest) = (None, Version::NONE);
         while let Some(shard) = self.shard_after(last) {
             last = Some(shard);
             match self.open(shard, &(0..1)) {
                 Ok((_, image)) => highest = highest.max(image.version),
-                // Rather now than after the others are copied. One that leaves may have no slots any more.
+                // Fail early, before the other shards are copied. A leaving shard may have no slots left.
                 Err(why) if self.plan.those(Phase::Active).any(|active| active.id == shard) => {
                     return Err(why);
                 }
@@ -160,13 +164,14 @@ impl<'a> Shards<'a> {
         Ok(Version::from_bits(high << 64 | u128::from(now_ms())))
     }
 
-    /// The list may change between two calls.
+    /// Returns the shard after `last`, or the first one for `None`, skipping joining shards. The list of shards may
+    /// change between two calls.
     pub(super) fn shard_after(&self, last: Option<ShardId>) -> Option<ShardId> {
         let listed = self.plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
         listed.map(|shard| shard.id).find(|id| Some(*id) > last)
     }
 
-    /// Begins an image at the first member of a shard that shows one.
+    /// Starts a snapshot of `slots` at the first member of the shard that provides one.
     fn open(&mut self, shard: ShardId, slots: &Slots) -> Result<(MemberAddress, Image), String> {
         let mut members = self.plan.get(shard).map_or_else(Vec::new, |of| of.members.clone());
         members.sort_by_key(|address| self.failed.contains(address));
@@ -206,7 +211,8 @@ impl Image {
         Ok(Self { connection, request, reader, layout, version })
     }
 
-    /// Passes on its keys of these slots. The inner error is the node's.
+    /// Copies the snapshot's keys in `slots` to the backup. The inner error is a failure of the node, the outer one a
+    /// failure to write the backup.
     fn copy(
         &mut self,
         slots: &SlotSet,
@@ -256,7 +262,7 @@ fn write(
     (output.visit)(Entry::Strong(part)).map_err(Broken::Backup)
 }
 
-/// From the first of these slots to the last.
+/// Returns the range from the first of these slots to the last.
 fn span(slots: &SlotSet) -> Option<Slots> {
     Some(slots.ranges().first()?.start..slots.ranges().last()?.end)
 }

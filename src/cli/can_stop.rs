@@ -11,7 +11,7 @@ use super::{failure::Failure, login::Login, output::say, resp::Targets};
 
 /// How long the node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The time between two questions with `--wait`.
+/// The interval between two checks with `--wait`.
 const RETRY: Duration = Duration::from_millis(250);
 
 const EXAMPLES: &str = "\
@@ -31,7 +31,7 @@ pub(crate) struct CanStop {
     #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
     node: String,
 
-    /// Keep asking for so long until the node can be stopped
+    /// Keep asking for up to this long, until the node can be stopped
     #[arg(long, value_name = "SECONDS", default_value_t = 0)]
     wait: u32,
 

@@ -1,4 +1,4 @@
-//! The flags of the port at which a node answers as one of Redis Cluster does.
+//! The flags for the cluster port, at which a node behaves like a Redis Cluster node.
 
 use base::members::MemberAddress;
 use clap::Args;
@@ -20,7 +20,8 @@ pub(super) struct ClusterFlags {
 }
 
 impl ClusterFlags {
-    /// None without the port. `taken` are the other ports of the node.
+    /// Returns the options for the cluster port, or `None` without `--cluster-port`. `taken` lists the node's other
+    /// ports.
     pub(super) fn options(&self, taken: &[u16]) -> Result<Option<ClusterOptions>, Failure> {
         let Some(port) = self.cluster_port else { return Ok(None) };
         if port != 0 && taken.contains(&port) {

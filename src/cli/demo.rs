@@ -1,8 +1,8 @@
-//! `quorate demo`: a cluster of three nodes in one process, or of three for each shard.
+//! `quorate demo`: runs a cluster of three nodes, or three for each shard, in one process.
 //!
-//! Each node has its own thread, reactor and data directory, and reaches the others through sockets as from
-//! another process. All ports are bound before any node starts. A signal stops all, and so does the failure
-//! of one. SHUTDOWN stops only its node, so that a failover can be tried.
+//! Each node has its own thread, reactor and data directory, and reaches the others through sockets, as if they were
+//! separate processes. All ports are bound before any node starts. A signal stops all nodes, and so does the failure of
+//! one. SHUTDOWN stops only the node that receives it, so that a failover can be tried.
 
 use std::{
     fs::Permissions, os::unix::fs::PermissionsExt as _, panic, path::PathBuf, sync::mpsc, thread,
@@ -29,9 +29,10 @@ use super::{
 
 /// The smallest cluster that survives the loss of a node.
 const NODES: u16 = 3;
-/// Each node has three threads, and a share of the open files.
+/// The number of shards is limited, because each node needs three threads and a share of the open files.
 const SHARDS_MAX: i64 = 8;
-/// A request waits for the first election, but a busy machine may take longer for it.
+/// Number of attempts to add the shards. A request waits for the first election, but on a busy machine it may time out
+/// first.
 const ATTEMPTS: usize = 10;
 
 const EXAMPLES: &str = "\
@@ -49,17 +50,17 @@ pub(crate) struct Demo {
     #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
 
-    /// Answer as Redis Sentinel does on this port and the next ones; for one that is taken, the system picks another
+    /// Answer as Redis Sentinel does on this port and the next ones; if one is taken, the system picks another
     #[arg(long, value_name = "PORT", default_value_t = 26379)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     sentinel_port: u16,
 
-    /// The same for the ports of clients in cluster mode
+    /// Answer cluster clients on this port and the next ones; if one is taken, the system picks another
     #[arg(long, value_name = "PORT", default_value_t = 19000)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     cluster_port: u16,
 
-    /// Spread the keys over so many shards, with three nodes each
+    /// Spread the keys over this many shards, with three nodes each
     #[arg(long, value_name = "COUNT", default_value_t = 1)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=SHARDS_MAX))]
     shards: u16,
@@ -115,7 +116,7 @@ impl Demo {
         let text = self.what_to_try([&sentinels, &clusters]);
         let stop_all = StopAll(reactors.iter().map(|(_, reactor)| reactor.stopper()).collect());
         let (first, shards, (sender, failed)) = (self.port, self.shards, mpsc::channel());
-        // Nobody waits for this thread, for a signal may stop the nodes before it is done.
+        // This thread is not joined, because a signal may stop the nodes before it is done.
         thread::Builder::new().spawn(move || {
             let mut stop_all = stop_all;
             match add_shards(first, shards) {
@@ -146,7 +147,7 @@ impl Demo {
         Ok(bound)
     }
 
-    /// `further` are the sentinel ports and the cluster ports.
+    /// Returns the welcome text with commands to try. `further` holds the sentinel ports and the cluster ports.
     fn what_to_try(&self, further: [&[u16]; 2]) -> String {
         let [sentinels, clusters] =
             further.map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
@@ -188,7 +189,8 @@ impl Demo {
     }
 }
 
-/// Makes the other clusters shards of the first one, unless they are, and waits until the slots have moved.
+/// Adds the other clusters as shards to the first one, unless they are shards already, and waits until the slots have
+/// moved. `first` is the port of the first node.
 fn add_shards(first: u16, shards: u16) -> Result<(), Failure> {
     let name = |shard: u16| format!("localhost:{}", first + shard * NODES);
     let attempt = || {
@@ -228,7 +230,7 @@ fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
     outcome
 }
 
-/// Stops all nodes when it is dropped: once one has failed or panicked, the demo is over.
+/// Stops all nodes when it is dropped, unless `spare` was called. This ends the demo when a node fails or panics.
 struct StopAll(Vec<Stopper>);
 
 impl StopAll {

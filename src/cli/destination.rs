@@ -9,15 +9,15 @@ use super::{failure::Failure, resp::Targets};
 pub(super) enum Destination {
     /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
     Level(Db),
-    /// Whichever has this number there.
+    /// The database with this number in the cluster, whatever its level.
     Numbered(u8),
 }
 
 impl Destination {
-    /// Where a connection starts.
+    /// Database 0, which a new connection has selected.
     pub(super) const STRONG: Self = Self::Numbered(0);
 
-    /// By a number or the name of a level.
+    /// Parses a database number or the name of a level.
     pub(super) fn parse(word: &str) -> Option<Self> {
         match Db::ALL.into_iter().find(|db| db.name() == word) {
             Some(Db::STRONG) => Some(Self::STRONG),
@@ -26,7 +26,8 @@ impl Destination {
         }
     }
 
-    /// The database in the URLs of `--to`. Database 0 counts as no choice, because most URLs of Redis end in `/0`.
+    /// Returns the database in the URLs of `--to`. Database 0 counts as not specified, because most Redis URLs end in
+    /// `/0`.
     pub(super) fn of_url(to: &Targets) -> Result<Option<Self>, Failure> {
         let parse = |number: u16| {
             Self::parse(&number.to_string()).ok_or_else(|| {
@@ -38,7 +39,7 @@ impl Destination {
         to.database().filter(|number| *number != 0).map(parse).transpose()
     }
 
-    /// The database that a flag names, or else that of the URLs. Fails if the two differ.
+    /// Returns the database given by a flag, or else the one in the URLs. Fails if both are given and differ.
     pub(super) fn either(
         of_flag: Option<Self>,
         of_url: Option<Self>,
@@ -53,7 +54,7 @@ impl Destination {
         }
     }
 
-    /// As SELECT takes it: for a level, its name.
+    /// Returns the argument for SELECT: the database's number, or the name of a level.
     pub(super) fn number(self) -> String {
         match self {
             Self::Level(db) => db.name().to_owned(),
@@ -61,7 +62,8 @@ impl Destination {
         }
     }
 
-    /// None for the numbers 1 and 2, which are strong in some clusters.
+    /// Returns whether the database is strong, or `None` for the numbers 1 and 2, which are strong only in some
+    /// clusters.
     pub(super) fn is_strong(self) -> Option<bool> {
         match self {
             Self::Level(_) => Some(false),
@@ -71,7 +73,7 @@ impl Destination {
         }
     }
 
-    /// Whether the two are one database in some cluster.
+    /// Returns whether the two can be the same database, depending on the cluster.
     pub(super) fn may_be(self, other: Self) -> bool {
         let [own, other] = [self, other].map(|one| match one {
             Self::Level(db) => db.number(),

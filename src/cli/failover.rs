@@ -1,4 +1,4 @@
-//! `quorate failover`: moves the leadership to another member with the command FAILOVER.
+//! `quorate failover`: transfers the leadership to another member with the command FAILOVER.
 
 use clap::Args;
 use serde_json::{Value, json};
@@ -82,7 +82,7 @@ impl Failover {
     }
 }
 
-/// `list` is the reply to MEMBERS JSON.
+/// Returns the address of the member with this id. `list` is the reply to MEMBERS JSON.
 fn address_of<'a>(list: &'a Value, id: &Value) -> Option<&'a str> {
     list["members"].as_array()?.iter().find(|member| member["id"] == *id)?["address"].as_str()
 }

@@ -21,7 +21,7 @@ pub(crate) enum Failure {
     Node(NodeError),
     /// The user must correct something first: a file, a directory, an address.
     Refused(String),
-    /// A node did not answer, or not as it should.
+    /// A node did not answer, or its reply was not the expected one.
     Remote(String),
     /// The flags are invalid.
     Usage(clap::Error),
@@ -32,13 +32,13 @@ impl Failure {
         Self::Refused(why.to_string())
     }
 
-    /// A file that is open can't be read or written.
+    /// Returns the failure for an I/O error while reading or writing an open file.
     pub(super) fn disk(action: &'static str, file: impl fmt::Display, error: &io::Error) -> Self {
         let full = error.kind() == io::ErrorKind::StorageFull;
         DiskError { action, file: file.to_string(), reason: error.to_string(), full }.into()
     }
 
-    /// The flags are invalid. The parser repeats the argument that it refuses, which may be a part of a URL.
+    /// Wraps a clap error, with passwords removed: clap quotes the rejected argument, which may be part of a URL.
     pub(super) fn usage(mut error: clap::Error) -> Self {
         use ContextKind::{InvalidArg, InvalidSubcommand, InvalidValue, Suggested};
         for kind in [InvalidArg, InvalidSubcommand, InvalidValue] {
@@ -52,7 +52,7 @@ impl Failure {
         Self::Usage(error)
     }
 
-    /// Adds to a refusal what follows from it.
+    /// Appends `consequence` to the text of a `Refused`. Other failures are returned unchanged.
     pub(super) fn and(self, consequence: &str) -> Self {
         match self {
             Self::Refused(text) => Self::Refused(format!("{text}; {consequence}")),
@@ -60,9 +60,9 @@ impl Failure {
         }
     }
 
-    /// Prints it on stderr.
+    /// Prints the failure on stderr.
     pub(crate) fn report(&self) {
-        // If stderr is closed, the exit code is left.
+        // If stderr is closed, the exit code still reports the failure.
         let _ = match self {
             Self::Usage(error) if shows_help(error) => {
                 write!(io::stderr(), "{}", error.render())
@@ -85,7 +85,7 @@ impl Failure {
     }
 }
 
-/// A URL can stand in the place of any argument, so the whole text is searched for passwords.
+/// Hides passwords anywhere in the text, because a URL can be given in place of any argument.
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&hide_passwords(&fmt::from_fn(|f| self.describe(f)).to_string()))

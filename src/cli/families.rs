@@ -1,6 +1,8 @@
-//! Keys that must be replayed together, because a large collection was copied or renamed from one to another.
+//! Families of keys that must be replayed together, because a large collection was copied or renamed from one to
+//! another.
 //!
-//! Keys are known by a hash of their name, whatever their database. A key that was never joined is a family of its own.
+//! Keys are identified by a hash of their name, whatever their database. A key that was never joined with another is a
+//! family of its own.
 
 use std::collections::HashMap;
 
@@ -14,9 +16,9 @@ pub(super) struct Families {
 
 #[derive(Clone, Copy)]
 struct Member {
-    /// The root of a family is its own parent.
+    /// The hash of the parent key. The root of a family is its own parent.
     parent: u64,
-    /// For a root, the number of keys. The smaller family joins the larger one, so paths stay short.
+    /// For a root, the number of keys in its family. The smaller family joins the larger one, so paths stay short.
     size: u64,
 }
 
@@ -34,7 +36,7 @@ impl Families {
         !self.is_empty() && self.members.contains_key(&xxh3_64_with_seed(key, self.seed))
     }
 
-    /// A number that all keys of a family share.
+    /// Returns the id of the key's family, which all its keys share.
     pub(super) fn of(&self, key: &[u8]) -> u64 {
         self.root(key).parent
     }

@@ -1,6 +1,6 @@
-//! Turns the changes of an image that was checked into whole keys, for `restore --to`.
+//! Assembles the changes in a verified snapshot into complete keys, for `restore --to`.
 //!
-//! It holds one large collection at a time. That is whole when the next one begins, or the image ends.
+//! Only one large collection is held at a time. It is complete when the next one begins or the snapshot ends.
 
 use base::record::Record;
 use data::{
@@ -11,10 +11,10 @@ use data::{
 
 use super::{destination::Destination, failure::Failure};
 
-/// Takes the record of a key, and the value of a collection.
+/// A callback that receives a key's database, its record and, for a collection, its value.
 type Visit<'a> = dyn FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure> + 'a;
 
-/// Each of its tables has one key at most.
+/// The keys being assembled. Each of the two tables holds at most one key.
 pub(super) struct ImageValues {
     large: Tables,
     small: Tables,
@@ -56,7 +56,7 @@ fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
         tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
     match held.filter(|held| !held.elements.is_empty()).map(value_of) {
         Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
-        // A repair has lost all its elements.
+        // All elements of the collection were lost in a repair.
         None => visit(Destination::Numbered(db.number()), Record { value: None, ..record }, None)?,
     }
     let (key, version) = (record.key.to_vec(), record.version);

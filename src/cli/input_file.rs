@@ -1,4 +1,5 @@
-//! A file that is read twice: to check it, and to use it. What comes from a pipe is kept in a temporary file.
+//! An input file that is read twice: once to check it, and once to use it. Input from a pipe is stored in a temporary
+//! file.
 
 use std::{
     env,
@@ -14,27 +15,28 @@ use super::{
     progress::Progress,
 };
 
-/// The name of standard input and output.
+/// The file name that stands for standard input or output.
 pub(super) const STANDARD: &str = "-";
-/// Bytes that tell the kind of a file.
+/// Number of leading bytes that identify the type of a file.
 const START_SIZE: u64 = 8;
-/// Bytes copied between two reports of progress.
+/// Number of bytes copied between two progress updates.
 const STEP_SIZE: u64 = 1024 * 1024;
 
 #[derive(Debug)]
 pub(super) struct InputFile {
     file: File,
-    /// None for a pipe.
+    /// `None` if the input came from a pipe or standard input.
     pub(super) path: Option<PathBuf>,
-    /// For people.
+    /// The name to show in messages.
     pub(super) name: String,
     pub(super) size: u64,
-    /// Its first bytes.
+    /// The first bytes of the file.
     pub(super) start: Vec<u8>,
 }
 
 impl InputFile {
-    /// Opens a file that begins with one of `magics`. Of any other it says that it is no `kind`, and gives `advice`.
+    /// Opens a file that begins with one of `magics`. For any other file, the error says that it is not a `kind`, and
+    /// adds `advice`.
     pub(super) fn open(
         path: &Path,
         magics: &[&[u8]],
@@ -76,7 +78,7 @@ impl InputFile {
         Ok(&self.file)
     }
 
-    /// The failure for an error of a reader.
+    /// Converts an error from reading the file into a failure. Invalid data is a refusal, anything else a disk error.
     pub(super) fn failure(&self, error: &io::Error) -> Failure {
         match error.kind() {
             ErrorKind::InvalidData => Failure::Refused(format!("{}, {error}", self.name)),

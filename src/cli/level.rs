@@ -1,8 +1,8 @@
-//! The consistency levels, as flags name them.
+//! The consistency levels, as values of flags.
 
 use clap::ValueEnum;
 
-/// SELECT takes their names.
+/// A consistency level. SELECT accepts the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Level {
     /// Linearizable: database 0

@@ -1,7 +1,8 @@
-//! Writes the keys of a file or another server to a running cluster, and notes how far it is.
+//! Writes the keys of a file or another server to a running cluster, and records its progress for `--resume`.
 //!
-//! Keys are numbered as they come, with those that are left out, so a number means the same in a later run. The
-//! resume file has the number up to which all are acknowledged. It may lag: a key can be written twice.
+//! Keys are numbered in input order, including those that are left out, so a key has the same position in a later run.
+//! The resume file holds the position up to which all keys are acknowledged. It may lag behind, so a key can be written
+//! twice.
 
 use std::{
     fs::{self, File},
@@ -32,11 +33,11 @@ const RESUME_FILE_SIZE_MAX: u64 = 128;
 
 #[derive(Debug, Args)]
 pub(super) struct ResumeFlags {
-    /// Go on where an interrupted run with the same file, --to and databases stopped
+    /// Continue where an interrupted run with the same file, --to and databases stopped
     #[arg(long)]
     pub(super) resume: bool,
 
-    /// Note in this file how far the run is [default: the name of the input with .resume added]
+    /// Record the progress in this file [default: the name of the input with .resume added]
     #[arg(long, value_name = "FILE")]
     pub(super) resume_file: Option<PathBuf>,
 }
@@ -44,25 +45,25 @@ pub(super) struct ResumeFlags {
 pub(super) struct Loader {
     to: Targets,
     pub(super) pipeline: Pipeline,
-    /// Why the pipeline has stopped.
+    /// The error that stopped the pipeline.
     broken: Option<io::Error>,
-    /// The resume file, and what it has before the number.
+    /// The path of the resume file, and the text that precedes the position in it.
     note: Option<(PathBuf, String)>,
     saved: Option<Instant>,
     progress: Option<Progress>,
     position: u64,
-    /// About how many keys will come.
+    /// The approximate number of keys in the input.
     pub(super) total: u64,
-    /// The position that an earlier run has reached.
+    /// The position that an earlier run reached.
     resumed_at: u64,
-    /// Keys that were not sent because of that.
+    /// Number of keys that were skipped because an earlier run wrote them.
     pub(super) written_before: u64,
-    /// The last of these that does not expire.
+    /// The last skipped key that has no expiry, and its database. `check_sample` verifies that it exists.
     sample: Option<(Destination, Vec<u8>)>,
 }
 
 impl Loader {
-    /// Connects. About `total` keys will come.
+    /// Connects to the cluster. `total` is the approximate number of keys in the input.
     pub(super) fn connect(to: &Targets, access: &Access, total: u64) -> Result<Self, Failure> {
         Ok(Self {
             pipeline: Pipeline::connect(to, access)?,
@@ -79,7 +80,8 @@ impl Loader {
         })
     }
 
-    /// Keeps a resume file. `job` differs for runs that write different keys.
+    /// Enables the resume file, and with `--resume` reads the position from it. `job` identifies the run, and must
+    /// differ between runs that write different keys.
     pub(super) fn resumable(
         &mut self,
         flags: &ResumeFlags,
@@ -107,12 +109,12 @@ impl Loader {
         Ok(())
     }
 
-    /// Whether this run goes on after keys that an earlier one has written.
+    /// Whether this run continues after keys that an earlier run has written.
     pub(super) const fn is_resumed(&self) -> bool {
         self.resumed_at > 0
     }
 
-    /// Warns if these databases have keys already, and returns how many. `consequence` ends the warning.
+    /// Warns if these databases already have keys, and returns how many. `consequence` is appended to the warning.
     pub(super) fn warn_of_keys(
         &mut self,
         databases: impl IntoIterator<Item = Destination>,
@@ -125,7 +127,7 @@ impl Loader {
                     total = total.saturating_add(size as u64);
                     parts.push(format!("{} in database {}", keys(size as u64), db.number()));
                 }
-                // The cluster is unavailable. The writes will report that, and each further count would wait in vain.
+                // The cluster is unavailable. The writes will report that, and each further DBSIZE would wait in vain.
                 Value::Error(error) if !error.starts_with("NOPERM") => break,
                 _ => {}
             }
@@ -137,7 +139,7 @@ impl Loader {
         Ok(total)
     }
 
-    /// Sends a request that must succeed to a database.
+    /// Runs a request in a database, and fails if the reply is an error.
     pub(super) fn run_in(&mut self, db: Destination, request: &[&str]) -> Result<(), Failure> {
         let Value::Error(error) = self.ask_in(db, request)? else { return Ok(()) };
         let (node, command) = (&self.pipeline.node, request.first().unwrap_or(&""));
@@ -152,7 +154,7 @@ impl Loader {
         self.pipeline.ask_in(db, request).map_err(|error| self.pipeline.node.unreachable(&error))
     }
 
-    /// Counts a key that is left out.
+    /// Advances the position by one key and updates the progress. Call it directly for a key that is left out.
     pub(super) fn pass(&mut self) {
         self.position += 1;
         let Self { position, total, resumed_at, .. } = *self;
@@ -190,14 +192,15 @@ impl Loader {
         Ok(())
     }
 
-    /// Waits for all replies. `read` is how reading the keys has ended.
+    /// Waits for all replies, then removes the resume file on success and saves it on failure. `read` is the result of
+    /// reading the input.
     pub(super) fn finish(&mut self, read: Result<(), Failure>) -> Result<(), Failure> {
         let read = read.and_then(|()| self.check_sample());
         let broken = self.broken.take().or_else(|| self.pipeline.finish().err());
         self.progress = None;
         let refused = self.pipeline.refused;
         if read.is_ok() && broken.is_none() && refused == 0 {
-            // Mostly there is none. One that stays does harm only with --resume.
+            // Usually the file does not exist. One that can't be removed only affects a run with --resume.
             let _ = self.note.as_ref().map(|(path, _)| fs::remove_file(path));
             return Ok(());
         }
@@ -217,7 +220,8 @@ impl Loader {
         )))
     }
 
-    /// A cluster that was emptied or replaced between two runs has the same address.
+    /// Checks that a key written by the interrupted run still exists. The address alone does not reveal a cluster that
+    /// was flushed or replaced between the two runs.
     fn check_sample(&mut self) -> Result<(), Failure> {
         let Some((db, key)) = self.sample.take() else { return Ok(()) };
         let lacks = self.pipeline.lacks(db, &key);
@@ -230,7 +234,8 @@ impl Loader {
         Ok(())
     }
 
-    /// Not atomic: a file that is empty or lacks digits makes the next run begin earlier.
+    /// Writes the resume file. The write is not atomic: an empty or truncated file only makes the next run start
+    /// earlier.
     fn save(&mut self) {
         self.saved = Some(Instant::now());
         let Some((path, head)) = &self.note else { return };
@@ -252,12 +257,12 @@ fn write_note(path: &Path, text: &str) -> io::Result<()> {
     options.open(path)?.write_all(text.as_bytes())
 }
 
-/// Empty if there is no such file.
+/// Returns the contents of the resume file, or an empty string if it does not exist.
 fn read_note(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     match path.metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
-        // It would be removed in the end.
+        // Accept only a regular file, because the path is removed when the run succeeds.
         Ok(about) if !about.is_file() => return Err(io::Error::other("it is not a file")),
         _ => drop(File::open(path)?.take(RESUME_FILE_SIZE_MAX).read_to_end(&mut bytes)?),
     }

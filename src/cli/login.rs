@@ -1,4 +1,4 @@
-//! The flags with which a command logs in to a node or another server. Those that redis-cli has too have its names.
+//! The flags with which a subcommand logs in to a node or another server. Flags that redis-cli also has use its names.
 
 use std::{
     env,
@@ -14,7 +14,7 @@ use super::{
     resp::{Access, TimeoutFlag, TlsFlags},
 };
 
-/// Holds the password, so that no list of processes shows it.
+/// The environment variable for the password, which keeps it out of process listings.
 pub(super) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 
 #[derive(Debug, Args)]
@@ -28,7 +28,7 @@ pub(super) struct Login {
     #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 
-    /// Ask for the password, and don't show it
+    /// Prompt for the password, without showing it
     #[arg(long, conflicts_with_all = ["password", "password_file"])]
     askpass: bool,
 
@@ -48,7 +48,8 @@ pub(super) struct Login {
 }
 
 impl Login {
-    /// Reads the password, or asks for it.
+    /// Returns the credentials and connection settings. Takes the password from a flag, a file or the environment, or
+    /// prompts for it.
     pub(super) fn access(&self) -> Result<Access, Failure> {
         let password = if let Some(password) = &self.password {
             if !self.no_auth_warning {
@@ -64,14 +65,15 @@ impl Login {
             Some(ask()?)
         } else {
             let password = env::var(PASSWORD_VARIABLE).ok();
-            // Without one, the default user would be taken silently.
+            // Prompt if --user has no password: otherwise the default user would be used silently.
             if password.is_none() && self.user.is_some() { Some(ask()?) } else { password }
         };
         let access = password.map(|password| Access::with(self.user.clone(), password));
         Ok(access.unwrap_or_default().with_tls(self.tls.clone()).with_timeout(self.wait.timeout))
     }
 
-    /// The same for a server that is not of the cluster.
+    /// Returns the credentials and connection settings for a server outside the cluster. It gets only `password`, and
+    /// uses TLS only if its URL asks for that.
     pub(super) fn elsewhere(&self, password: Option<String>) -> Access {
         let access = password.map(|password| Access::with(None, password));
         access

@@ -1,8 +1,7 @@
-//! The log, its filter, its format and its file.
+//! Logging: the filter, the format and the log file.
 //!
-//! The filter of tracing takes every word that is not a level for the name of a module, and then logs nothing
-//! else. So that no misspelling turns the log off, we translate the levels of other programs and refuse unknown
-//! names.
+//! The filter of `tracing` treats every word that is not a level as the name of a module, and then logs nothing else.
+//! So that no misspelling turns logging off, we translate the level names of other programs and refuse unknown names.
 
 use std::{
     env,
@@ -20,13 +19,14 @@ use tracing_subscriber::{EnvFilter, Registry, fmt, prelude::*, reload};
 
 use super::failure::Failure;
 
-/// Lines that wait for a slow file. More are dropped.
+/// Maximum number of lines that are queued for a slow file. Further lines are dropped.
 const LINES_MAX: usize = 16 * 1024;
-/// A new log file names users and clients. Its group may read it, as collectors of logs need.
+/// The mode of a new log file. Logs name users and clients, so others may not read it. Its group may, because log
+/// collectors need that.
 const FILE_MODE: u32 = 0o640;
 const VARIABLE: &str = "QUORATE_LOG";
 
-/// Levels of Redis and other programs, and ours.
+/// Level names of Redis and other programs, each with our equivalent.
 const LEVELS: [(&str, &str); 8] = [
     ("critical", "error"),
     ("err", "error"),
@@ -37,10 +37,10 @@ const LEVELS: [(&str, &str); 8] = [
     ("verbose", "debug"),
     ("warning", "warn"),
 ];
-/// The crates that log. As a filter `quorate` matches all that begin so.
+/// The crates that log. In a filter, `quorate` matches all whose name begins with it.
 const SOURCES: [&str; 7] =
     ["mio", "quorate", "quorate_data", "quorate_log", "quorate_node", "quorate_os", "rustyline"];
-/// A filter may name each part of the program as if it were a module of `quorate`.
+/// Aliases that let a filter name each part of the binary as a module of `quorate`: the alias and the real path.
 const PARTS: [(&str, &str); 7] = [
     ("quorate::config", "quorate_os::config"),
     ("quorate::conn", "quorate_node::conn"),
@@ -62,7 +62,7 @@ pub(super) struct LogFlags {
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     log_format: Format,
 
-    /// Append to this file; SIGHUP opens it again, so it can be rotated [default: stderr]
+    /// Append to this file; SIGHUP reopens it, so it can be rotated [default: stderr]
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
 }
@@ -74,7 +74,7 @@ enum Format {
 }
 
 impl LogFlags {
-    /// Those of a command that is no node: the variable, or else `level`.
+    /// Returns the log settings for a subcommand. The filter is taken from `QUORATE_LOG`, or else is `level`.
     pub(super) fn of_variable(level: &str) -> Result<Self, Failure> {
         let wanted = env::var_os(VARIABLE).unwrap_or_default();
         let wanted = wanted.to_string_lossy();
@@ -85,7 +85,7 @@ impl LogFlags {
         Ok(Self { log, log_format: Format::Text, log_file: None })
     }
 
-    /// Creates nothing, since it may run as another user than the node.
+    /// Checks the path of the log file. Creates nothing, because the check may run as a different user than the node.
     pub(super) fn check(&self) -> Result<(), Failure> {
         match self
             .log_file
@@ -100,13 +100,13 @@ impl LogFlags {
         }
     }
 
-    /// Whether readers of the log would miss a line of text on stderr.
+    /// Whether the log goes to a file or is JSON, so that its readers would miss a line of plain text on stderr.
     pub(super) fn is_for_programs(&self) -> bool {
         self.log_file.is_some() || self.log_format == Format::Json
     }
 }
 
-/// The log of this process.
+/// A handle to this process's logging, to change the filter and to reopen the file.
 pub(super) struct Logs {
     filter: reload::Handle<EnvFilter, Registry>,
     level: &'static str,
@@ -133,7 +133,7 @@ impl Write for Sink {
 }
 
 impl Logs {
-    /// Logs until the guard is dropped.
+    /// Starts logging, which continues until the returned guard is dropped.
     pub(super) fn start(flags: &LogFlags) -> Result<(Self, WorkerGuard), Failure> {
         let file = flags.log_file.as_deref().map(open).transpose().map_err(Failure::Refused)?;
         let is_coloured = file.is_none() && io::stderr().is_terminal();
@@ -153,12 +153,12 @@ impl Logs {
         Ok((logs, guard))
     }
 
-    /// The level by the name that CONFIG GET shows.
+    /// Returns the log level, under the name that CONFIG GET shows.
     pub(super) const fn level(&self) -> &'static str {
         self.level
     }
 
-    /// `wanted` has been checked.
+    /// Replaces the filter. `wanted` must already be validated.
     pub(super) fn set_filter(&mut self, wanted: &str) {
         let filter = EnvFilter::new(normal(wanted).unwrap_or_default());
         self.level = match filter.max_level_hint() {
@@ -168,11 +168,11 @@ impl Logs {
             Some(LevelFilter::INFO) => "notice",
             _ => "debug",
         };
-        // It fails only if there is no log any more.
+        // Reloading fails only if the subscriber no longer exists.
         let _ = self.filter.reload(filter);
     }
 
-    /// Goes on in the file that has the name now.
+    /// Reopens the log file by its path, for log rotation.
     pub(super) fn reopen(&self) {
         let Some((path, sink)) = &self.file else { return };
         match open(path) {
@@ -200,11 +200,11 @@ fn checked(wanted: &str) -> Result<String, String> {
     })
 }
 
-/// Translates a filter into the language of tracing.
+/// Translates a filter into the syntax of `tracing`.
 fn normal(wanted: &str) -> Result<String, String> {
     let wanted =
         PARTS.iter().fold(wanted.to_owned(), |text, (part, path)| text.replace(part, path));
-    // Filters with spans and fields are passed on: they may have commas, and their author knows the language.
+    // Filters with spans and fields are passed through: they may contain commas, and their author knows the syntax.
     if wanted.contains('[') {
         return Ok(wanted);
     }
@@ -226,7 +226,7 @@ fn level_of(word: &str) -> Result<String, String> {
     }
 }
 
-/// Accepts a module of a crate that logs.
+/// Returns the module path if it belongs to a crate that logs, and otherwise an error.
 fn known(source: &str) -> Result<&str, String> {
     let source = source.trim();
     let name = source.split("::").next().unwrap_or_default();

@@ -38,7 +38,7 @@ impl Manual {
             .source(concat!("quorate ", env!("CARGO_PKG_VERSION")));
         let mut page = Vec::new();
         man.render(&mut page)?;
-        // As running text the examples would lose their columns.
+        // The examples are written verbatim, because as running text they would lose their columns.
         if let Some(notes) = command.get_after_help() {
             let mut roff = Roff::new();
             roff.control("SH", ["NOTES"]).control("nf", []).text([roman(notes.to_string())]);

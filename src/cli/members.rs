@@ -17,7 +17,8 @@ use super::{
     resp::{Access, Target, Targets},
 };
 
-/// While it waits: how often it asks, how often it prints progress, and how long all members may be silent.
+/// The intervals of `--wait`: how often it polls, how often it prints progress, and how long all members may stay
+/// unreachable.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const SAY_EVERY: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
@@ -39,11 +40,11 @@ pub(crate) struct Members {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     node: String,
 
-    /// The same, after a command
+    /// Ask one of these nodes of the cluster; use this flag after a command
     #[arg(long, value_name = "HOST:PORT,...")]
     at: Option<String>,
 
-    /// Wait until no change is under way
+    /// Wait until no change is in progress
     #[arg(long)]
     wait: bool,
 
@@ -62,11 +63,11 @@ pub(crate) struct Members {
 enum Change {
     /// Adds a node that is then started with --join. Needed only with certificates of your own
     Add {
-        /// Its address
+        /// The address of the new node
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
-    /// Removes a member, which hands over what it has and stops
+    /// Removes a member, which transfers its data and stops
     Remove(Leaver),
     /// Adds a node that is then started with --join, and removes a member once the new one has all data
     Replace {
@@ -76,17 +77,17 @@ enum Change {
         #[arg(long, value_name = "HOST:PORT")]
         with: String,
     },
-    /// Takes back the change that is under way
+    /// Cancels the change that is in progress
     Stop,
-    /// Goes on without a majority that is gone for good. Acknowledged writes may be lost
+    /// Continues without a majority that is permanently lost. Acknowledged writes may be lost
     Rescue {
         /// Ask one of these survivors
         #[arg(value_name = "HOST:PORT,...")]
         survivor: Option<String>,
-        /// The members that never come back
+        /// The members that will never come back
         #[arg(long, value_name = "ID,...", required = true)]
         dead: Vec<String>,
-        /// Do it, knowing what the command says without this flag
+        /// Proceed, accepting the loss that the command describes without this flag
         #[arg(long)]
         accept_loss: bool,
     },
@@ -94,9 +95,9 @@ enum Change {
 
 #[derive(Debug, Args)]
 struct Leaver {
-    /// Its id in the list of members
+    /// The member's id in the list of members
     id: String,
-    /// It never comes back. Writes to database 2 that only it has are lost
+    /// The member will never come back. Writes to database 2 that only it has are lost
     #[arg(long)]
     dead: bool,
 }
@@ -134,7 +135,7 @@ impl Members {
             Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
             _ => self.at.as_ref().unwrap_or(&self.node),
         })?;
-        // The node would refuse it too, but keep a password in it in its slow log.
+        // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
         if let Some(Change::Add { address } | Change::Replace { with: address, .. }) = &self.change
         {
             MemberAddress::parse(address).map_err(Failure::refused)?;
@@ -142,7 +143,7 @@ impl Members {
         let access = self.login.access()?.to_all(&nodes)?;
         let (node, _) = nodes.enter(&access, TIMEOUT)?;
         let access = access.to(&node)?;
-        // The node may leave so soon that it can't be asked for the others afterwards.
+        // List the members first: the node may leave the cluster before it can be asked again.
         let before = self.wait.then(|| list(&node, &access)).transpose()?;
         if let Some(change) = &self.change {
             ask(&node, &access, &change.request().iter().map(String::as_str).collect::<Vec<_>>())?;
@@ -159,8 +160,9 @@ impl Members {
         Ok(())
     }
 
-    /// Returns a node that knows the change to be over, and the members that it lists. The first node may leave or
-    /// fail meanwhile. `last` is its list from before the change.
+    /// Waits for the membership change to complete. Returns a node that knows it is complete, and the members that this
+    /// node lists. Switches to other members if `node` leaves or fails meanwhile. `last` is its reply to MEMBERS JSON
+    /// from before the change.
     fn follow(
         &self,
         mut node: Target,
@@ -187,7 +189,7 @@ impl Members {
                 }
                 Err(failure) if heard_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {
-                    // Another member may not know yet that the change has begun.
+                    // Another member may not know yet that the change has begun, so require a later epoch.
                     least = least.map(|epoch| epoch + u64::from(is_first));
                     node = members_of(&last)?.into_iter().cycle().nth(failures).unwrap_or(node);
                     failures += 1;

@@ -1,12 +1,13 @@
-//! Replays the entries of a data directory to one record per key, in bounded memory.
+//! Replays the entries of a data directory into one record per key, in bounded memory.
 //!
-//! When the records outgrow the limit, they and all later entries are spread over temporary files by a hash of
-//! the key. Each file has the entries of its keys in their order, and is then replayed in the same way. A change of the
-//! strong databases is an [`Entry::Strong`] there, and one of whole databases goes to every file.
+//! When the records outgrow the limit, they and all later entries are spilled to temporary files, partitioned by a hash
+//! of the key. Each file has the entries of its keys in order, and is then replayed in the same way. A change to the
+//! strong databases is stored there as an [`Entry::Strong`], and a change to whole databases goes to every file.
 //!
-//! A copy of a large collection needs the state of another key, so it goes to every file too. The changes of all keys
-//! that such copies link are then gathered from the files and replayed apart, where a [family](super::families) of keys
-//! is spread like one key. One key or family can't be spread, and is held in memory whatever its size.
+//! Copying a large collection (`Change::Copy`) needs the state of another key, so that change goes to every file too.
+//! The changes of all keys linked by such copies are then gathered from the files and replayed separately. In that
+//! replay a [family](super::families) of keys is partitioned like one key. A single key or family can't be split, and
+//! is held in memory whatever its size.
 
 use std::{
     collections::VecDeque,
@@ -34,35 +35,36 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::families::Families;
 
-/// Bytes of records in memory, unless they are of one key or family.
+/// Maximum bytes of records in memory, unless they all belong to one key or family.
 pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
-/// Temporary files of one level. Each level takes this many times more data.
+/// Number of temporary files that one spill creates. Each level of spilling handles this many times more data.
 const PARTS: usize = 64;
 
-/// Takes an entry, and the share of the work that is done, from 0 to 1.
+/// A callback that receives an entry and the fraction of the work that is done, from 0 to 1.
 type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;
 
-/// The same for what is left of a key.
+/// A callback that receives the final state of a key and the fraction of the work that is done.
 type VisitKey<'a> = dyn FnMut(Kept<'_>, f64) -> io::Result<()> + 'a;
 
 #[derive(Clone, Copy)]
 enum Kept<'a> {
-    /// One of those that make a key of the strong databases.
+    /// One of the changes that rebuild a key of the strong databases.
     Change(Change<'a>),
     Record(Record<'a>),
 }
 
-/// What the strong databases of a directory are.
+/// How a data directory stores the strong databases.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Strong {
-    /// The keys of the log, at this version. The old table is left out.
+    /// The keys come from the Raft log, and are written as a snapshot with this version. The old table is left out.
     Image(Version),
-    /// Database 0 of a release before Raft. The log has replaced its records in the slots before `next_slot`.
+    /// Database 0 is the old table of a release before Raft. In the slots before `next_slot`, the Raft log has replaced
+    /// its records.
     OldTable { next_slot: u32, slots: u32 },
 }
 
 impl Strong {
-    /// Whether a record of the old table counts, if the log lacks its key.
+    /// Returns whether the old table's record for this key is kept, provided that the Raft log lacks the key.
     fn keeps_old(self, key: &[u8]) -> bool {
         match self {
             Self::Image(_) => false,
@@ -76,21 +78,21 @@ impl Strong {
 pub(super) struct MergedCopy<'a> {
     folder: &'a Path,
     memory_max: u64,
-    /// Nobody who knows the keys can aim at one part or bucket.
+    /// A random hash seed, so that nobody can choose keys that all fall into one temporary file or hash bucket.
     seed: u64,
     store: Store,
     tables: Tables,
     parts: Vec<Writer<File>>,
     flushed: [Version; Db::STORED_COUNT],
     bound: u64,
-    /// The keys that stay together.
+    /// Groups of keys that must go to the same temporary file.
     families: Rc<Families>,
-    /// The keys that copies have linked since they were spread.
+    /// The keys that copies have linked since the spill.
     links: Families,
-    /// The family of the first change, and whether there was another one.
+    /// The family of the first change. `is_mixed` is set once a change of another family has been seen.
     first_family: Option<u64>,
     is_mixed: bool,
-    /// Changes of collections that did not fit the tables before they were spread.
+    /// Number of changes that did not fit their collection before the spill.
     misfits: u64,
 }
 
@@ -115,7 +117,7 @@ impl<'a> MergedCopy<'a> {
         }
     }
 
-    /// Takes an entry of the directory. For the strong databases there is [`Self::change`].
+    /// Applies an entry from the directory's log or checkpoint. For the strong databases use [`Self::change`].
     pub(super) fn take(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
             Entry::Record(Record { db: Db::USERS, .. }) => {}
@@ -126,7 +128,7 @@ impl<'a> MergedCopy<'a> {
             }
             Entry::Record(record) => {
                 self.store.merge(&record);
-                // The same key in several databases stays together, so the limit is for each.
+                // The limit is per database, because the same key in several databases can't be split across files.
                 if self.store.bytes(record.db) > self.memory_max {
                     self.spill()?;
                 }
@@ -138,7 +140,7 @@ impl<'a> MergedCopy<'a> {
                 self.flushed[db.index()] = self.flushed[db.index()].max(version);
             }
             Entry::Bound { hlc } => self.bound = self.bound.max(hlc),
-            // Of this replica alone; the cluster that the backup ends up in makes its own.
+            // State of this replica only. The cluster that restores the backup creates its own.
             Entry::Copied { .. }
             | Entry::Watermark { .. }
             | Entry::Horizon { .. }
@@ -154,7 +156,7 @@ impl<'a> MergedCopy<'a> {
         Ok(())
     }
 
-    /// Takes a committed change of the strong databases.
+    /// Applies a committed change to the strong databases.
     pub(super) fn change(&mut self, change: Change<'_>) -> io::Result<()> {
         if self.parts.is_empty() {
             self.tables.apply_at(change, None);
@@ -185,8 +187,8 @@ impl<'a> MergedCopy<'a> {
         }
     }
 
-    /// Passes on what a node would hold after a start, but for keys that are not its own. Returns how many changes did
-    /// not fit their collection.
+    /// Passes to `visit` the data that a node would hold after starting from the directory, except the keys that
+    /// `is_own` rejects. Returns the number of changes that did not fit their collection.
     pub(super) fn finish(
         self,
         strong: Strong,
@@ -244,7 +246,8 @@ impl<'a> MergedCopy<'a> {
         unfold(&tables, |change| self.change(change))
     }
 
-    /// Passes on the keys, which are `share` of all and come after `done` of them. Returns the number of misfits.
+    /// Passes the final state of each key to `visit`. For the progress, these keys are the fraction `share` of all, and
+    /// the fraction `done` precedes them. Returns the number of changes that did not fit their collection.
     fn drain(
         self,
         strong: Strong,
@@ -291,8 +294,8 @@ impl<'a> MergedCopy<'a> {
         }
     }
 
-    /// Takes the changes of the keys in its families from the files. Between two changes that are in all files, their
-    /// order across files does not matter.
+    /// Applies the changes of the keys in `self.families` from the files. A change that is in all files acts as a
+    /// barrier: between two such changes, the order across files does not matter.
     fn take_linked(&mut self, files: &[File]) -> io::Result<()> {
         let open =
             |file| Ok(Linked { reader: reopen(file)?, changes: VecDeque::new(), is_over: false });
@@ -315,10 +318,10 @@ impl<'a> MergedCopy<'a> {
     }
 }
 
-/// Reads the changes of linked keys in one file, and those of whole databases.
+/// Reads the changes of linked keys, and changes to whole databases, from one temporary file.
 struct Linked<'f> {
     reader: Reader<&'f File>,
-    /// The rest of those in its last block.
+    /// The changes from the last block read that have not been returned yet.
     changes: VecDeque<Vec<u8>>,
     is_over: bool,
 }
@@ -341,7 +344,8 @@ impl Linked<'_> {
     }
 }
 
-/// This holds where there were no families when the keys were spread. Elsewhere no keys are linked later.
+/// Returns whether a change was written to every temporary file. This is correct only if there were no families at the
+/// spill. If there were, no further keys get linked, and this function is not needed.
 fn is_in_all_files(change: Change<'_>) -> bool {
     matches!(change, Change::Copy { key, from: (_, source, _), .. } if key != source)
         || change.key().is_none()
@@ -356,7 +360,7 @@ fn decode(encoded: &[u8]) -> io::Result<Change<'_>> {
     Change::all(encoded).next().flatten().ok_or_else(|| io::ErrorKind::InvalidData.into())
 }
 
-/// Shows the changes that make all keys.
+/// Calls `visit` with the changes that rebuild all keys of the tables.
 fn unfold(tables: &Tables, mut visit: impl FnMut(Change<'_>) -> io::Result<()>) -> io::Result<()> {
     tables.records().try_for_each(|(db, record)| {
         let mut visited = Ok(());
@@ -384,7 +388,7 @@ mod tests {
 
     use super::*;
 
-    /// The limits lead to no, one and two levels of files.
+    /// The three limits lead to zero, one and two levels of temporary files.
     #[test]
     fn the_result_is_that_of_a_store_whatever_the_limit() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,19 +1,20 @@
-//! Finds the changes in a directory that don't fit their collection, and that a start therefore passes over.
+//! Counts the misfits in a data directory: changes that don't fit their collection, which a starting node therefore
+//! skips.
 //!
-//! An edit names the version that it was made for, and ranks. So it is enough to keep the version and the length of
-//! each collection, and none of its elements.
+//! An edit names the version that it was made for, and addresses elements by rank. So it is enough to keep the version
+//! and the length of each collection, and none of its elements.
 
 use std::collections::HashMap;
 
 use base::record::Record;
 use data::store::strong::{Base, Change, StrongDb, Tables};
 
-/// The version of each collection of a database, and its number of elements.
+/// The version and the number of elements of each collection in one database, by key.
 type Outlines = HashMap<Box<[u8]>, (Base, usize)>;
 
 pub(super) struct Misfits {
     databases: [Outlines; StrongDb::COUNT],
-    /// Has the last collection that was put, to count its elements.
+    /// Holds the last collection that was put, in order to count its elements.
     scratch: Tables,
     pub(super) count: u64,
 }
@@ -23,7 +24,7 @@ impl Misfits {
         Self { databases: Default::default(), scratch: Tables::new(1, 0), count: 0 }
     }
 
-    /// Takes the next committed change.
+    /// Applies the next committed change, and counts it if it does not fit.
     pub(super) fn take(&mut self, change: Change<'_>) {
         self.count += u64::from(self.apply(change).is_none());
     }
@@ -45,7 +46,7 @@ impl Misfits {
                 let (_, len) = *self.of(other).get(source).filter(|(held, _)| *held == base)?;
                 self.of(db).insert(key.into(), (Base::of(version), len));
             }
-            // These are for strings.
+            // These changes apply only to strings.
             Change::Expire { db, key, .. } | Change::Splice { db, key, .. } => {
                 return (!self.of(db).contains_key(key)).then_some(());
             }

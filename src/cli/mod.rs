@@ -1,7 +1,7 @@
-//! The command line, one file per command. A port in place of a command runs a node ([`serve`]).
+//! The command line, one file per subcommand. A port in place of a subcommand runs a node ([`serve`]).
 //!
-//! Results go to stdout, errors and logs to stderr. Another thread writes the logs; it drops lines rather than
-//! make a node wait.
+//! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
+//! a node wait.
 
 mod arguments;
 mod backup;
@@ -103,7 +103,7 @@ enum Command {
     Ca(secret::Ca),
     /// Says whether a node can be stopped now without an outage
     CanStop(can_stop::CanStop),
-    /// Makes a certificate with which a client proves to be a user
+    /// Makes a certificate with which a client authenticates as a user
     Certificate(secret::Certificate),
     /// Sends test traffic to a running cluster and checks that database 0 is linearizable
     Check(check::Check),
@@ -139,7 +139,7 @@ enum Command {
     Verify(verify::Verify),
 }
 
-/// The subcommands, and the flags of a node.
+/// Returns the clap definition of the subcommands and of the flags of a node.
 fn command_line() -> clap::Command {
     settings::with_flags(Cli::command())
 }
@@ -160,7 +160,7 @@ pub(crate) fn run() -> Result<(), Failure> {
             say(format_args!("{}", answer.render()));
             return Ok(());
         }
-        // It may be in a variable or in the file.
+        // The missing argument may be in an environment variable or in the configuration file.
         Err(error) if is_node && error.kind() == ErrorKind::MissingRequiredArgument => None,
         Err(error) if is_node => return Err(settings::refusal(error)),
         Err(error) => return Err(arguments::refusal(error)),

@@ -1,4 +1,4 @@
-//! The flags of a node that other machines reach.
+//! The flags for a node that is reachable from other machines.
 
 use std::{env, net::SocketAddr, path::PathBuf};
 
@@ -29,12 +29,12 @@ pub(super) struct Network {
     #[arg(long, value_name = "ADDR[:PORT],...", value_delimiter = ',')]
     listen: Vec<String>,
 
-    /// Use this address of this node in the cluster, as the peers' lists have it [default: the one in --peers
-    /// that is this machine's, else that of --listen, else localhost]
+    /// Use this address for this node in the cluster, as the peers list it [default: the one in --peers that is this
+    /// machine's, else that of --listen, else localhost]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(super) advertise: Option<String>,
 
-    /// Ask clients for the password in this file, until the cluster has another one for the user default
+    /// Ask clients for the password in this file, until the cluster has another one for the default user
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
@@ -43,8 +43,8 @@ pub(super) struct Network {
     #[arg(long)]
     trust_network: bool,
 
-    /// Serve the status page, /metrics, /healthz and /readyz at this address, to everybody; a port alone is one
-    /// of localhost. The node's own port serves them to its users
+    /// Serve the status page, /metrics, /healthz and /readyz at this address, to everybody; a port alone means
+    /// localhost. The node's own port serves them to its users
     #[arg(long, value_name = "[IP:]PORT", value_parser = http_address)]
     http: Option<SocketAddr>,
 
@@ -53,7 +53,7 @@ pub(super) struct Network {
 }
 
 impl Network {
-    /// The node's place among others, and who may connect to it.
+    /// Returns the node's addresses and peers, and the options that control who may connect to it.
     pub(super) fn settle(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
         let (port, peers) = (node.port, &node.peers[..]);
         let others: Vec<String> =
@@ -61,7 +61,7 @@ impl Network {
         if port == 0 && !node.join.is_empty() {
             return Err(ConfigError::PortUnknownToPeers.into());
         }
-        // Exit code 1, so that a supervisor tries again: name servers fail, and names come late.
+        // A DNS error may be temporary, or the name may appear later. Exit code 1 makes a supervisor retry.
         let listen = listen_addresses(&self.listen).map_err(|error| {
             (if error.may_pass() { Failure::Remote } else { Failure::Refused })(error.to_string())
         })?;
@@ -109,7 +109,7 @@ impl Network {
         }
     }
 
-    /// Where others reach this node, unless it is localhost.
+    /// Returns the address at which other nodes reach this one, or `None` for localhost.
     fn own_name(
         &self,
         port: u16,
@@ -149,8 +149,8 @@ impl Network {
     }
 }
 
-/// Images of other servers take their password from a variable. Here it is that of the subcommands, and is
-/// often set in the shell that starts a node.
+/// Warns if `QUORATE_PASSWORD` is set and is not the node's password. Container images of other servers take their
+/// password from such a variable. Here only subcommands use it, and it is often set in the shell that starts a node.
 fn warn_of_password_variable(password: Option<&Password>) {
     let given = env::var_os(PASSWORD_VARIABLE).filter(|given| !given.is_empty());
     if given.is_some_and(|given| Some(given.as_encoded_bytes()) != password.map(Password::as_bytes))
@@ -169,12 +169,12 @@ fn http_address(text: &str) -> Result<SocketAddr, &'static str> {
         .map_err(|_| "expected a port, or an IP address with one, like 0.0.0.0:9121 or [::]:9121")
 }
 
-/// An address with a port of its own, or else with this one.
+/// Returns the address with `port` appended, unless it already has a port.
 pub(super) fn with_port(name: &str, port: u16) -> String {
     match Address::parse(name) {
         Ok(Address { host, port: None, .. }) if host.contains(':') => format!("[{host}]:{port}"),
         Ok(Address { host, port: None, .. }) => format!("{host}:{port}"),
-        // What is wrong with it is reported with all members.
+        // An invalid address is reported later, when all members are checked.
         Ok(_) | Err(_) => name.to_owned(),
     }
 }
@@ -197,7 +197,7 @@ mod tests {
         network.own_name(9000, &addresses, &peers).map_err(|failure| failure.to_string())
     }
 
-    /// The addresses for documentation are no machine's; those of loopback are this one's.
+    /// The addresses reserved for documentation belong to no machine, and the loopback addresses to this one.
     #[test]
     fn the_own_name_is_found_or_asked_for() {
         let elsewhere = ["198.51.100.2:9000", "198.51.100.3:9000"];

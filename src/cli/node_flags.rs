@@ -1,4 +1,4 @@
-//! The flags that say which node this is, and where its data are.
+//! The basic flags of a node: its port, peers, data directory and timeouts.
 
 use std::path::PathBuf;
 
@@ -52,13 +52,13 @@ pub(super) struct NodeFlags {
     #[arg(long)]
     repair: bool,
 
-    /// Allow a disaster recovery start: if too many nodes have lost writes, go on from what all disks
-    /// have. The last writes may be lost. Use it for the nodes that `quorate status` names
+    /// Allow a disaster recovery start: if too many nodes have lost writes, continue from what all disks have. The last
+    /// writes may be lost. Use it for the nodes that `quorate status` names
     #[arg(long = "cold-start")]
     disaster_start: bool,
 
-    /// Get back in after a lost password or wrong rules: let the user default do everything again, at all
-    /// nodes, with the password of --password-file. Other users stay
+    /// Regain access after a lost password or wrong rules: let the default user do everything again, on all nodes, with
+    /// the password in --password-file. Other users are kept
     #[arg(long)]
     pub(super) reset_default_user: bool,
 }
@@ -96,7 +96,7 @@ impl FsyncFlag {
 }
 
 impl NodeFlags {
-    /// `port` is the one that the node has got.
+    /// Returns the data directory. `port` is the port that the node actually listens on.
     pub(super) fn directory(&self, port: u16) -> PathBuf {
         self.data.clone().unwrap_or_else(|| PathBuf::from(format!("./quorate-{port}")))
     }
@@ -122,7 +122,7 @@ impl NodeFlags {
     }
 }
 
-/// Parses the port, in whose place a misspelled command may stand.
+/// Parses the port. The error also mentions commands, because a misspelled subcommand ends up here.
 fn port(text: &str) -> Result<u16, String> {
     let number: u64 = text.parse().map_err(|_| "it is neither a command nor a port".to_owned())?;
     u16::try_from(number).map_err(|_| format!("{number} is not in 0..=65535"))

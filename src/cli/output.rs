@@ -1,4 +1,4 @@
-//! Output to people.
+//! Printing and formatting of human-readable output.
 
 use std::{
     fmt,
@@ -6,21 +6,21 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 
-/// Bytes of a key that are shown.
+/// Maximum number of bytes of a key that are shown.
 pub(super) const KEY_SHOWN_MAX: usize = 100;
 
-/// Prints to stdout at once. A closed stdout is no error: a node must not end because of it.
+/// Prints to stdout and flushes. A closed stdout is not an error: a node must not exit because of it.
 pub(super) fn say(text: fmt::Arguments<'_>) {
     print(text.to_string().as_bytes());
 }
 
-/// Prints to stdout at once. False if it is closed.
+/// Prints to stdout and flushes. Returns false if stdout is closed.
 pub(super) fn print(bytes: &[u8]) -> bool {
     let mut out = io::stdout().lock();
     out.write_all(bytes).and_then(|()| out.flush()).is_ok()
 }
 
-/// A size for people, like `99 B` or `9.0 MiB`.
+/// Formats a size, like `99 B` or `9.0 MiB`.
 pub(super) fn size(bytes: u64) -> String {
     match bytes {
         0..1024 => format!("{bytes} B"),
@@ -30,7 +30,7 @@ pub(super) fn size(bytes: u64) -> String {
     }
 }
 
-/// A count for people, like `1,250,000`.
+/// Formats a count, like `1,250,000`.
 pub(super) fn count(number: u64) -> String {
     match number {
         0..1000 => number.to_string(),
@@ -38,12 +38,12 @@ pub(super) fn count(number: u64) -> String {
     }
 }
 
-/// Like `1 key` or `2,000 keys`.
+/// Formats a number of keys, like `1 key` or `2,000 keys`.
 pub(super) fn keys(number: u64) -> String {
     format!("{} key{}", count(number), if number == 1 { "" } else { "s" })
 }
 
-/// A duration for people, like `2.5 s` or `3 min 20 s`.
+/// Formats a duration, like `2.5 s` or `3 min 20 s`.
 pub(super) fn duration(time: Duration) -> String {
     match time.as_secs() {
         0..60 => format!("{:.1} s", time.as_secs_f64()),
@@ -53,24 +53,24 @@ pub(super) fn duration(time: Duration) -> String {
     }
 }
 
-/// The time in Unix milliseconds.
+/// Returns the current time in Unix milliseconds.
 pub(super) fn now_ms() -> u64 {
     UNIX_EPOCH.elapsed().unwrap_or_default().as_millis() as u64
 }
 
-/// Text with its control characters escaped, which a terminal would obey.
+/// Escapes the control characters in a text, so that a terminal does not interpret them.
 pub(super) fn plain(text: impl fmt::Display) -> String {
     let shown = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.into() };
     text.to_string().chars().map(shown).collect()
 }
 
-/// The start of a key, in ASCII.
+/// Returns a key as escaped ASCII, truncated to `KEY_SHOWN_MAX` bytes.
 pub(super) fn shown_key(key: &[u8]) -> String {
     let more = if key.len() > KEY_SHOWN_MAX { "..." } else { "" };
     format!("{}{more}", key.get(..KEY_SHOWN_MAX).unwrap_or(key).escape_ascii())
 }
 
-/// Prints a warning to stderr. A closed stderr is no error.
+/// Prints a warning to stderr. A closed stderr is not an error.
 pub(super) fn warn(text: fmt::Arguments<'_>) {
     let _ = writeln!(io::stderr(), "quorate: warning: {text}");
 }

@@ -1,6 +1,7 @@
-//! Standard output, or a new file that gets its name only when it is complete and synced.
+//! An output that is either stdout, or a new file that gets its name only when it is complete and synced.
 //!
-//! It has keys or values, so only its owner may read it. That includes a file to which standard output leads.
+//! The output contains keys or values, so only its owner may read it. That also applies to a file that stdout is
+//! redirected to.
 
 use std::{
     env,
@@ -25,13 +26,13 @@ use super::{
 
 pub(super) struct OutputFile {
     pub(super) file: File,
-    /// None for standard output.
+    /// `None` for standard output.
     pub(super) path: Option<PathBuf>,
-    /// For people.
+    /// The name to show in messages.
     pub(super) name: String,
-    /// Where temporary files belong.
+    /// The directory for temporary files.
     pub(super) folder: PathBuf,
-    /// Its name meanwhile, where a file must have one.
+    /// The file's temporary name, on systems that can't create an unnamed file.
     hidden: Option<TempPath>,
 }
 
@@ -76,7 +77,7 @@ impl OutputFile {
         Failure::disk("write", &self.name, error)
     }
 
-    /// Gives the file its name, unless another file has taken that meanwhile.
+    /// Syncs the file and gives it its final name. Fails if another file has taken that name meanwhile.
     pub(super) fn publish(&mut self) -> Result<(), Failure> {
         if self.file.metadata()?.is_file() {
             self.file.sync_all().map_err(|error| self.failure(&error))?;
@@ -100,7 +101,7 @@ fn handle(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
-/// A file of which nothing is left after a kill.
+/// Creates an unnamed file (`O_TMPFILE`), which leaves nothing behind if the process is killed.
 #[cfg(target_os = "linux")]
 fn unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{OFlags, open};

@@ -1,7 +1,7 @@
-//! Paths as people write them in flags, variables and the configuration file, where no shell has seen them.
+//! Resolves paths in flags, environment variables and the configuration file, which no shell may have expanded.
 //!
-//! `~` is the home directory. What else only a shell would understand is refused, since it would otherwise become the
-//! name of a new file. A path that exists is always taken as it is: it may hold the data of a node.
+//! `~` is the home directory. Other shell syntax is refused, because it would otherwise become the name of a new file.
+//! A path that exists is always taken literally: it may hold the data of a node.
 
 use std::{
     any::TypeId,
@@ -26,7 +26,7 @@ pub(super) fn is_path(flag: &Arg) -> bool {
     flag.get_value_parser().type_id() == TypeId::of::<PathBuf>()
 }
 
-/// The path that is meant. A relative one begins at `base`.
+/// Expands `~`, and resolves a relative path against `base`. Fails if the path looks like a mistake.
 pub(super) fn resolve(path: &Path, base: &Path) -> Result<PathBuf, &'static str> {
     if path.as_os_str().is_empty() {
         return Err("it is empty");
@@ -57,7 +57,7 @@ fn exists(path: &Path) -> bool {
     path.symlink_metadata().is_ok()
 }
 
-/// Why nobody would call a file so.
+/// Returns why this file name is probably a mistake, if it is.
 fn mistake(name: &str) -> Option<&'static str> {
     let begins_variable = |c: char| c.is_ascii_alphabetic() || matches!(c, '{' | '(' | '_');
     let is_quote = |c: char| matches!(c, '"' | '\'' | '\u{2018}'..='\u{201f}');

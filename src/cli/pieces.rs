@@ -1,20 +1,21 @@
-//! The requests that fill a key with a collection of any size, each of them small.
+//! Splits a collection of any size into small requests that rebuild it in a key.
 //!
-//! A stream begins as a RESTORE of its groups without entries, which keeps what no other command can set: the times of
-//! consumers, and pending entries that were deleted.
+//! A stream begins as a RESTORE of its groups without entries. That preserves what no other command can set: the times
+//! of consumers, and pending entries that were deleted from the stream.
 
 use data::rdb::{self, Group, Id, Pending, Stream, Strings, Value};
 
-/// Bytes after which a request ends. An element that is larger goes alone.
+/// Maximum bytes of elements in one request. A larger element is sent alone.
 pub(super) const SIZE: usize = 256 * 1024;
-/// Elements after which it ends.
+/// Maximum number of elements in one request.
 const ELEMENTS_MAX: usize = 4096;
-/// Pending entries that go into the RESTORE of a stream, besides deleted ones: 200 KiB. The rest is claimed.
+/// Maximum number of pending entries in the RESTORE of a stream (200 KiB), besides deleted ones. The rest are added
+/// with XCLAIM.
 const PENDING_MAX: usize = 5000;
 
 type Send<'a, E> = dyn FnMut(&[&[u8]]) -> Result<(), E> + 'a;
 
-/// Passes on the requests. The key must not exist.
+/// Calls `send` with each request that is needed to build `value` in `key`. The key must not exist.
 pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Result<(), E> {
     match value {
         Value::Hash(all) => add([b"HSET", key], all.pairs(0..all.len()).map(<[_; 2]>::from), send),
@@ -37,7 +38,7 @@ pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Resu
     }
 }
 
-/// The command that answers [`Value::count`].
+/// Returns the command whose reply equals [`Value::count`].
 pub(super) const fn counter(value: &Value) -> &'static [u8] {
     match value {
         Value::Hash(_) => b"HLEN",

@@ -1,8 +1,9 @@
-//! A client that pipelines the writes of keys. It has at most a window of requests without replies, so that both sides
-//! can't wait for each other with full buffers.
+//! A client that pipelines the writes of keys. It limits the number of unanswered requests, so that client and node
+//! can't deadlock with full buffers.
 //!
-//! A string is one SET, and a small collection one RESTORE. A large one is filled [in pieces](super::pieces) under
-//! another name, counted, and then renamed. So no client sees a part of it, and a run that is repeated doubles nothing.
+//! A string is one SET, and a small collection one RESTORE. A large collection is filled [in pieces](super::pieces)
+//! under a temporary name, its length is checked, and then it is renamed. So no client sees it half written, and
+//! repeating a run duplicates no elements.
 
 use std::{collections::VecDeque, io};
 
@@ -21,23 +22,24 @@ use super::{
     resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
-/// The most requests without a reply.
+/// Maximum number of unanswered requests.
 const WINDOW: usize = 1024;
-/// Requests are sent when they have this many bytes.
+/// Buffered requests are sent once they reach this many bytes.
 const SEND_SIZE: usize = 64 * 1024;
-/// Refusals beyond this many are only counted.
+/// Maximum number of refusals that are kept for the report. Further ones are only counted.
 const REFUSALS_MAX: usize = 10;
-/// Errors that are about the cluster and not the key. After a window of them in a row it is no use to go on.
+/// Error codes that concern the cluster and not the key. After more than `WINDOW` of them in a row, the run gives up.
 const UNAVAILABLE: [&str; 6] =
     ["CLUSTERDOWN", "INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"];
-/// Bytes of the largest collection that goes in one request. The node takes some milliseconds for it.
+/// Size in bytes of the largest collection that is sent as one RESTORE. The node needs a few milliseconds for that.
 const RESTORED_SIZE_MAX: usize = 256 * 1024;
-/// What the name of a large collection ends with until it is whole.
+/// The suffix of a large collection's temporary name, which it has until it is complete.
 const INCOMPLETE: &[u8] = b":quorate-incomplete";
-/// Bytes that such a name may have besides: a hash of the key, and a number that gives it the key's slot.
+/// Maximum bytes that a temporary name adds besides the suffix: a hash of the key, and a number that puts the name in
+/// the key's slot.
 const ADDED_SIZE_MAX: usize = 32;
 
-/// What a key is to hold.
+/// The value to write to a key.
 #[derive(Clone, Copy)]
 pub(super) enum Content<'a> {
     Collection(&'a rdb::Value),
@@ -57,28 +59,28 @@ impl From<io::Error> for Unwritten {
 }
 
 pub(super) struct Pipeline {
-    /// The one of the list that it writes to.
+    /// The node that the pipeline is connected to.
     pub(super) node: Target,
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<Asked>,
     db: Destination,
     unavailable_in_a_row: usize,
-    /// The cluster has refused a RENAME across slots.
+    /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
     has_shards: bool,
     /// The position of the last key that was acknowledged before any was refused.
     pub(super) acknowledged: u64,
-    /// Keys that were acknowledged.
+    /// Number of keys that were acknowledged.
     pub(super) written: u64,
-    /// Keys that were answered with an error.
+    /// Number of keys that were answered with an error.
     pub(super) refused: u64,
-    /// The first of those, for people.
+    /// Messages for the user about the first refused keys.
     pub(super) refusals: Vec<String>,
 }
 
 struct Asked {
     position: u64,
-    /// Enough of it for a message.
+    /// The start of the key, long enough for an error message.
     key: Vec<u8>,
 }
 
@@ -125,7 +127,8 @@ impl Pipeline {
         }
     }
 
-    /// Whether a database takes other types than strings. None if the user may not ask.
+    /// Returns whether a database is strong, and so accepts types other than strings. `None` if the user may not run
+    /// INFO.
     pub(super) fn is_strong(&mut self, db: Destination) -> io::Result<Option<bool>> {
         if let Some(is_strong) = db.is_strong() {
             return Ok(Some(is_strong));
@@ -137,7 +140,7 @@ impl Pipeline {
         }))
     }
 
-    /// Sends the rest and waits for all replies.
+    /// Sends the buffered requests and waits for all replies.
     pub(super) fn finish(&mut self) -> io::Result<()> {
         self.send()?;
         while !self.waiting.is_empty() {
@@ -151,7 +154,7 @@ impl Pipeline {
         self.waiting.len()
     }
 
-    /// Whether the node says that a key does not exist.
+    /// Returns whether the node confirms that a key does not exist.
     pub(super) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
         self.select(db)?;
         self.finish()?;
@@ -173,8 +176,8 @@ impl Pipeline {
         })
     }
 
-    /// Returns the node's error, if any. SELECT is not pipelined: if it is refused, the requests behind it would go to
-    /// the wrong database.
+    /// Selects a database, and returns the node's error, if any. SELECT is not pipelined: if it were refused, the
+    /// requests after it would go to the wrong database.
     fn try_select(&mut self, db: Destination) -> io::Result<Option<String>> {
         if db != self.db {
             self.finish()?;
@@ -202,7 +205,7 @@ impl Pipeline {
                 Err(error)
             }
             Err(Unwritten::Refused(error)) => {
-                // If this is refused too, the next run replaces it.
+                // If DEL is refused too, the next run replaces the temporary key.
                 self.connection.ask(&[b"DEL", &name[..]])?;
                 if error.starts_with("CROSSSLOT") && !std::mem::replace(&mut self.has_shards, true)
                 {
@@ -240,7 +243,7 @@ impl Pipeline {
             self.call(&[b"PEXPIREAT", name, end])?;
         }
         match self.call(&[b"RENAME", name, key]) {
-            // It has expired on its way.
+            // The temporary key has already expired, so the key itself must not exist either.
             Err(Unwritten::Refused(error)) if end.is_some() && error == "ERR no such key" => {
                 self.call(&[b"DEL", key])
             }
@@ -249,7 +252,7 @@ impl Pipeline {
         .map(drop)
     }
 
-    /// Sends so many pieces, and reads all their replies.
+    /// Sends the `count` buffered requests, and reads all their replies. Returns the first error.
     fn exchange(&mut self, count: usize) -> Result<(), Unwritten> {
         self.send()?;
         let mut first = Ok(());
@@ -271,7 +274,7 @@ impl Pipeline {
         }
         if self.waiting.len() >= WINDOW {
             self.send()?;
-            // Half of the window stays, so that the node always has something to do.
+            // Leave half of the window in flight, so that the node always has something to do.
             while self.waiting.len() > WINDOW / 2 {
                 self.read_reply()?;
             }
@@ -282,7 +285,7 @@ impl Pipeline {
     fn send(&mut self) -> io::Result<()> {
         self.connection.send(&self.out)?;
         self.out.clear();
-        // The memory of one large value is not kept.
+        // Release the memory that one large value needed.
         self.out.shrink_to(2 * pieces::SIZE);
         Ok(())
     }
@@ -330,7 +333,8 @@ fn accepted(reply: Value) -> Result<Value, Unwritten> {
     }
 }
 
-/// It begins like the key, so that a user who may write that by a prefix may write this too.
+/// Returns the temporary name for a large collection. It begins with the key, so that an ACL prefix pattern that allows
+/// the key allows this name too.
 fn incomplete_name(key: &[u8]) -> Vec<u8> {
     let hash = xxh3_64(key).to_le_bytes();
     match key.split_at_checked(KEY_SIZE_MAX - INCOMPLETE.len() - hash.len()) {
@@ -339,8 +343,8 @@ fn incomplete_name(key: &[u8]) -> Vec<u8> {
     }
 }
 
-/// The same with a number at its end, unless a tag gives it the key's slot anyway. A tag of its own would not do, for
-/// the key may have an odd brace.
+/// Returns a temporary name in the same slot as the key, by appending a number unless a hash tag already puts it there.
+/// Adding a hash tag would not work, because the key may contain a stray brace.
 fn name_in_slot_of(key: &[u8]) -> Vec<u8> {
     let mut name = match key.split_at_checked(KEY_SIZE_MAX - INCOMPLETE.len() - ADDED_SIZE_MAX) {
         Some((start, _)) => {

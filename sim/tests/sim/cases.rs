@@ -42,7 +42,7 @@ fn each_planted_bug_has_a_regression_case_and_a_line_in_the_kill_table() {
     }
 }
 
-/// The planted bugs without a regression case, which the kill table lists under "Open".
+/// Returns the planted bugs that have no regression case. `sim/KILLS.md` lists them under "Open".
 fn open(table: &str) -> Vec<String> {
     let part = table.split("\n## Open\n").nth(1).unwrap_or_default();
     part.lines().filter_map(|line| line.strip_prefix("- ")).map(str::to_owned).collect()
@@ -80,7 +80,8 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     }
 }
 
-/// These flaws show that the oracles of queues, messages, caches, tombstones and long requests see what they should.
+/// Each planted flaw must be caught by the oracle listed with it. This shows that the oracles for queues, Pub/Sub,
+/// client-side caching, tombstones and long requests work.
 #[cfg(feature = "mutants")]
 #[test]
 fn each_flaw_with_a_regression_case_fails_it() {

@@ -1,11 +1,10 @@
 //! A seed determines a run: in one process or two, in debug and release builds, on every machine.
 //!
-//! `tests/golden/hashes.txt` has the event hashes of some seeds: simulator (a is event, b is turmoil),
-//! seed, hash. A hash covers every byte that a node sends and the time at which it does, so it changes
-//! with the behaviour of the node or a simulator, and with the drawing of cases. If the change was
-//! intended, `UPDATE_GOLDEN=1 cargo test -p sim determinism` records the new hashes. Otherwise
-//! something outside the seed influences the run, such as the order of a map, an address, a clock or
-//! the width of an integer.
+//! `tests/golden/hashes.txt` records the event hashes of some seeds. Each line has the simulator (a is event, b is
+//! turmoil), the seed and the hash. A hash covers every byte that a node sends and the time at which it does, so it
+//! changes with the behaviour of the node or a simulator, and with the way cases are generated. If the change was
+//! intended, `UPDATE_GOLDEN=1 cargo test -p sim determinism` records the new hashes. Otherwise something outside the
+//! seed influences the run, such as the iteration order of a hash map, an address, a clock or the width of an integer.
 
 use std::{
     env, fs,
@@ -20,7 +19,7 @@ use sim::{
     turmoil_sim,
 };
 
-/// Few, because debug builds are slow.
+/// Only a few seeds, because debug builds are slow.
 const SEEDS: [u64; 3] = [1, 2, 3];
 
 fn run(arguments: &[&str]) -> Output {
@@ -60,7 +59,7 @@ fn a_seed_gives_one_hash_in_two_processes() {
     }
 }
 
-/// The recorded seeds, with the name of their simulator in the file.
+/// The seeds in `hashes.txt`: the simulator's name in that file, the simulator, and its seeds.
 const GOLDEN: [(&str, Simulator, &[u64]); 2] = [
     ("a", Simulator::Event, &[0, 1, 2, 3, 4, 5, 6, 7, 8, 9]),
     ("b", Simulator::Turmoil, &[1, 2, 3]),
@@ -73,7 +72,7 @@ fn golden_lines() -> String {
     lines.collect()
 }
 
-/// The recorded lines that differ from the computed ones.
+/// Describes each line in which the recorded and the computed hashes differ.
 fn differences(recorded: &str, found: &str) -> Vec<String> {
     let mut differing = Vec::new();
     let lines = recorded.lines().count().max(found.lines().count());

@@ -9,7 +9,7 @@ use std::{
 
 use sim::{case::FaultClass, oracle::Kind};
 
-/// Flags of other programs in the documents.
+/// Flags that appear in the documents but belong to other programs.
 const FOREIGN: &[&str] = &[
     "cold-start",
     "config",
@@ -41,7 +41,7 @@ fn guide() -> String {
     read("docs/simulator.md")
 }
 
-/// The long flags in a text.
+/// Returns the names of the long flags in a text, without their dashes.
 fn flags(text: &str) -> BTreeSet<String> {
     let words = text.split(|c: char| !(c.is_ascii_lowercase() || c == '-'));
     let names = words.filter_map(|word| word.strip_prefix("--"));
@@ -49,7 +49,8 @@ fn flags(text: &str) -> BTreeSet<String> {
     names.filter(named).map(str::to_owned).collect()
 }
 
-/// The first cell of each row of a table, without its backquotes, and the rest of the row.
+/// Returns the rows of the Markdown table that begins with `head`, each as its first cell without backticks and the
+/// rest of the row.
 fn table<'t>(text: &'t str, head: &str) -> Vec<(&'t str, &'t str)> {
     let lines = text.lines().skip_while(|line| !line.starts_with(head)).skip(2);
     let rows = lines.take_while(|line| line.starts_with("| `"));
@@ -70,7 +71,7 @@ fn flags_are_those_of_the_program() {
     assert_eq!(figures.iter().find(unknown), None, "a flag in docs/benchmarks.md");
 }
 
-/// Sources below a folder, without their unit tests.
+/// Appends the text of each source file below a folder to `found`, without its unit tests.
 fn sources(folder: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(folder).expect("a readable folder") {
         let path = entry.expect("a readable entry").path();
@@ -84,7 +85,7 @@ fn sources(folder: &Path, found: &mut Vec<String>) {
     }
 }
 
-/// The names of oracles in the sources.
+/// Returns the names of the oracles that appear in the simulator's source code.
 fn oracles() -> BTreeSet<String> {
     let mut found = Vec::new();
     sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join("src"), &mut found);
@@ -129,7 +130,7 @@ fn all_exit_codes_are_documented() {
     }
 }
 
-/// The texts in backquotes.
+/// Returns the parts of a line that are in backticks.
 fn quoted(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').skip(1).step_by(2)
 }
@@ -163,7 +164,8 @@ fn named_files_exist_and_have_what_is_named_with_them() {
     assert!(files > 8 && names > 8, "{files} files, {names} names");
 }
 
-/// The README shows the faults and the result of a run. `UPDATE_DOCS=1` updates them.
+/// The README shows the faults and the result of a run, which must match the real output. `UPDATE_DOCS=1` updates the
+/// README.
 #[test]
 fn the_run_in_the_readme_is_real() {
     let readme = read("README.md");
@@ -175,7 +177,7 @@ fn the_run_in_the_readme_is_real() {
     let output = sim.args(arguments.split(' ')).output().expect("it runs");
     let printed = String::from_utf8_lossy(&output.stdout);
     let faults = printed.lines().skip_while(|line| !line.starts_with("  faults"));
-    // These lines change with any behaviour of a node.
+    // These lines are left out, because any change in a node's behaviour changes them.
     let between = |line: &&str| line.starts_with("  events") || line.starts_with("  ended");
     let lines: String =
         faults.filter(|line| !between(line)).map(|line| format!("{line}\n")).collect();

@@ -1,19 +1,18 @@
-//! The exhaustive search: no order of events breaks an invariant, and with a planted bug some order
-//! does.
+//! Tests of the exhaustive search: no order of events breaks an invariant, and with a planted bug some order does.
 //!
-//! `cargo test -p sim explore -- --nocapture` prints the number of states of each setup. `cargo run
-//! --release -p sim -- --explore --large` searches larger ones.
+//! `cargo test -p sim explore -- --nocapture` prints the number of states of each setup.
+//! `cargo run --release -p sim -- --explore --large` searches larger ones.
 
 use explore::{Found, Setup, explore, setups};
 
-/// More than any small setup has.
+/// Limit on the states of a search, higher than any small setup needs.
 const STATES_MAX: usize = 40_000;
 
-/// A search copies nodes all the time.
+/// A search clones nodes all the time, so it needs a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Searches a setup completely.
+/// Searches a setup completely. Panics on a violation, or if the search reaches the limit on states.
 fn search(setup: &Setup) -> Found {
     let found = explore(setup, STATES_MAX);
     let Found { states, steps, depth, .. } = found;
@@ -48,7 +47,7 @@ mod planted {
     use super::{STATES_MAX, explore, setups};
     use base::probe::{Flaw, Mutant, plant, plant_flaw};
 
-    /// Each planted bug, and the setup that shows it.
+    /// Each planted bug, and the name of the setup that exposes it.
     const MUTANTS: &[(Mutant, &str)] = &[
         (Mutant::ForwardedTwice, "forwarded"),
         (Mutant::LeaderUnconfirmed, "stale read"),
@@ -72,7 +71,8 @@ mod planted {
         (Flaw::VotesForAnyLog, "takeover"),
     ];
 
-    /// Whether the search finds the bug that is planted. Prints its line of `sim/KILLS.md`.
+    /// Returns whether the search of the setup `name` finds the planted bug. If so, prints the bug's line for
+    /// `sim/KILLS.md`.
     fn is_found(bug: &str, name: &str) -> bool {
         let found = explore(setups::named(name).expect("a setup of that name"), STATES_MAX);
         let Some(violation) = found.violation else { return false };

@@ -1,5 +1,5 @@
-//! The page of a run has the same events as the run, and no key or value can break it. `tests/page/run`
-//! tests the page in a browser.
+//! Tests of the HTML page that shows a simulated run: it has the same events as the run, and no key or value can break
+//! it. `tests/page/run` tests the page in a browser.
 
 use base::probe::Hook;
 use serde_json::Value;
@@ -29,7 +29,7 @@ fn html(case: &Case, report: &Report, recording: &Recording) -> String {
     page::html(&RecordedRun { case, report, recording, command: "sim --seed 1" })
 }
 
-/// The contents of the element with the data.
+/// Returns the contents of the script element that holds the run's data as JSON.
 fn element(page: &str) -> &str {
     let (_, after) = page.split_once("id=\"run\">").expect("an element for the data");
     after.split_once("</script>").expect("its end").0
@@ -69,7 +69,8 @@ fn the_page_of_a_run_is_the_same_twice() {
     assert_eq!(told(&first, &recording), told(&second, &again));
 }
 
-/// The simulator writes the trace and its network the recording, so they must agree.
+/// The simulator writes the trace, and its network writes the recording. Both describe the same run, so they must
+/// agree.
 #[test]
 fn the_page_agrees_with_the_trace() {
     for seed in [1, 2, 3] {
@@ -78,7 +79,7 @@ fn the_page_agrees_with_the_trace() {
         let data = data(&html(&case, &report, &recording));
         let nodes = case.config.nodes as u64;
         let events = |kind| report.trace.events().iter().filter(move |event| event.kind == kind);
-        // Nodes have read the messages delivered to them, and the beginnings of others.
+        // The bytes that nodes have read are the delivered messages plus the beginnings of incomplete ones.
         let delivered = rows(&data, "messages").iter().filter(|row| number(&row[4]) == 0);
         let to_nodes = delivered.filter(|row| number(&row[1]) < nodes);
         let bytes: u64 = to_nodes.map(|row| number(&row[6])).sum();
@@ -126,7 +127,8 @@ fn changes_add_up_to_the_replicas() {
     assert!(deleted > 0, "no replica has removed a key");
 }
 
-/// An incarnation ends before the next one begins, and nodes with data at the end are still running.
+/// An incarnation of a node ends before its next one begins. The nodes still running at the end are exactly those whose
+/// replicas are in the report.
 #[test]
 fn incarnations_follow_each_other() {
     for seed in [1, 2, 3] {
@@ -153,7 +155,7 @@ fn incarnations_follow_each_other() {
 #[test]
 fn each_term_is_won_once_by_an_elected_node_whom_others_follow() {
     let (mut won, mut followed) = (0, 0);
-    // In the last one the leader changes.
+    // The leader changes in the last of these cases.
     for case in [Case::draw(1), Case::draw(2), case("retries_uncommitted")] {
         let (seed, (_, recording)) = (case.seed, run_recorded(&case));
         let mut leaders = BTreeMap::new();
@@ -187,7 +189,7 @@ fn appends_and_forwarded_requests_name_their_keys() {
     assert!(!kinds.contains("Heartbeat") && !kinds.contains("AppendAck"), "{kinds:?}");
 }
 
-/// Without cut writes, nodes read only whole messages.
+/// Unless the case splits writes (`chop`), nodes read only whole messages.
 #[test]
 fn a_message_is_delivered_with_its_last_byte() {
     let case = case("quorum_read_one");
@@ -245,7 +247,7 @@ fn no_key_or_value_can_end_the_script_element() {
     assert!(rows(&data, "keys").iter().any(|row| row[1] == EVIL), "the key itself is there");
 }
 
-/// The host, clock and event in a line of the text for ShiViz.
+/// Parses a line of the ShiViz log into its host, vector clock and event.
 fn line(text: &str) -> (String, Value, String) {
     let (host, rest) = text.split_once(' ').expect("a host");
     let (clock, rest) = rest.split_once("} ").expect("a clock");
@@ -328,7 +330,7 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
     let page = html(&case, &report, &recording);
     let data = data(&page);
     let failure = &data["failure"];
-    // A follower returns nothing, after a write was acknowledged.
+    // With this bug a follower finds no value for a key, although a write to it was acknowledged.
     let seen = (&failure["oracle"], &failure["kind"], &failure["about"]);
     assert_eq!(seen, (&"linear".into(), &"Safety".into(), &"hot1 in database 0".into()));
     let op = &rows(&data, "ops")[number(&failure["op"]) as usize];
@@ -345,7 +347,7 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
     let bad = bad.ok_or("no first bad event")?;
     let after = |entry: &&Entry| entry.start_us > bad.at_us && entry.key() == Some("hot1");
     assert!(report.history.iter().any(|entry| after(&entry)), "it is not simply the last one");
-    // Found at the end of the run: the first bad event is the last change of the key.
+    // For a failure found at the end of the run, the first bad event is the last change of the key.
     let (case, report, recording) = told("repair_skips_slot");
     let failure = report.failure.clone().ok_or("no failure")?;
     let (db, key) = failure.db_key().ok_or("no key")?;
@@ -362,7 +364,7 @@ fn the_page_of_a_failed_run_names_the_promise_and_the_first_bad_event() -> Resul
     assert_eq!(failure.oracle, "convergence", "{failure}");
     assert_eq!((bad.at_us, bad.node), (last.at.at_us, Some(last.node)));
     assert!(bad.at_us + 1_000_000 < recording.end_us, "long before the end");
-    // Found by the simulator in a turn of a node, or a panic that ends the run.
+    // Failures that the simulator finds during a turn of a node, and a panic that ends the run.
     let seen =
         [("stamp_ignores_seen", "panic"), ("damage_as_tail", "disk"), ("votes_at_once", "log")];
     for (name, oracle) in seen {

@@ -1,8 +1,9 @@
-//! The simulator of shards: its oracles can fail, and what idle shards cost.
+//! Tests of the shard simulator: its oracles find planted bugs, and idle shards cost little.
 
 use sim::shards::Idle;
 
-/// Any change of the nodes shuffles the runs, so it looks for a seed. One of the first few has each of these bugs.
+/// Any change to the node's code changes what a seed does, so the test searches for a failing seed. Each of these bugs
+/// shows with one of the first few seeds.
 #[cfg(feature = "mutants")]
 #[test]
 fn the_oracles_find_planted_bugs() {

@@ -1,4 +1,4 @@
-//! Requests that a client sends in two parts, or only the first of them.
+//! Tests of torn requests: a client sends a request in two parts, or sends only the first part.
 
 use sim::{
     case::{Case, Dialect, Op, Size, Step, Then, Torn},
@@ -6,7 +6,7 @@ use sim::{
     runner::{Simulator, run_case},
 };
 
-/// One node and one client, which sends a torn SET and later a GET of the same key.
+/// Returns a case with one node and one client, which sends a torn SET and later a GET of the same key.
 fn case(dialect: Dialect, torn: Torn) -> Case {
     let mut case = Case::draw_sized(4, Size { nodes: Some(1), operations: None });
     case.faults.clear();
@@ -66,8 +66,8 @@ fn the_second_half_of_a_request_makes_it_whole() {
     }
 }
 
-/// Checks the checks above. In text the end of input ends a line, so this half is a whole request that
-/// is not in the history.
+/// Shows that the tests above can fail. In the text protocol the end of input ends a line, so this half is a complete
+/// request, which is not in the history.
 #[test]
 fn an_effect_of_half_a_request_is_found() {
     let case = case(Dialect::Text, Torn { permille: 800, then: Then::Close });

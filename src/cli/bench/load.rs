@@ -1,10 +1,10 @@
 //! The load generator: one thread with an event loop and many connections.
 //!
-//! Closed loop: each connection keeps its pipeline full. A slow answer delays the requests after it, and latency
-//! counts from the write to the socket. Open loop: request i is due at i / rate, whatever happened before, and latency
-//! counts from then, even if the request is sent later. Requests that were due but never sent are counted.
+//! Closed loop: each connection keeps its pipeline full. A slow reply delays the requests after it, and latency is
+//! measured from the write to the socket. Open loop: request i is due at i / rate, whatever happened before, and
+//! latency is measured from then, even if the request is sent later. Requests that were due but never sent are counted.
 //!
-//! No request is repeated. A lost connection is replaced after a moment by one to the next node.
+//! No request is retried. A lost connection is replaced, after a short pause, by one to the next node.
 
 use std::{
     collections::VecDeque,
@@ -24,17 +24,18 @@ use crate::cli::resp::{Access, Stream, append_request};
 
 /// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// A round with a fixed number of requests ends early after so long without a success.
+/// A round with a fixed number of requests ends early after this long without a success.
 const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 /// The pause before a connection is replaced.
 const RECONNECT_AFTER: Duration = Duration::from_millis(100);
-/// The least pace of the loop, and of the progress.
+/// The longest that the event loop sleeps, and the interval between progress updates.
 const TICK: Duration = Duration::from_millis(50);
 /// epoll rounds up to milliseconds, so the last millisecond before a request is due is slept in steps.
 const STEP: Duration = Duration::from_micros(50);
-/// Connections that are opened at a time: fewer than a server's backlog, beyond which one takes a second.
+/// Maximum number of connections that are opened at once. It is below a server's listen backlog, beyond which
+/// connecting takes a second.
 const DIALS_MAX: usize = 100;
-/// How long a round waits for them before it begins.
+/// How long a round waits for a batch of connections to open before it begins anyway.
 const DIAL_WAIT: Duration = Duration::from_secs(1);
 const EVENTS_MAX: usize = 1024;
 const READ_SIZE: usize = 64 * 1024;
@@ -42,11 +43,12 @@ const READ_SIZE: usize = 64 * 1024;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pressure {
     pub(super) clients: u64,
-    /// Requests of a connection that may wait for answers.
+    /// Maximum number of unanswered requests on one connection.
     pub(super) pipeline: usize,
-    /// Requests per second of all connections together. None is a closed loop.
+    /// Requests per second of all connections together. `None` means a closed loop.
     pub(super) rate: Option<f64>,
-    /// Requests that are sent together are followed by WAIT for so many replicas, and count when it is answered.
+    /// If set, each batch of requests is followed by WAIT for this many replicas, and counts as done when WAIT is
+    /// answered.
     pub(super) wait: Option<u8>,
     pub(super) end: End,
 }
@@ -55,7 +57,7 @@ pub(super) struct Pressure {
 #[derive(Clone, Copy, Debug)]
 pub(super) enum End {
     After(Duration),
-    /// When each key has its first value.
+    /// When every key has been given its initial value.
     Filled,
     Requests(u64),
 }
@@ -114,18 +116,18 @@ struct Load<'p> {
     links: Vec<Link<'p>>,
     tally: Tally,
     begin: Instant,
-    /// The last success.
+    /// When the last request succeeded.
     last: Instant,
     buffer: Vec<u8>,
 }
 
 struct Link<'p> {
     number: u64,
-    /// The index of its node.
+    /// The index in `Server::nodes` of the node to connect to.
     node: usize,
     stream: Option<Stream<TcpStream>>,
     dial_at: Instant,
-    /// AUTH, SELECT and WAIT are answered.
+    /// Whether any AUTH, SELECT and WAIT have been answered, so that more requests may be sent.
     ready: bool,
     requests: Requests<'p>,
     sent: u64,
@@ -133,21 +135,21 @@ struct Link<'p> {
     input: Vec<u8>,
     /// Requests without an answer, in order.
     waiting: VecDeque<Waiting>,
-    /// Successes that are not counted yet.
+    /// The kind and start time of each successful request that is not in the tally yet.
     answered: Vec<(Kind, Instant)>,
 }
 
 #[derive(Clone, Copy)]
 struct Waiting {
-    /// None for AUTH, SELECT and WAIT.
+    /// `None` for AUTH, SELECT and WAIT, which are not measured.
     kind: Option<Kind>,
-    /// The latency counts from here.
+    /// The time from which the latency is measured.
     since: Instant,
     sent: Instant,
 }
 
 impl Load<'_> {
-    /// Opens the connections before the round's time begins. Those that fail or hang are left to the round.
+    /// Opens the connections before the round's clock starts. Those that fail or hang are handled during the round.
     fn connect(&mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         for first in (0..self.links.len()).step_by(DIALS_MAX) {
@@ -202,14 +204,14 @@ impl Load<'_> {
         match self.pressure.end {
             End::After(time) => now >= self.begin + time,
             End::Filled | End::Requests(_) => {
-                // Without a server there is no other end.
+                // Without this timeout the round would never end if the server is gone.
                 self.last + GIVE_UP_AFTER <= now
                     || self.links.iter().all(|link| self.due(link).is_none())
             }
         }
     }
 
-    /// When the next request of a link is due; `None` if it has sent all.
+    /// Returns when the next request of a link is due, or `None` if the link has sent all its requests.
     fn due(&self, link: &Link<'_>) -> Option<Instant> {
         let clients = self.pressure.clients;
         let number = link.number + link.sent * clients;
@@ -262,7 +264,7 @@ impl Load<'_> {
         let link = &mut self.links[at];
         let (host, address) = &self.server.nodes[link.node];
         let stream = TcpStream::connect(*address).and_then(|mut stream| {
-            // A failure only makes it slower.
+            // If this fails, the connection is only slower.
             let _ = stream.set_nodelay(true);
             let interests = Interest::READABLE | Interest::WRITABLE;
             self.poll.registry().register(&mut stream, Token(at), interests)?;
@@ -290,7 +292,7 @@ impl Load<'_> {
             match stream.write(&link.out) {
                 Ok(size) => _ = link.out.drain(..size),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                // Full, or not connected yet: an event will follow.
+                // The socket's buffer is full, or it is not connected yet. An event will follow.
                 Err(error) if is_for_later(&error) => return,
                 Err(error) => return self.lose(at, &error.to_string()),
             }
@@ -323,7 +325,7 @@ impl Load<'_> {
             match stream.read(&mut self.buffer) {
                 Ok(0) => return self.lose(at, "the connection was closed"),
                 Ok(size) => {
-                    // Saves the system call that would only say so.
+                    // After a short read the socket is empty, which saves the read that would return `WouldBlock`.
                     let drained = size < READ_SIZE && !closed && matches!(stream, Stream::Plain(_));
                     link.input.extend_from_slice(&self.buffer[..size]);
                     if let Err(why) = self.take_replies(at) {
@@ -378,7 +380,8 @@ impl Load<'_> {
         Ok(())
     }
 
-    /// Ends the connection of a link. Its waiting requests have failed.
+    /// Closes the connection of a link, counts its pending requests as failed, and schedules a connection to the next
+    /// node.
     fn lose(&mut self, at: usize, why: &str) {
         let link = &mut self.links[at];
         let unanswered = link.waiting.iter().filter(|request| request.kind.is_some()).count();
@@ -399,7 +402,7 @@ impl Load<'_> {
         link.dial_at = Instant::now() + RECONNECT_AFTER;
     }
 
-    /// Ends the connections that have waited too long for an answer.
+    /// Closes the connections that have waited too long for a reply.
     fn time_out(&mut self, now: Instant) {
         let timeout = self.server.access.timeout().unwrap_or(TIMEOUT);
         for at in 0..self.links.len() {
@@ -410,7 +413,7 @@ impl Load<'_> {
         }
     }
 
-    /// Waits for events, until the next request is due.
+    /// Waits for events, at most until the next request is due.
     fn sleep(&mut self, events: &mut Events, over: bool) -> io::Result<()> {
         let now = Instant::now();
         let mut timeout = TICK;
@@ -451,7 +454,7 @@ impl Load<'_> {
 }
 
 impl Link<'_> {
-    /// Whether AUTH or SELECT, which is sent after it, has no answer yet.
+    /// Returns whether an AUTH, SELECT or WAIT is still unanswered. SELECT is sent after AUTH.
     fn is_opening(&self) -> bool {
         self.waiting.iter().any(|request| request.kind.is_none())
     }

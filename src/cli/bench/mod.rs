@@ -1,7 +1,8 @@
-//! `quorate bench`: measures the throughput and latency of a cluster, also against another server.
+//! `quorate bench`: measures the throughput and latency of a cluster, and can compare it with another server.
 //!
-//! The subjects take turns: round one of each, then round two of each, so that other load on the machine affects all
-//! alike. In the same round all get the same requests. Errors are counted by their text, and never as successes.
+//! A subject is a consistency level or a server that is measured. The subjects take turns: round one of each, then
+//! round two of each, so that other load on the machine affects all alike. In the same round all get the same requests.
+//! Errors are counted by their text, and never as successes.
 
 mod load;
 mod plan;
@@ -26,11 +27,11 @@ use plan::Plan;
 use report::Measured;
 use tally::Tally;
 
-/// The least pipeline while the keys get their first values.
+/// The minimum pipeline depth while the keys get their initial values.
 const FILL_PIPELINE: usize = 16;
 /// How long a login may take.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// The largest value.
+/// The maximum size of a value, in bytes.
 const SIZE_MAX: usize = 1024 * 1024;
 
 const EXAMPLES: &str = "\
@@ -115,7 +116,7 @@ pub(crate) struct Bench {
     #[arg(long, value_name = "KEYS", value_parser = clap::value_parser!(u16).range(1..=10_000))]
     mget: Option<u16>,
 
-    /// Send WAIT for this many replicas behind the requests that are sent together
+    /// Send WAIT for this many replicas after each batch of requests
     #[arg(long, value_name = "REPLICAS")]
     wait: Option<u8>,
 
@@ -153,19 +154,20 @@ pub(crate) struct Bench {
     json: bool,
 }
 
-/// A level of the cluster, or another server.
+/// What is measured: a consistency level of the cluster, or another server.
 #[derive(Clone)]
 struct Subject {
     name: String,
     /// The host and the address of each node.
     nodes: Vec<(String, SocketAddr)>,
-    /// As SELECT takes it.
+    /// The database, as the argument of SELECT.
     db: String,
     access: Access,
 }
 
 impl Subject {
-    /// Finds these nodes. The password and the database of one address count for all of them.
+    /// Resolves the nodes in `lists`, and leaves out unreachable ones with a warning. A password or database in one
+    /// address applies to all of them.
     fn find(lists: &[String], access: &Access, db: Option<u16>) -> Result<Self, Failure> {
         let targets = Targets::parse_with(lists, None)?;
         let access = access.to_all(&targets)?;
@@ -242,7 +244,8 @@ impl Bench {
             )));
         }
         let own = |level: &Level| {
-            // The numbers 1 and 2 may name strong databases. Other servers than quorate know only numbers.
+            // Levels are selected by name, because the numbers 1 and 2 may refer to strong databases. Database 0 is
+            // selected by number, because other servers know only numbers.
             let (name, db) = match level {
                 Level::Strong if own.db == "0" => (level.name().to_owned(), own.db.clone()),
                 Level::Strong => (format!("database {}", own.db), own.db.clone()),
@@ -276,7 +279,7 @@ impl Bench {
         measure(plan, pressure, 0, subject, &format!("filling {}", subject.name))
     }
 
-    /// The line before the first round.
+    /// Returns the summary of the settings that is printed before the first round.
     fn describe(&self, nodes: usize, rounds: u64) -> String {
         let keys = match self.zipf {
             Some(skew) => format!("chosen by Zipf's law with exponent {skew}"),
@@ -302,7 +305,7 @@ impl Bench {
     }
 }
 
-/// One round of one subject. A terminal shows the progress.
+/// Runs one round against one subject, and shows the progress on a terminal.
 fn measure(
     plan: &Plan,
     pressure: Pressure,
@@ -327,7 +330,8 @@ fn measure(
     Ok(load::run(plan, pressure, round, server, &mut progress)?)
 }
 
-/// The address of a server. A wrong password fails here, once, and not for each connection.
+/// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for
+/// each connection.
 fn resolve(target: &Target, access: &Access) -> Result<(String, SocketAddr), Failure> {
     let find = || Connection::enter(target, access, LOGIN_TIMEOUT)?.address();
     let address = find().map_err(|error| target.unreachable(&error))?;

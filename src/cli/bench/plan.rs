@@ -9,22 +9,22 @@ use rand_distr::{Distribution as _, Zipf};
 
 use crate::cli::resp::append_request;
 
-/// Values are cut from a longer text, at one of so many offsets.
+/// Values are slices of one longer text. This is the number of offsets at which they can start.
 const VALUE_OFFSETS: usize = 1024;
-/// Digits of the number at the end of a key.
+/// Number of digits at the end of a key.
 const DIGITS: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Plan {
     /// The percentage of reads.
     pub(super) reads: f64,
-    /// Keys of one MGET. With None a read is a GET.
+    /// Number of keys in each MGET. With `None`, reads use GET.
     pub(super) mget: Option<u16>,
     pub(super) write: Write,
     pub(super) keys: u64,
-    /// The exponent of Zipf's law. With None all keys are chosen alike.
+    /// The exponent of Zipf's law. With `None`, keys are chosen uniformly.
     pub(super) skew: Option<f64>,
-    /// The least and the largest size of a value in bytes.
+    /// The minimum and the maximum size of a value, in bytes.
     pub(super) sizes: (usize, usize),
     pub(super) prefix: String,
     pub(super) seed: u64,
@@ -44,20 +44,21 @@ pub(super) enum Kind {
     Write,
 }
 
-/// The requests of one connection.
+/// Generates the requests of one connection.
 pub(super) struct Requests<'p> {
     plan: &'p Plan,
     rng: Xoshiro256PlusPlus,
     zipf: Option<Zipf<f64>>,
     text: Vec<u8>,
-    /// The last key.
+    /// The key of the last request. The buffer is reused.
     key: Vec<u8>,
-    /// The words of the last MGET.
+    /// The arguments of the last MGET, including the command name. The buffers are reused.
     mget: Vec<Vec<u8>>,
 }
 
 impl<'p> Requests<'p> {
-    /// The requests of a connection in a round: the same for all subjects.
+    /// Creates the generator for one connection in one round. All levels and servers that are measured get the same
+    /// requests.
     pub(super) fn new(plan: &'p Plan, round: u64, connection: u64) -> Self {
         let mut seed = [0; 32];
         for (at, part) in [plan.seed, round, connection].into_iter().enumerate() {
@@ -74,7 +75,7 @@ impl<'p> Requests<'p> {
         Self { plan, rng, zipf, text, key, mget }
     }
 
-    /// Appends the next request.
+    /// Appends the next request to `out`, and returns whether it is a read or a write.
     pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Kind {
         let reads = self.rng.random_range(0.0..100.0) < self.plan.reads;
         if reads && self.plan.mget.is_some() {
@@ -112,7 +113,7 @@ impl<'p> Requests<'p> {
         append_request(&[&b"SET"[..], &self.key, &self.text[offset..offset + size]], out);
     }
 
-    /// The number of a key.
+    /// Returns the number of a random key.
     fn draw(&mut self) -> u64 {
         match &self.zipf {
             // Ranks count from 1, and the first is the most frequent.

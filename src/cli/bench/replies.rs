@@ -5,11 +5,12 @@ pub(super) enum Reply {
     Error(String),
     /// A value, a number or OK.
     Done,
-    /// The key does not exist, or one of several.
+    /// The key does not exist, or at least one of several keys does not.
     Null,
 }
 
-/// The first reply in `bytes` and its size; `None` if it is incomplete.
+/// Returns the first reply in `bytes` and its size, or `None` if it is incomplete. Fails if the bytes are not a valid
+/// reply.
 pub(super) fn next(bytes: &[u8]) -> Result<Option<(Reply, usize)>, ()> {
     if bytes.first() != Some(&b'*') {
         return single(bytes);
@@ -26,7 +27,7 @@ pub(super) fn next(bytes: &[u8]) -> Result<Option<(Reply, usize)>, ()> {
     Ok(Some((all, size)))
 }
 
-/// The same for a reply that is no list.
+/// Like `next`, for a reply that is not an array.
 fn single(bytes: &[u8]) -> Result<Option<(Reply, usize)>, ()> {
     let Some((line, size)) = line(bytes)? else { return Ok(None) };
     let reply = match line {
@@ -42,7 +43,7 @@ fn single(bytes: &[u8]) -> Result<Option<(Reply, usize)>, ()> {
     Ok(Some((reply, size)))
 }
 
-/// The first line without its end, and its size with it.
+/// Returns the first line without its CRLF, and its length including the CRLF.
 fn line(bytes: &[u8]) -> Result<Option<(&[u8], usize)>, ()> {
     let Some(end) = bytes.iter().position(|byte| *byte == b'\n') else { return Ok(None) };
     Ok(Some((bytes[..end].strip_suffix(b"\r").ok_or(())?, end + 1)))

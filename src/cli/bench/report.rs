@@ -9,10 +9,10 @@ use super::tally::Tally;
 
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
 
-/// The rounds of a level or server.
+/// The results of all rounds for one level or server.
 pub(super) struct Measured {
     pub(super) name: String,
-    /// The first writes of all keys, before round one.
+    /// The result of writing the initial values of all keys, before round one.
     pub(super) fill: Option<Tally>,
     pub(super) rounds: Vec<Tally>,
 }
@@ -37,7 +37,7 @@ impl Measured {
         Spread::of(self.rounds.iter().map(Tally::rate).collect())
     }
 
-    /// The ratio of its rates and latencies to those of another one in the same rounds.
+    /// Returns the ratios of these rates and latencies to those of `other`. Rates are compared round by round.
     fn against(&self, other: &Self) -> Ratio {
         let pairs = self.rounds.iter().zip(&other.rounds);
         let rates = pairs.map(|(own, other)| own.rate() / other.rate()).collect();
@@ -49,14 +49,14 @@ impl Measured {
     }
 }
 
-/// Reads and writes together.
+/// Returns the latencies of reads and writes in one histogram.
 fn latencies(tally: &Tally) -> Histogram<u64> {
     let mut all = tally.reads.clone();
     all.add(&tally.writes).expect("both have the same bounds");
     all
 }
 
-/// The range of several rounds.
+/// The minimum, median and maximum over several rounds.
 struct Spread {
     least: f64,
     median: f64,
@@ -80,7 +80,7 @@ struct Ratio {
     p99: f64,
 }
 
-/// The report. If there are several, all are compared with the last one.
+/// Returns the report as text. If several levels or servers were measured, each is compared with the last one.
 pub(super) fn text(measured: &[Measured]) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
@@ -143,7 +143,7 @@ fn milliseconds(microseconds: u64) -> f64 {
     microseconds as f64 / 1000.0
 }
 
-/// The same as JSON.
+/// Returns the report as JSON.
 pub(super) fn json(measured: &[Measured]) -> Json {
     let base = measured.last();
     let one = |one: &Measured| {

@@ -6,25 +6,25 @@ use hdrhistogram::Histogram;
 
 use super::plan::Kind;
 
-/// The highest latency in microseconds; a longer one counts as this.
+/// The highest latency that can be recorded, in microseconds. Longer ones are recorded as this.
 const LATENCY_MAX_US: u64 = 120_000_000;
 /// Significant digits of a latency.
 const DIGITS: u8 = 3;
-/// Errors with so many different texts are counted one by one, all others together.
+/// Maximum number of distinct error texts that are counted separately. Further ones are counted together.
 const KINDS_MAX: usize = 16;
 const OTHERS: &str = "others";
-/// Errors that agree in so many characters count as the same.
+/// Error texts are cut to this many characters before they are compared.
 const KIND_SIZE_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
 pub(super) struct Tally {
     pub(super) reads: Histogram<u64>,
     pub(super) writes: Histogram<u64>,
-    /// Reads of keys that do not exist.
+    /// Number of reads of keys that do not exist.
     pub(super) misses: u64,
-    /// Failed requests by the text of the error.
+    /// Number of failed requests, by error text.
     pub(super) errors: BTreeMap<String, u64>,
-    /// Requests that were due but never sent, because no connection was free.
+    /// Number of requests that were due but never sent, because no connection was free.
     pub(super) unsent: u64,
     pub(super) elapsed: Duration,
     /// The longest time without a success.

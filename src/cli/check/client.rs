@@ -1,4 +1,5 @@
-//! One client: sends operations, records the answers, and goes to the next node when one does not answer.
+//! One client of `quorate check`: sends operations, records the replies, and switches to the next node when a node does
+//! not answer.
 
 use std::{
     io,
@@ -21,9 +22,9 @@ use crate::cli::resp::{Access, Connection, Target, Value, append_request};
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to accept a connection and a login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
-/// On average, a client changes to another node after so many operations.
+/// On average, a client switches to another node after this many operations.
 const MOVE_EVERY: u64 = 300;
-/// Errors that are results of an operation. All others say that it was not carried out.
+/// Errors that are regular results of an operation. Any other error, except INDOUBT, means that it was not executed.
 const RESULTS: [&str; 2] = ["ERR value is not an integer", "ERR increment or decrement"];
 
 pub(super) struct Client<'k> {
@@ -66,7 +67,7 @@ impl<'k> Client<'k> {
         self.events
     }
 
-    /// Carries out one operation. False if the node could not be reached.
+    /// Runs one operation and records it. Returns false if the node could not be reached.
     pub(super) fn step(&mut self) -> bool {
         let Some(mut connection) = self.connection.take().or_else(|| self.connect()) else {
             self.move_on();
@@ -136,7 +137,7 @@ fn ask(connection: &mut Connection, request: &Request) -> io::Result<Fate> {
 }
 
 fn transact(connection: &mut Connection, commands: &[Vec<String>]) -> io::Result<Fate> {
-    // Behind a refused MULTI the commands would be carried out one by one.
+    // Wait for the reply to MULTI: if it were refused, the commands would be executed one by one.
     if let Value::Error(text) = connection.ask(&["MULTI"])? {
         return Ok(Fate::Failed(text));
     }
@@ -149,7 +150,8 @@ fn transact(connection: &mut Connection, commands: &[Vec<String>]) -> io::Result
     fate(connection.answer()?, false)
 }
 
-/// What a reply says. To a `conditional` SET, null means that its condition did not hold.
+/// Converts a reply into the outcome of the operation. For a `conditional` SET, null means that its condition did not
+/// hold.
 fn fate(reply: Value, conditional: bool) -> io::Result<Fate> {
     let is_result = |text: &str| RESULTS.iter().any(|result| text.starts_with(result));
     Ok(match reply {
@@ -160,7 +162,8 @@ fn fate(reply: Value, conditional: bool) -> io::Result<Fate> {
     })
 }
 
-/// An error in the reply to EXEC is an answer like any other, which no order explains.
+/// Converts a reply into an `Answer`. An error inside the reply to EXEC is kept as an answer, which no order of the
+/// operations can explain.
 fn answer(reply: Value) -> io::Result<Answer<'static>> {
     Ok(match reply {
         Value::Array(all) => Answer::List(all.into_iter().map(answer).collect::<Result<_, _>>()?),

@@ -14,7 +14,7 @@ use std::io::{self, Write};
 use data::check::keys::{Event, Fate, Request};
 use serde_json::json;
 
-/// Writes one line.
+/// Writes an event as one line of JSON.
 pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (command, key, value) = match &event.asked {

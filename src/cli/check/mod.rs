@@ -1,9 +1,9 @@
 //! `quorate check HOST:PORT,...`: checks that database 0 of a running cluster is linearizable, transactions included.
 //!
-//! Clients on all nodes do all kinds of operations on a few keys with their own prefix, and transactions on a few
-//! groups of keys. They record requests and answers with their times. [`data::check`] then looks for an order of all
-//! operations that explains the answers.
-//! After a while each key is replaced by a new one, so that the history of a key stays short enough to check.
+//! Clients on all nodes run all kinds of operations on a few keys that have a prefix of their own, and transactions on
+//! a few groups of keys. They record requests and replies with their times. [`data::check`] then looks for an order of
+//! all operations that explains the replies. After a while each key is replaced by a new one, so that the history of a
+//! key stays short enough to check.
 
 mod client;
 mod history;
@@ -47,7 +47,7 @@ are not, or no node answered.
 It writes keys named check:... to database 0, or to the one of the URL, and leaves them there. The
 default --timeout is 5 seconds, and 1 to connect; after it, a client goes to the next node.";
 
-/// The pause of a client that reached no node.
+/// How long a client pauses after it fails to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long a node may take to answer the first login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -67,7 +67,7 @@ pub(crate) struct Check {
     #[arg(long, default_value_t = 8, value_parser = clap::value_parser!(u64).range(1..=256))]
     clients: u64,
 
-    /// Use this many keys at the same time; with fewer keys, clients meet more often
+    /// Use this many keys at the same time; with fewer keys, clients conflict more often
     #[arg(long, default_value_t = 6, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     keys: u64,
 
@@ -120,7 +120,8 @@ impl Check {
         verdict
     }
 
-    /// The nodes, and how to log in there. A login that none of them takes fails here, and not for each client.
+    /// Returns the nodes, each with its credentials. A login that no node accepts fails here, once, and not for each
+    /// client.
     fn nodes(&self) -> Result<Vec<(Target, Access)>, Failure> {
         let targets = Targets::parse_with(&self.nodes, None)?;
         let access = self.login.access()?.to_all(&targets)?;
@@ -145,7 +146,7 @@ impl Check {
         refusal.map_or(Ok(nodes), Err)
     }
 
-    /// Runs the clients. Returns all events, in no order.
+    /// Runs the clients from `began` to `until`. Returns all their events, in no particular order.
     fn ask(
         &self,
         nodes: &[(Target, Access)],
@@ -179,7 +180,7 @@ impl Check {
     }
 }
 
-/// Fails unless the database of the URL can be selected and is strong. The others promise no linearizability.
+/// Fails unless the database in the URL can be selected and is strong. Other databases don't guarantee linearizability.
 fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Failure> {
     let Some(db) = target.database else { return Ok(()) };
     let mut ask =
@@ -200,7 +201,7 @@ fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Fa
     Ok(())
 }
 
-/// Whether the node may just be down.
+/// Returns whether the error may only mean that the node is down for now.
 fn is_for_later(error: &io::Error) -> bool {
     matches!(
         error.kind(),
@@ -216,7 +217,7 @@ fn count(events: &[Event], which: impl Fn(&Fate) -> bool) -> usize {
     events.iter().filter(|event| which(&event.fate)).count()
 }
 
-/// The numbers of answers, refusals and unknown outcomes, and the longest wait in milliseconds.
+/// Returns the numbers of answers, refusals and unknown outcomes, and the longest latency in milliseconds.
 fn figures(events: &[Event]) -> (usize, usize, usize, u64) {
     let known = count(events, |fate| matches!(fate, Fate::Ok(_)));
     let failed = count(events, |fate| matches!(fate, Fate::Failed(_)));

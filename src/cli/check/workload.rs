@@ -16,17 +16,17 @@ use data::{
     command::op::{Condition, SetReply},
 };
 
-/// Operations on a key before another replaces it.
+/// Number of operations on a key before a new key replaces it.
 const OPERATIONS_MAX: u64 = 400;
-/// An operation with an unknown outcome counts as so many, because it makes the history harder to check.
+/// An operation with an unknown outcome counts as this many operations, because it makes the history harder to check.
 const UNKNOWN_WEIGHT: u64 = 40;
 
-/// The places for keys, shared by all clients. Each place has one key or group at a time.
+/// The keys that all clients share. A place is an index that stands for one key or group of keys at a time.
 pub(super) struct Keys {
     prefix: String,
-    /// The places from this one on are for groups.
+    /// The first place that holds a group. Lower places hold single keys.
     first_group: usize,
-    /// Operations so far, by place.
+    /// Number of operations so far, by place.
     counts: Vec<AtomicU64>,
 }
 
@@ -36,7 +36,8 @@ impl Keys {
         Self { prefix, first_group: keys as usize, counts }
     }
 
-    /// The current key of a place, for one more operation. The keys of a group have one slot.
+    /// Counts one more operation on a place, and returns the name of its current key or group. A group's name has a
+    /// hash tag, so its keys are in one slot.
     fn name(&self, place: usize) -> String {
         let count = self.counts[place].fetch_add(1, Ordering::Relaxed);
         let name = format!("{place}:{}", count / OPERATIONS_MAX);
@@ -44,13 +45,13 @@ impl Keys {
         format!("{}:{name}", self.prefix)
     }
 
-    /// An operation on the key of this place has an unknown outcome.
+    /// Records that an operation on the key of this place has an unknown outcome, so that the key is replaced sooner.
     pub(super) fn doubt(&self, place: usize) {
         self.counts[place].fetch_add(UNKNOWN_WEIGHT, Ordering::Relaxed);
     }
 }
 
-/// The requests of one client.
+/// Generates the requests of one client.
 pub(super) struct Workload<'k> {
     keys: &'k Keys,
     rng: Rng,
@@ -65,7 +66,7 @@ impl<'k> Workload<'k> {
         Self { keys, rng, client, writes: 0, seen: vec![Vec::new(); keys.counts.len()] }
     }
 
-    /// The next operation, and the place of its key.
+    /// Returns the place of the next operation's key, and the operation.
     pub(super) fn next(&mut self) -> (usize, Request) {
         let place = self.rng.below(self.keys.counts.len() as u64) as usize;
         let key = self.keys.name(place);
@@ -77,12 +78,12 @@ impl<'k> Workload<'k> {
         (place, asked)
     }
 
-    /// The client has read this value from the key of this place.
+    /// Records that the client has read `value` from the key of this place.
     pub(super) fn saw(&mut self, place: usize, value: &[u8]) {
         self.seen[place] = value.to_vec();
     }
 
-    /// True once in `times` calls, on average.
+    /// Returns true once in `times` calls, on average.
     pub(super) fn one_in(&mut self, times: u64) -> bool {
         self.rng.below(times) == 0
     }

@@ -1,26 +1,28 @@
-//! Tells from the files around an RDB file whether append-only files have later writes.
+//! Detects, from the files next to an RDB file, whether append-only files contain later writes.
 //!
-//! Those files are never read: they hold commands of all types, which only Redis can replay.
+//! Append-only files are never read: they hold commands for all data types, which only Redis can replay.
 
 use std::{
     fs,
     path::{Path, PathBuf},
 };
 
-/// How to import what append-only files have.
+/// Advice for the user on how to import the contents of append-only files.
 pub(super) const ADVICE: &str =
     "start Redis with --appendonly yes on a copy of its directory, and import that server";
-/// Entries of one folder that are looked at.
+/// Maximum number of entries that are examined in one directory.
 const ENTRIES_MAX: usize = 1000;
 
-/// Whether a file is the base of an append-only folder. Not each base says so itself: a server may move a
-/// file that it has received or that an older release wrote into the folder.
+/// Returns whether a file is the base file of an append-only directory, judging by file names. Not every base file is
+/// marked as one in its contents: a server may move a file that it has received, or that an older release wrote, into
+/// the directory.
 pub(super) fn is_base(file: &Path) -> bool {
     file.as_os_str().as_encoded_bytes().ends_with(b".base.rdb")
         || file.with_added_extension("manifest").exists()
 }
 
-/// An append-only file beside a snapshot, or in Redis' usual folder beside it, that was written after the snapshot.
+/// Returns an append-only file that was modified after the RDB file `snapshot`. Looks in the same directory and in its
+/// subdirectory `appendonlydir`.
 pub(super) fn newer_than(snapshot: &Path) -> Option<PathBuf> {
     let saved = snapshot.metadata().ok()?.modified().ok()?;
     let is_newer = |file: &PathBuf| {

@@ -1,8 +1,8 @@
-//! The primaries of a Redis Cluster, and whether scans of them all find each key.
+//! Finds the primaries of a Redis Cluster, and checks whether scanning all of them finds every key.
 //!
-//! They do if each slot stays at one primary. What a node says about the others may be out of date, so each primary is
-//! asked for its own slots, before the import and after it. Each text here continues a sentence that begins with the
-//! name of the source.
+//! The scans find every key if each slot stays at one primary. What a node reports about the others may be out of date,
+//! so each primary is asked for its own slots, before and after the import. Each message returned here continues a
+//! sentence that begins with the name of the source.
 
 use base::slot::SLOTS;
 
@@ -12,16 +12,16 @@ use crate::cli::{
     resp::{Access, Target, Value},
 };
 
-/// The fields of a line of CLUSTER NODES before its slots.
+/// Number of fields before the slots in a line of CLUSTER NODES.
 const FIELDS_BEFORE_SLOTS: usize = 8;
 
 pub(super) struct Cluster {
     pub(super) primaries: Vec<Target>,
-    /// Those of the primaries, before the import.
+    /// The slots that each primary reported before the import.
     claims: Vec<Claim>,
 }
 
-/// What a node says about its own slots.
+/// What a node reports about its own slots.
 #[derive(Debug, Default, PartialEq, Eq)]
 struct Claim {
     /// The first and the last slot of each range.
@@ -30,7 +30,8 @@ struct Claim {
 }
 
 impl Cluster {
-    /// None if the user may not ask the server for the others.
+    /// Finds the primaries of the cluster that `server` belongs to. Returns `None` if the user may not run CLUSTER
+    /// SLOTS or CLUSTER NODES.
     pub(super) fn find(
         (source, server): (&Target, &mut Server),
         access: &Access,
@@ -50,12 +51,12 @@ impl Cluster {
         Ok(Some(cluster))
     }
 
-    /// Why keys may be missed, as far as that is known before the import.
+    /// Returns why the import may miss keys, as far as that is known before it starts.
     pub(super) fn why_unsettled(&self) -> Option<String> {
         why_unsettled(&self.claims)
     }
 
-    /// The same after it.
+    /// Returns why the finished import may have missed keys, if the slots of a primary have changed since it started.
     pub(super) fn why_incomplete(&self, access: &Access) -> Result<Option<String>, Failure> {
         let why = "is a Redis Cluster that moved slots or changed a primary during the import, so keys may be \
                    missing; import it again";
@@ -74,7 +75,7 @@ impl Cluster {
 }
 
 impl Claim {
-    /// From the reply to CLUSTER NODES. A slot on its way stands in brackets.
+    /// Parses the node's own line in the reply to CLUSTER NODES. A slot that is being migrated is in brackets.
     fn read(nodes: &str) -> Option<Self> {
         let is_own =
             |line: &&str| line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"));
@@ -107,7 +108,8 @@ fn why_unsettled(claims: &[Claim]) -> Option<String> {
     ))
 }
 
-/// The host and the port of the primary of each range in a reply to CLUSTER SLOTS. No host is that of the node itself.
+/// Returns the host and port of the primary of each range in a reply to CLUSTER SLOTS. An empty host means the host of
+/// the node that replied.
 fn primaries(slots: &Value) -> Option<Vec<(&str, u16)>> {
     fn primary(range: &Value) -> Option<(&str, u16)> {
         let Value::Array(range) = range else { return None };

@@ -16,15 +16,16 @@ use crate::cli::{
     output_file::OutputFile,
 };
 
-/// Keys that are named for each reason.
+/// Maximum number of example keys for each reason.
 const EXAMPLES_MAX: usize = 3;
-/// Further reasons are counted as one: a source may have any number of databases and types.
+/// Maximum number of distinct reasons. Further ones are counted together, because a source may have any number of
+/// databases and types.
 const REASONS_MAX: usize = 64;
 
 pub(super) struct LeftOut {
     reasons: BTreeMap<String, Tally>,
     list: Option<(BufWriter<File>, OutputFile)>,
-    /// Of Lua functions.
+    /// Number of Lua function libraries that were left out.
     pub(super) libraries: u64,
 }
 
@@ -63,7 +64,7 @@ impl LeftOut {
         tally
     }
 
-    /// Completes the list.
+    /// Flushes the list of keys, if one was requested, and gives the file its final name.
     pub(super) fn publish(&mut self) -> Result<(), Failure> {
         let Some((list, output)) = &mut self.list else { return Ok(()) };
         list.flush().map_err(|error| output.failure(&error))?;

@@ -39,7 +39,7 @@ use left_out::LeftOut;
 use scan::{Found, Server};
 use source_state::SourceState;
 
-/// Bytes of a file that are read at a time.
+/// Number of bytes that are read from a file at a time.
 const READ_SIZE: usize = 64 * 1024;
 
 const EXAMPLES: &str = "\
@@ -96,11 +96,11 @@ pub(crate) struct Import {
     #[arg(long)]
     allow_stale: bool,
 
-    /// Of a Redis Cluster, import only the node of the URL, and not all primaries
+    /// Import only the node in the URL, not all primaries of its Redis Cluster
     #[arg(long)]
     one_node: bool,
 
-    /// List all keys that are left out in this new file: database, reason and key, with tabs between
+    /// List all keys that are left out in this new file: database, reason and key, separated by tabs
     #[arg(long, value_name = "FILE")]
     left_out: Option<PathBuf>,
 
@@ -123,29 +123,29 @@ pub(crate) struct Import {
     login: Login,
 }
 
-/// An import that is under way.
+/// The state of an import in progress.
 struct Run {
     begun: Instant,
     to: Targets,
     databases: BTreeMap<u64, Destination>,
-    /// Nobody has chosen them.
+    /// Whether `databases` is the default, because neither `--db` nor a URL names a database.
     has_default_databases: bool,
-    /// Whether the numbers 1 and 2 are known to name strong databases, or not to.
+    /// Whether databases 1 and 2 of the destination are strong. `None` if that is unknown.
     all_are_strong: Option<bool>,
-    /// None in a dry run.
+    /// `None` in a dry run.
     loader: Option<Loader>,
-    /// Keys that the cluster had in these databases, and has kept.
+    /// Number of keys that the destination databases already had, and that were not deleted.
     kept: u64,
-    /// Keys that can be imported.
+    /// Number of keys that can be imported.
     taken: u64,
-    /// Keys that servers have shown.
+    /// Number of keys that the scans of the source servers have found.
     seen: u64,
-    /// Those of them that the source's user may not read.
+    /// Number of found keys that the source's user may not read.
     denied: u64,
     left_out: LeftOut,
 }
 
-/// What an RDB file tells besides its keys; see [`rdb::Reader`].
+/// What an RDB file contains besides its keys; see [`rdb::Reader`].
 struct FileFacts {
     verified: bool,
     libraries: u64,
@@ -155,7 +155,8 @@ struct FileFacts {
 
 impl Import {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        // A mistyped URL may have a password, which an error about a file would show.
+        // Treat anything with a colon as a URL unless it is a file: an error about a file would show the password in a
+        // mistyped URL.
         let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
         let server = url.map(Target::parse).transpose()?;
         let to = Targets::parse(&self.to)?;
@@ -182,7 +183,8 @@ impl Import {
         }
     }
 
-    /// `of_source` and `of_to` are the databases that the URLs of the two sides name.
+    /// Returns the destination of each source database that is to be imported. `of_source` and `of_to` are the
+    /// databases in the URLs of the source and of `--to`.
     fn databases(
         &self,
         of_source: Option<u16>,
@@ -211,7 +213,7 @@ impl Import {
         Ok(databases)
     }
 
-    /// Connects to the cluster, and asks what its databases 1 and 2 are.
+    /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
     fn connect<'r>(&self, run: &'r mut Run) -> Result<&'r mut Loader, Failure> {
         let mut loader = Loader::connect(&run.to, &self.login.access()?.to_all(&run.to)?, 0)?;
         let asked = loader.pipeline.is_strong(Destination::Numbered(1));
@@ -222,7 +224,7 @@ impl Import {
         Ok(run.loader.insert(loader))
     }
 
-    /// Refuses a source that lacks writes, unless the user wants it.
+    /// Refuses a source that lacks writes, for the reason `why`. With `--allow-stale` it only warns.
     fn judge_stale(&self, why: &str) -> Result<(), String> {
         if !self.allow_stale {
             return Err(format!("{why}. To import it as it is, add --allow-stale"));
@@ -317,7 +319,7 @@ impl Import {
             run.refuse_same_cluster(&mut first)?;
         }
         run.prepare(self.replace_all)?;
-        // The connection to a primary is made when its turn comes, for an idle one may be closed.
+        // Connect to each primary only when its turn comes, because the server may close an idle connection.
         let mut only = cluster.is_none().then_some(first);
         let read = targets.iter().zip(&states).try_for_each(|(target, before)| {
             let mut server = only.take().map_or_else(|| Server::connect(target, &access), Ok)?;
@@ -337,7 +339,8 @@ impl Import {
         run.finish(&names.join(","), read, self.json)
     }
 
-    /// The Redis Cluster of a server, unless only that server is to be imported.
+    /// Returns the Redis Cluster that a server belongs to. `None` with `--one-node`, or if the user may not list its
+    /// nodes.
     fn cluster(
         &self,
         (source, server): (&Target, &mut Server),
@@ -365,7 +368,8 @@ impl Import {
 }
 
 impl Run {
-    /// Names the databases of the servers that are not imported, and returns about how many keys the others have.
+    /// Records the source databases that are not imported as left out. Returns the approximate number of keys in those
+    /// that are imported.
     fn plan(&mut self, server: &mut Server, states: &[SourceState]) -> Result<u64, Failure> {
         let mut denied = Vec::new();
         if self.has_default_databases {
@@ -390,7 +394,8 @@ impl Run {
         Ok(total)
     }
 
-    /// Empties the databases that are imported into, or else warns of the keys that they have.
+    /// Flushes the destination databases if `replace_all` is set, and otherwise warns if they have keys. Does nothing
+    /// in a resumed run.
     fn prepare(&mut self, replace_all: bool) -> Result<(), Failure> {
         let Some(loader) = self.loader.as_mut().filter(|loader| !loader.is_resumed()) else {
             return Ok(());
@@ -405,8 +410,8 @@ impl Run {
         Ok(())
     }
 
-    /// Fails if `--replace-all` would empty a database that is to be read. Two addresses may lead to one cluster, so
-    /// this writes a key and looks for it at the source.
+    /// Fails if `--replace-all` would flush a database that the import is about to read. Two addresses may lead to the
+    /// same cluster, so this writes a key to the destination and looks for it at the source.
     fn refuse_same_cluster(&mut self, source: &mut Server) -> Result<(), Failure> {
         let is_read = |db: &Destination| {
             same_numbers()
@@ -426,7 +431,8 @@ impl Run {
         Ok(())
     }
 
-    /// Takes the keys of a server, and returns how many it has shown. All servers have about `total`.
+    /// Imports the keys of one server, and returns how many it found. `total` is the approximate number on all servers,
+    /// for the progress display.
     fn scan(&mut self, server: &mut Server, total: u64) -> Result<u64, Failure> {
         let (mut progress, before) = (Progress::new("reading"), self.seen);
         for db in self.databases.clone().into_keys() {
@@ -465,7 +471,7 @@ impl Run {
                 (_, Some(false)) => {
                     format!("type {} for database {}", value.type_name(), db.number())
                 }
-                // If the cluster does not tell, it may refuse the key.
+                // If the cluster does not reveal whether the database is strong, try anyway; it may refuse the key.
                 (_, Some(true) | None) => return self.write(*db, &key, Content::Collection(value)),
             },
         };
@@ -532,7 +538,7 @@ impl Run {
     }
 }
 
-/// Passes on each key with its offset.
+/// Reads an RDB file, and calls `visit` with each key and its offset in the file.
 fn read_file(
     input: &InputFile,
     mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
@@ -553,7 +559,7 @@ fn read_file(
     }
 }
 
-/// Each database of Redis with the one of its number.
+/// Pairs each Redis database from 0 to 15 with the destination of the same number.
 fn same_numbers() -> impl Iterator<Item = (u64, Destination)> {
     StrongDb::all().map(|db| (db.number().into(), Destination::Numbered(db.number())))
 }

@@ -1,8 +1,8 @@
-//! Reads the keys of a running Redis by SCAN. Unlike replication, that is allowed on hosted servers, makes the
-//! server fork no process, and strings do not depend on its version of RDB.
+//! Reads the keys of a running Redis with SCAN. Unlike replication, SCAN is allowed on hosted servers and does not make
+//! the server fork, and reading strings does not depend on the server's RDB version.
 //!
-//! The user needs SCAN, GET and PTTL, and DUMP for other types than strings; other commands are used if they are
-//! allowed. SCAN also names keys that the user may not read, which are passed on as denied.
+//! The user needs SCAN, GET and PTTL, and DUMP for types other than strings; other commands are used if they are
+//! allowed. SCAN also returns keys that the user may not read, which are reported as denied.
 
 use std::fmt::Display;
 
@@ -16,17 +16,17 @@ use crate::cli::{
     resp::{Access, BUSY_TIMEOUT, Connection, Target, Value, append_request},
 };
 
-/// Keys asked for at a time.
+/// The COUNT argument of SCAN.
 const SCAN_COUNT: &[u8] = b"1000";
-/// Values are fetched when they add up to this many bytes, which the server must hold for us.
+/// A batch of strings is fetched once their sizes add up to this many bytes, which the server has to buffer.
 const FETCH_SIZE: usize = 1024 * 1024;
-/// The size that a value counts as if the server does not tell it.
+/// The assumed size of a value, if the server does not report it.
 const GUESSED_SIZE: usize = 16 * 1024;
-/// The types that exist here, besides strings.
+/// The types that quorate supports besides strings.
 const COLLECTIONS: [&str; 5] = ["hash", "list", "set", "stream", "zset"];
-/// Collections that are asked for at a time. The server does not tell their sizes.
+/// Maximum number of collections that are requested at once. The server does not report their sizes.
 const DUMPS_MAX: usize = 32;
-/// What INFO has while a server reads a file, or the copy of its primary.
+/// The lines in INFO while a server is loading a file or a snapshot from its primary.
 const LOADING_LINES: [&str; 2] = ["loading:1", "async_loading:1"];
 const LOADING: &str = "it is still loading its data; import it when it has finished";
 
@@ -34,14 +34,14 @@ pub(super) enum Found<'a> {
     /// The name of a key that the user may not read.
     Denied(&'a [u8]),
     Key(Key<'a>),
-    /// The name of a key that can't be read, and that of its type.
+    /// The name and the type of a key that can't be read.
     Other(&'a [u8], &'a str),
 }
 
-/// The keys of a page of SCAN that are still to be fetched.
+/// The keys from one SCAN reply that are still to be fetched.
 #[derive(Default)]
 struct Wanted<'a> {
-    /// With their sizes.
+    /// The name and the size of each string.
     strings: Vec<(&'a [u8], usize)>,
     collections: Vec<&'a [u8]>,
 }
@@ -51,11 +51,11 @@ type Visit<'a> = dyn FnMut(Found<'_>) -> Result<(), Failure> + 'a;
 pub(super) struct Server {
     name: String,
     connection: Connection,
-    /// It has PEXPIRETIME, which came with Redis 7.0.
+    /// Whether the server has PEXPIRETIME, which came with Redis 7.0.
     has_deadlines: bool,
-    /// The user may run TYPE and STRLEN.
+    /// Whether the user may run TYPE and STRLEN.
     has_types: bool,
-    /// The user may run DUMP.
+    /// Whether the user may run DUMP.
     has_dumps: bool,
     db: u64,
 }
@@ -73,7 +73,7 @@ impl Server {
             has_dumps: false,
             db: 0,
         };
-        // Not the server's own words, which may repeat the password.
+        // Don't quote the server's error, which may contain the password.
         if server.connection.refusal.is_some() {
             return Err(server.failure(
                 "the password is missing or wrong; give it in the URL or with --source-password-file",
@@ -85,7 +85,7 @@ impl Server {
         Ok(server)
     }
 
-    /// Whether the server has a command of one key, and lets the user run it for any keys at all.
+    /// Returns whether the server has this single-key command and the user may run it, even if only on some keys.
     fn runs(&mut self, command: &str) -> Result<bool, Failure> {
         self.send(&[command], &[b""])?;
         let reply = self.answer()?;
@@ -110,7 +110,8 @@ impl Server {
         })
     }
 
-    /// The number of function libraries, by INFO or else by FUNCTION LIST. None if the user may run neither.
+    /// Returns the number of function libraries, from INFO or else from FUNCTION LIST. `None` if the user may run
+    /// neither.
     fn libraries(&mut self, info: Option<&str>) -> Result<Option<u64>, Failure> {
         let count = |line: &str| line.strip_prefix("number_of_libraries:")?.parse().ok();
         if let Some(count) = info.and_then(|info| info.lines().find_map(count)) {
@@ -132,13 +133,13 @@ impl Server {
         Ok(self.ask(&[b"GET", key.as_bytes()])? != Value::Null)
     }
 
-    /// The reply to a subcommand of CLUSTER. None if the user may not run it.
+    /// Returns the reply to a subcommand of CLUSTER, or `None` if the user may not run it.
     pub(super) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
         let reply = self.connection.ask(&["CLUSTER", word]).map_err(|error| self.failure(error))?;
         Ok(reply.error().is_none().then_some(reply))
     }
 
-    /// Chooses a database. Returns false if the server has no such one, or the user may not choose it.
+    /// Selects a database. Returns false if the server has no such database, or the user may not select it.
     pub(super) fn select(&mut self, db: u64) -> Result<bool, Failure> {
         if db != self.db {
             let reply = self
@@ -186,7 +187,7 @@ impl Server {
         }
     }
 
-    /// Returns the keys that can be fetched, and passes on the others.
+    /// Returns the keys that can be fetched, split by type, and passes the others to `visit`.
     fn sort<'a>(
         &mut self,
         names: &[&'a [u8]],
@@ -222,7 +223,8 @@ impl Server {
         Ok(wanted)
     }
 
-    /// Passes on keys by GET or DUMP. Returns those that have proved to be no strings, if DUMP can get them.
+    /// Fetches keys with `command`, which is GET or DUMP, and passes them to `visit`. Returns the keys that turned out
+    /// not to be strings, if DUMP can fetch them.
     fn fetch<'a>(
         &mut self,
         command: &str,
@@ -268,7 +270,7 @@ impl Server {
         Found::Key(Key { db: self.db, name, expires_at_ms, content })
     }
 
-    /// It takes the payload, so that its memory is free before the value is written.
+    /// Decodes a DUMP payload. Takes it by value, so that its memory is freed before the value is written.
     fn load(&self, name: &[u8], payload: Vec<u8>) -> Result<Decoded, Failure> {
         match rdb::load(&payload, u64::MAX) {
             Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
@@ -319,19 +321,19 @@ impl Server {
     }
 }
 
-/// Whether the user may not use this key. Redis and Valkey have several wordings for that, but only one for a
-/// command that is denied.
+/// Returns whether the reply denies access to the key. Redis and Valkey have several wordings for that, but only one
+/// for a denied command.
 fn is_key_denied(reply: &Value) -> bool {
     reply.error().is_some_and(|why| why.starts_with("NOPERM") && !why.contains("to run the '"))
 }
 
-/// A client may replace a string by another type between two of our requests. Without TYPE, all other types show in
-/// this way.
+/// Returns whether the reply is a WRONGTYPE error. A client may replace a string with another type between two of our
+/// requests. If TYPE is not allowed, this error is also how all other types are detected.
 fn is_retyped(reply: &Value) -> bool {
     reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"))
 }
 
-/// The cursor and the keys in a reply to SCAN.
+/// Returns the cursor and the keys in a reply to SCAN.
 fn page(reply: &Value) -> Option<(&[u8], Vec<&[u8]>)> {
     let Value::Array(parts) = reply else { return None };
     let [cursor, Value::Array(names)] = parts.as_slice() else { return None };

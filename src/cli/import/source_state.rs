@@ -1,19 +1,20 @@
-//! What a running Redis says about itself, and whether its keys can be trusted to be current and complete.
+//! What a running Redis reports about itself, and whether its keys can be trusted to be current and complete.
 //!
-//! INFO tells most, but a user who may only read is denied it. HELLO needs no permission, and tells whether
-//! the server is a replica. Each text here continues a sentence that begins with the server's name.
+//! INFO has most of the information, but a read-only user may not run it. HELLO needs no permission, and shows whether
+//! the server is a replica. Each message returned here continues a sentence that begins with the server's name.
 
-/// A primary pings its replicas every 10 seconds by default. A link counts as up for a minute of silence.
+/// A replica counts as stale after this many seconds without data from its primary. By default a primary pings its
+/// replicas every 10 seconds, and Redis reports a link as up until it has been silent for a minute.
 const SILENCE_SECONDS_MAX: u64 = 30;
 
 pub(super) struct SourceState {
-    /// None if the server refuses INFO.
+    /// The reply to INFO. `None` if the server refuses that command.
     pub(super) info: Option<String>,
-    /// By HELLO.
+    /// Whether HELLO reports the role replica. The next two fields also come from HELLO.
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
     pub(super) says_quorate: bool,
-    /// How many function libraries it has. None if the user may not ask.
+    /// Number of function libraries on the server. `None` if the user may not ask.
     pub(super) libraries: Option<u64>,
 }
 
@@ -22,7 +23,7 @@ impl SourceState {
         self.info.as_ref()?.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
-    /// The databases that have keys, and how many, as far as that is known.
+    /// Returns the number and the key count of each database that has keys. Empty without INFO.
     pub(super) fn databases(&self) -> impl Iterator<Item = (u64, u64)> {
         let database = |line: &str| {
             let (db, rest) = line.strip_prefix("db")?.split_once(":keys=")?;
@@ -31,7 +32,7 @@ impl SourceState {
         self.info.iter().flat_map(|info| info.lines()).filter_map(database)
     }
 
-    /// Why the server is known to lack writes.
+    /// Returns why the server is known to lack writes, if it is.
     pub(super) fn why_stale(&self) -> Option<String> {
         let seconds = |name| self.field(name)?.parse::<u64>().ok();
         let state = if self.field("master_link_status")? == "up" {
@@ -50,7 +51,8 @@ impl SourceState {
         ))
     }
 
-    /// Why a scan that began in the state `before`, and found `keys` until now, may have missed some.
+    /// Returns why a scan may have missed keys. `before` is the server's state when the scan began, and `keys` is the
+    /// number of keys that it found.
     pub(super) fn why_incomplete(&self, before: &Self, keys: u64) -> Option<String> {
         if self.info.is_none() && self.is_replica && keys == 0 {
             return Some(
@@ -74,12 +76,13 @@ impl SourceState {
         self.is_cluster || self.field("cluster_enabled") == Some("1")
     }
 
-    /// A node may be told to call itself Redis in HELLO.
+    /// Returns whether the server is a quorate node. INFO is checked too, because a node can be configured to call
+    /// itself Redis in HELLO.
     pub(super) fn is_quorate(&self) -> bool {
         self.says_quorate || self.field("quorate_version").is_some()
     }
 
-    /// What the user should know, though the import goes on.
+    /// Returns warnings for the user that don't stop the import.
     pub(super) fn warnings(&self) -> impl Iterator<Item = &'static str> {
         let warnings = [
             (self.info.is_none(), "refuses INFO, so the keys of other databases are not counted"),
