@@ -1,5 +1,5 @@
-//! How a node's limits and timing are written in a case file. The node's own types know nothing of
-//! files; these mirror them, and the compiler checks that no field is missing.
+//! Serialization of a node's limits and timing in a case file. The node's own types do not implement serde. The types
+//! here mirror them, and the compiler checks that no field is missing.
 
 use base::{
     limits::{Limits, OutputLimit, Timing},
@@ -24,11 +24,11 @@ pub(super) struct LimitsShape {
     #[serde(skip)]
     request_skipped_max: usize,
     output_pause: usize,
-    /// Only backups use it, and the simulated ones do not.
+    /// Not varied by cases. The simulated nodes keep the default of 0, so they hold back no replies.
     #[serde(skip)]
     held_max: usize,
     requests_open_max: usize,
-    /// Not varied by cases, nor are the next five.
+    /// Cases do not vary this limit or the next five.
     #[serde(skip)]
     bulk_size_max: usize,
     #[serde(skip)]
@@ -46,7 +46,7 @@ pub(super) struct LimitsShape {
     requests_size_max: usize,
     #[serde(with = "MillisShape")]
     output_stall: Millis,
-    /// Not varied by cases, nor is the next one.
+    /// Cases do not vary this limit or the next one.
     #[serde(skip)]
     unread_replies: OutputLimit,
     #[serde(skip)]

@@ -8,49 +8,49 @@ use base::{
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// A repair interval longer than any run. Then only the replication streams bring writes to all
-/// replicas.
+/// A repair interval longer than any run. With it, writes reach the replicas only through the replication streams.
 pub(super) const NEVER: Millis = Millis(24 * 3600 * 1000);
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Config {
     pub nodes: usize,
-    /// If the members change: how many of the nodes found the cluster.
+    /// Number of nodes that bootstrap the cluster. `None` if the membership does not change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub founders: Option<usize>,
     pub clients: usize,
     /// Slots per database.
     pub slots: u32,
-    /// When the last requests and faults may begin.
+    /// The latest time at which requests and faults may start.
     pub span_ms: u64,
-    /// When the first ones may.
+    /// The earliest time at which requests and faults may start.
     pub start_ms: u64,
     /// The turmoil simulator's tick.
     pub tick_ms: u64,
     /// How long a turn of a node lasts, in the event simulator. Input that arrives meanwhile waits,
     /// and is handled in one turn.
     pub turn_us: u64,
-    /// The shortest and longest time that a message takes.
+    /// Minimum and maximum latency of a message.
     pub latency_ms: (u64, u64),
-    /// One pair of nodes with slower messages, and how much slower.
+    /// One slow link: its two nodes, and its additional latency in milliseconds.
     pub slow_link: Option<(usize, usize, u64)>,
     /// Whether hosts run in a random order in each tick. Turmoil simulator only.
     pub shuffle: bool,
     /// The turmoil simulator's window: segments in flight in one direction of a connection.
     pub window: usize,
-    /// How reads and writes are cut short, if at all.
+    /// How socket reads and writes are shortened, if at all.
     pub chop: Option<Chop>,
     pub clock_offsets_ms: Vec<i64>,
     /// How much faster than real time each node's clocks run, in parts per million.
     pub clock_rates_ppm: Vec<i64>,
     /// The event simulator's window: unread bytes in one direction of a connection.
     pub window_bytes: usize,
-    /// The nodes that stay up at the end of a run: at least a majority. The others never come back.
+    /// The nodes that are up at the end of a run, at least a majority. The others never come back.
     pub core: Vec<usize>,
     /// The nodes that start from a backup. The first one has the newest backup.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub restored: Vec<usize>,
-    /// These are all nodes, and have directories of a release before Raft instead. A majority has the newest data.
+    /// Whether the nodes in `restored` start from data directories of a release before Raft instead of backups. In that
+    /// case `restored` lists all nodes, and a majority has the newest data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub upgraded: bool,
     pub disks: Disks,
@@ -62,9 +62,9 @@ pub struct Config {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Disks {
-    /// The shortest and longest time that a batch takes, in microseconds.
+    /// Minimum and maximum time that the disk takes for a batch, in microseconds.
     pub batch_us: (u64, u64),
-    /// Nodes run with `--fsync everysec`.
+    /// Whether nodes run with `--fsync everysec`.
     pub everysec: bool,
     /// The size at which the log begins a new segment.
     pub segment_size: u64,
@@ -76,16 +76,16 @@ impl Default for Disks {
     }
 }
 
-/// How reads and writes are cut short.
+/// Settings for short reads and short writes on sockets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Chop {
-    /// The most bytes of one read.
+    /// Maximum number of bytes in a short read.
     pub read_max: usize,
-    /// The most bytes of one write.
+    /// Maximum number of bytes in a short write.
     pub write_max: usize,
-    /// The percentage of cut reads and writes after which the connection pauses.
+    /// Percentage of short reads and writes after which the connection stalls.
     pub stall_percent: u64,
-    /// The percentage of reads and writes that are not cut. Event simulator only.
+    /// Percentage of reads and writes that are not shortened. Event simulator only.
     #[serde(default)]
     pub whole_percent: u64,
 }
@@ -102,19 +102,19 @@ impl Config {
         self.timing.repair != NEVER
     }
 
-    /// The longest time until a message is read.
+    /// Returns the longest time from sending a message until its receiver reads it.
     pub fn slowest_ms(&self) -> u64 {
         let slower = self.slow_link.map_or(0, |(_, _, latency)| latency);
         slower + self.latency_ms.1 + self.turn_us.div_ceil(1000)
     }
 
-    /// How long a client waits for all replies of a step, connecting included.
+    /// Returns a client's timeout for all replies of a step, including the time to connect.
     pub fn patience_ms(&self) -> u64 {
         self.timing.request.0 + 2 * self.slowest_ms() + 500
     }
 
-    /// How long the strong database may be without leaders after the last fault. Elections that
-    /// failed before make the next ones slower.
+    /// Returns how long the strong databases may be without a leader after the last fault. Earlier failed elections
+    /// make the next ones slower.
     pub fn election_ms(&self) -> u64 {
         let Timing { silence, request, .. } = self.timing;
         30 * silence.0 + request.0 + 20 * self.slowest_ms()

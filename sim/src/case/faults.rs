@@ -12,9 +12,8 @@ pub const FATAL_KEY: &str = "fatal";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     pub when: When,
-    /// How long it lasts.
+    /// Duration of the fault.
     pub for_ms: u64,
-    /// What it is.
     pub kind: FaultKind,
 }
 
@@ -25,7 +24,7 @@ pub enum When {
     /// When a node reaches a hook for the `nth` time, counting from 1.
     OnNth {
         node: usize,
-        /// [`base::probe::Hook::name`].
+        /// The hook's name, as returned by [`base::probe::Hook::name`].
         hook: String,
         /// Counted from 1.
         nth: u64,
@@ -33,7 +32,7 @@ pub enum When {
 }
 
 impl Fault {
-    /// When it begins, if it begins at a set time.
+    /// Returns when the fault starts, or `None` if a hook triggers it.
     pub const fn at_ms(&self) -> Option<u64> {
         match self.when {
             When::At(at_ms) => Some(at_ms),
@@ -44,19 +43,19 @@ impl Fault {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FaultKind {
-    /// A member is away for so long that the others remove tombstones without it.
+    /// A member is absent for so long that the others remove tombstones without it.
     Absence {
         node: usize,
-        /// It is cut off from the others and serves its clients. Otherwise it is killed.
+        /// If true, the node is cut off from the others but still serves its clients. If false, it is killed.
         runs: bool,
     },
-    /// A synced bit flips. The next start finds it.
+    /// A bit of synced data flips. The node detects that at its next start.
     BitRot {
         node: usize,
     },
     /// All machines lose power at once.
     Blackout,
-    /// A turn of a node lasts as long as the fault. Only its `Busy` frames leave.
+    /// One turn of a node lasts as long as the fault. The node sends only `Busy` frames meanwhile.
     Busy {
         node: usize,
     },
@@ -69,25 +68,26 @@ pub enum FaultKind {
     ClocksSet {
         by_ms: i64,
     },
-    /// A copy of a running node's directory is started beside it.
+    /// A second process is started on a copy of a running node's directory.
     Clone {
         node: usize,
-        /// Under an address of its own. Otherwise it names that of the original.
+        /// Whether the clone has an address of its own. Otherwise it claims that of the original.
         elsewhere: bool,
     },
     /// A process is killed and started with `--cold-start`.
     ColdRestart {
         node: usize,
     },
-    /// An operator gives a command to a node, and while the fault lasts to others until one confirms.
+    /// An operator sends a membership command to a node. While the fault lasts, the operator retries at other nodes
+    /// until one confirms it.
     Command {
         node: usize,
         command: Command,
     },
-    /// A machine is gone for good, if the others are a majority.
+    /// A machine fails permanently, provided that the others are a majority.
     Death {
         node: usize,
-        /// Also if they are not.
+        /// Whether the machine fails even if the others are no majority.
         fatal: bool,
     },
     DiskFull {
@@ -95,22 +95,22 @@ pub enum FaultKind {
     },
     /// The leader that runs the write to [`FATAL_KEY`] is busy for a while, and then stops.
     FatalRequest {
-        /// Gets the request from its client.
+        /// The node to which the client sends the request.
         node: usize,
-        /// The leader stands still until the fault ends. Otherwise it crashes, and is started again.
+        /// If true, the leader is frozen until the fault ends. If false, it crashes and is restarted.
         freezes: bool,
     },
     /// A process is killed, and runs with the directory of an earlier cluster until the fault ends.
     ForeignDirectory {
         node: usize,
-        /// That is of a release in which clusters had no identity.
+        /// Whether the directory is from a release in which clusters had no identity.
         unnamed: bool,
     },
-    /// The connections between two nodes end, but only one of them is told.
+    /// The connections between two nodes close, but only one of the nodes notices.
     HalfOpen {
-        /// Is told.
+        /// The node that sees the connections close.
         node: usize,
-        /// Is not told.
+        /// The node that notices nothing.
         other: usize,
     },
     /// A node is cut off from all other nodes, but not from clients.
@@ -126,8 +126,8 @@ pub enum FaultKind {
     /// the process is restarted and must find the damage.
     Misdirected {
         node: usize,
-        /// The write replaces an earlier one of the same file and size, if there is one soon. Then
-        /// the process is restarted at once.
+        /// Whether the write overwrites an earlier write of the same size to the same file, if such a write occurs
+        /// soon. The process is then restarted at once.
         #[serde(default)]
         twin: bool,
     },
@@ -135,12 +135,12 @@ pub enum FaultKind {
     Move {
         node: usize,
     },
-    /// Each connection between this node and another one carries only so many bytes in each direction.
+    /// Each connection between this node and another one is limited to `bytes_per_ms` in each direction.
     NarrowLinks {
         node: usize,
         bytes_per_ms: u64,
     },
-    /// A node has an old secret of the cluster, so it can't prove that it is a member.
+    /// A node has an outdated cluster secret, so it can't prove that it is a member.
     OldSecret {
         node: usize,
     },
@@ -154,7 +154,7 @@ pub enum FaultKind {
         a: usize,
         b: usize,
     },
-    /// A process stands still while time goes on.
+    /// A process is frozen while time goes on.
     Pause {
         node: usize,
     },
@@ -167,7 +167,7 @@ pub enum FaultKind {
         a: usize,
         b: usize,
     },
-    /// A snapshot of a disk is taken. When the fault ends, its node is restarted with that.
+    /// A snapshot of a node's disk is taken. When the fault ends, the node is restarted from that snapshot.
     SetBack {
         node: usize,
     },
@@ -191,10 +191,10 @@ pub enum FaultKind {
     /// running but failed to write what was not synced.
     ShorterLog {
         node: usize,
-        /// Synced frames at the end of the log are gone too, if other nodes have their data.
+        /// Whether synced frames at the end of the log are lost too, provided that other nodes have their data.
         cut: bool,
-        /// The machine does not remember the length of the log either, if another node does and can
-        /// tell.
+        /// Whether the machine also forgets the length of the log, provided that another node remembers it and can
+        /// report it.
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         forgotten: bool,
     },
@@ -206,12 +206,12 @@ pub enum FaultKind {
     SyncFails {
         node: usize,
     },
-    /// No read of a disk succeeds.
+    /// All reads from a node's disk fail.
     Unreadable {
         node: usize,
     },
-    /// A machine loses power and comes back with an empty disk. If another node has not yet
-    /// recovered from a loss, it is only a power failure.
+    /// A machine loses power and comes back with an empty disk. If another node has not yet recovered from a data loss,
+    /// the fault is only a power failure.
     Wipe {
         node: usize,
     },
@@ -227,7 +227,7 @@ pub enum Way {
 }
 
 impl Way {
-    /// Whether messages from the node are held back, and messages to it.
+    /// Returns whether messages are held back, as (from the node, to the node).
     pub const fn blocks(self) -> (bool, bool) {
         match self {
             Self::Both => (true, true),
@@ -240,7 +240,7 @@ impl Way {
 /// Declares the kinds of faults with their names in reports.
 macro_rules! classes {
     ($($(#[$doc:meta])* $class:ident => $name:literal,)*) => {
-        /// Kinds of faults, as they are counted.
+        /// The kinds of faults that reports count.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub enum FaultClass { $($(#[$doc])* $class,)* }
 
@@ -263,9 +263,9 @@ classes! {
     Clone => "clones",
     ColdRestart => "cold restarts",
     Command => "commands",
-    /// A read returned fewer bytes than there were.
+    /// A read returned fewer bytes than were available.
     CutRead => "cut reads",
-    /// A write took fewer bytes than offered.
+    /// A write accepted fewer bytes than were offered.
     CutWrite => "cut writes",
     Death => "dead machines",
     DiskFull => "full disks",
@@ -285,7 +285,7 @@ classes! {
     PowerLoss => "power losses",
     Reset => "resets",
     SetBack => "disks set back",
-    /// A firewall, or a move that others have not heard of.
+    /// Models a firewall, or a change of address that the other nodes have not learned of.
     Shield => "shielded nodes",
     ShorterLog => "shorter logs",
     SlowDisk => "slow disks",
@@ -300,7 +300,7 @@ classes! {
 }
 
 impl FaultClass {
-    /// Whether it needs two nodes.
+    /// Returns whether this kind of fault needs at least two nodes.
     pub(super) const fn takes_two(self) -> bool {
         matches!(
             self,
@@ -320,7 +320,7 @@ impl FaultClass {
         )
     }
 
-    /// Whether the turmoil simulator supports it.
+    /// Returns whether the turmoil simulator supports this kind of fault.
     pub const fn in_turmoil(self) -> bool {
         matches!(
             self,
@@ -337,7 +337,7 @@ impl FaultClass {
 }
 
 impl FaultKind {
-    /// Whether a process ends.
+    /// Returns whether the fault ends a process.
     pub const fn is_crash(self) -> bool {
         matches!(
             self,
@@ -357,12 +357,12 @@ impl FaultKind {
         )
     }
 
-    /// The nodes that it strikes, unless it strikes all.
+    /// Returns the nodes that the fault hits. The list is empty if it hits all nodes or only a client.
     pub fn nodes(mut self) -> Vec<usize> {
         self.nodes_mut().into_iter().map(|node| *node).collect()
     }
 
-    /// The same, to renumber them.
+    /// Returns the same nodes as `nodes`, as mutable references for renumbering.
     pub(super) fn nodes_mut(&mut self) -> Vec<&mut usize> {
         match self {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),

@@ -8,12 +8,12 @@ use serde_json::{Value, json};
 use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
-/// The fields of a case, in the order of a file.
+/// The fields of a case, in the order in which a file lists them.
 const ORDER: [&str; 8] =
     ["version", "why", "seed", "config", "workload", "queues", "parties", "faults"];
-/// Longer values are split into a line for each part.
+/// Maximum line width. A longer JSON value is written with one element per line.
 const WIDTH: usize = 110;
-/// More nodes or clients than any case has.
+/// Upper bound on the number of nodes or clients, above what any case has.
 const HOSTS_MAX: u64 = 64;
 
 impl Case {
@@ -57,7 +57,7 @@ impl Case {
     }
 }
 
-/// The plain case with as many nodes and clients as this one.
+/// Returns the case of `plain.json`, adjusted to the number of nodes and clients in `case`.
 fn plain(case: &Value) -> Value {
     let mut plain: Value = serde_json::from_str(PLAIN).expect("a case without mistakes");
     let count = |name: &str| {
@@ -77,7 +77,7 @@ fn plain(case: &Value) -> Value {
     plain
 }
 
-/// Adds missing fields.
+/// Recursively adds the fields of `plain` that `value` lacks.
 fn fill(value: &mut Value, plain: &Value) {
     let (Value::Object(value), Value::Object(plain)) = (value, plain) else { return };
     for (name, plain) in plain {
@@ -94,7 +94,7 @@ fn strip(value: &mut Value, plain: &Value) {
     }
 }
 
-/// A value on one line if it fits.
+/// Formats a JSON value on one line if it fits, and otherwise with one element per line.
 fn lay_out(value: &Value, indent: usize) -> String {
     let line = value.to_string();
     if indent + line.len() <= WIDTH {

@@ -1,7 +1,7 @@
-//! What a case says about changes of the members.
+//! The part of a case that describes membership changes.
 //!
-//! Such a case has a machine for every id that the cluster may give. The first ones found the
-//! cluster, and each other one starts when a map lists its id.
+//! A case with such changes has a machine for every node id that the cluster may assign. The first machines bootstrap
+//! the cluster. Each of the others starts when a configuration lists its id.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Case, Fault, FaultClass, FaultKind};
 
-/// What an operator asks for.
+/// A `MEMBERS` command that an operator sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     Add { port: u16 },
@@ -37,8 +37,8 @@ impl Case {
         self.config.founders.is_some()
     }
 
-    /// Whether commands are all that disturbs a sound cluster. Then no request to a member that
-    /// stays may fail in the strong database.
+    /// Returns whether membership commands are the only faults, and the cluster is sound (no request fails without a
+    /// fault). In that case no request on the strong database may fail at a member that stays.
     pub fn only_changes_members(&self) -> bool {
         let commands = |fault: &Fault| matches!(fault.kind, FaultKind::Command { .. });
         self.changes_members()

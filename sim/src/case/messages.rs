@@ -1,33 +1,35 @@
-//! The part of a workload that gets something without asking: subscribers and clients that cache keys, with those who
-//! publish and write for them.
+//! The Pub/Sub and client-side caching workload: clients that receive pushed messages or invalidations, and the clients
+//! that publish and write for them.
 
 use std::{fmt, ops::Not};
 
 use serde::{Deserialize, Serialize};
 
-/// The strong database of the parties. No other request of a case uses it.
+/// The strong database of the Pub/Sub and caching clients. No other request of a case uses it.
 pub const PARTY_DB: u8 = 4;
 
-/// One connection.
+/// One connection of a subscriber, publisher, caching client or writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Party {
     pub at_ms: u64,
     pub node: usize,
     pub manner: Manner,
-    /// Each is sent so long after `at_ms`, whether or not the earlier ones are answered.
+    /// The requests, each with its delay after `at_ms` in milliseconds. A request is sent whether or not the earlier
+    /// ones are answered.
     pub deeds: Vec<(u64, Deed)>,
-    /// How long after `at_ms` it closes its connection. Otherwise it stays to the end of the run.
+    /// How long after `at_ms` the client closes its connection. With `None` it stays until the end of the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Manner {
-    /// Once it has subscribed, it can only change its subscriptions.
+    /// A RESP2 client. Once it has subscribed, it can only change its subscriptions.
     Resp2,
-    /// It looks up in the journal each message that should be there.
+    /// A RESP3 client. For each message it receives that should be in the journal (see `Deed::Journal`), it checks that
+    /// it is.
     Resp3,
-    /// It also caches what it reads, and reads again what is invalidated.
+    /// A RESP3 client that also caches what it reads, and reads invalidated keys again.
     Caches {
         mode: Mode,
         #[serde(default, skip_serializing_if = "Not::not")]
@@ -35,7 +37,7 @@ pub enum Manner {
     },
 }
 
-/// Of CLIENT TRACKING.
+/// The mode of CLIENT TRACKING.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Mode {
     Broadcast,
@@ -46,7 +48,7 @@ pub enum Mode {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Channel {
     Art,
-    /// A shard channel with the name of `Art`.
+    /// A shard channel (SPUBLISH) with the same name as `Art`.
     Shard,
     Tech,
 }
@@ -58,11 +60,12 @@ pub enum Topic {
     One(Channel),
 }
 
-/// A request. The simulator gives each a number, which is in its message or value. Cached keys have numbers too.
+/// A request of a Pub/Sub or caching client. The simulator gives each request a number, which it puts into the message
+/// or value. A `u8` field is the number of a cached key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Deed {
     Delete(u8),
-    /// FLUSHDB, which takes the journal too.
+    /// FLUSHDB, which deletes the journal too.
     Flush,
     Get(u8, Form),
     /// A transaction that reads the journal and subscribes.
@@ -71,9 +74,9 @@ pub enum Deed {
     Journal,
     /// Looks for this number in the journal.
     Look(usize),
-    /// With so many bytes of padding.
+    /// Publishes a message. The last field is the number of padding bytes.
     Publish(Channel, Form, usize),
-    /// With a time to live in milliseconds, unless that is 0.
+    /// Sets a key. The second field is the time to live in milliseconds, or 0 for none.
     Set(u8, u64),
     Subscribe(Topic),
     Unsubscribe(Topic),
@@ -81,7 +84,7 @@ pub enum Deed {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Form {
-    /// A transaction whose client changes the watched key.
+    /// A transaction that is aborted because its client changes the watched key.
     Aborted,
     Alone,
     /// A script that ends in an error.
@@ -91,7 +94,7 @@ pub enum Form {
 }
 
 impl Party {
-    /// When it has sent its last request, or leaves.
+    /// Returns when the client sends its last request or disconnects, whichever is later.
     pub fn last_ms(&self) -> u64 {
         let times_ms = self.deeds.iter().map(|(after_ms, _)| *after_ms).chain(self.leaves_ms);
         self.at_ms + times_ms.max().unwrap_or(0)
@@ -117,7 +120,7 @@ impl Topic {
         }
     }
 
-    /// What comes before SUBSCRIBE, UNSUBSCRIBE, PUBLISH and `message`.
+    /// Returns the prefix of SUBSCRIBE, UNSUBSCRIBE, PUBLISH and `message` for this kind of topic.
     pub const fn prefix(self) -> &'static str {
         match self {
             Self::All => "p",
@@ -132,22 +135,22 @@ impl Topic {
 }
 
 impl Deed {
-    /// The channel on which it publishes.
+    /// Returns the channel on which the request publishes, if any.
     pub const fn channel(self) -> Option<Channel> {
         if let Self::Publish(channel, ..) = self { Some(channel) } else { None }
     }
 
-    /// The topic to which it subscribes.
+    /// Returns the topic to which the request subscribes, if any.
     pub const fn topic(self) -> Option<Topic> {
         if let Self::Join(topic) | Self::Subscribe(topic) = self { Some(topic) } else { None }
     }
 
-    /// Whether it writes to the journal.
+    /// Returns whether the request writes to the journal.
     pub fn is_journaled(self) -> bool {
         matches!(self, Self::Publish(_, form, _) if form != Form::Alone)
     }
 
-    /// About how many bytes it adds to the log.
+    /// Returns roughly how many bytes the request adds to the log.
     pub const fn size(self) -> u64 {
         if let Self::Publish(.., padding) = self { padding as u64 + 200 } else { 100 }
     }

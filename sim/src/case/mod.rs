@@ -1,8 +1,7 @@
 //! A case: everything that happens in one run, as plain data.
 //!
-//! A seed draws a case, and a simulator runs it. The simulator decides only details, such as the
-//! latency of a message, and derives them from the same seed. A case knows nothing of simulators,
-//! so each can run it.
+//! A case is drawn from a seed, and a simulator runs it. The simulator decides only details, such as the latency of a
+//! message, and derives them from the same seed. A case does not depend on a simulator, so either simulator can run it.
 
 use base::limits::Limits;
 pub use config::{Chop, Config, Disks};
@@ -41,7 +40,7 @@ pub struct Case {
     /// What the case shows, if it is a regression case.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub why: String,
-    /// The case was drawn from it, and the simulator derives details from it.
+    /// The seed from which the case was drawn, and from which the simulator derives details.
     pub seed: u64,
     pub config: Config,
     pub workload: Workload,
@@ -74,12 +73,12 @@ impl Case {
                 most_us = most_us.max(at_us + drift_us.max(0));
             }
         }
-        // Clocks show whole milliseconds.
+        // Allow for rounding: clocks have a resolution of one millisecond.
         most_us.saturating_sub(least_us).max(0) as u64 + 2000
     }
 
-    /// Whether the only faults are jumps of one node's clock, so far that the other nodes' clocks
-    /// outvote it. Then the jumps have no effect.
+    /// Returns whether the only faults are jumps of one node's clock that are so large that the other nodes' clocks
+    /// outvote it. Such jumps have no effect.
     fn is_outvoted(&self) -> bool {
         let far_ms = 2 * self.config.timing.skew_max.0;
         let first = self.faults.first().map(|fault| fault.kind.nodes());
@@ -111,7 +110,7 @@ impl Case {
         self.queues.clear();
         self.parties.clear();
         self.workload.steps.retain(|step| !step.is_backup());
-        // There a dropped connection ends in order, which also ends a line of text.
+        // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
         for step in &mut self.workload.steps {
             let text = self.workload.dialects[step.client] == Dialect::Text;
             step.torn = step.torn.filter(|torn| !(text && torn.leaves()));
@@ -119,9 +118,8 @@ impl Case {
         self
     }
 
-    /// The time within which all replicas must be identical after the last fault and write: what
-    /// the cluster needs to detect differences, and the network to carry all that was written once
-    /// more.
+    /// Returns the time within which all replicas must be identical after the last fault and write. It is the time that
+    /// the cluster needs to detect differences, plus the time that the network needs to carry all written data again.
     pub fn settle_ms(&self) -> u64 {
         let ops = self.workload.steps.iter().flat_map(|step| &step.ops);
         let size = |op: &Op| op.written().map_or(0, str::len) * op.keys().len() + 100;
@@ -132,11 +130,11 @@ impl Case {
             (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
         let limits = &self.config.limits;
         if limits.entry_piece < Limits::DEFAULT.entry_piece {
-            // Unlike a whole entry, the pieces of one wait for room in the window of entries.
+            // Unlike a whole entry, the pieces of an entry wait for room in `entries_window`.
             window = window.min(limits.entries_window);
             trip_ms += 2 * self.config.disks.batch_us.1 / 1000;
         }
-        // A full window needs a round trip.
+        // Each full window takes a round trip.
         let sending_ms = values.sum::<u64>() * trip_ms / window;
         // While the clocks were ahead, a node may have removed an expired record that the others still keep.
         let is_set_back = !self.clocks_set_back().is_empty();
@@ -144,8 +142,8 @@ impl Case {
         self.config.settle_ms() + sending_ms + kept_ms
     }
 
-    /// The time for two checkpoints of the queues, by a node that loads snapshots. A slice takes a turn and a batch of
-    /// the disk, and has one element at least.
+    /// Returns the time that a node which loads snapshots needs for two checkpoints of the queues. Each slice of a
+    /// checkpoint takes a turn and a disk batch, and contains at least one element.
     pub fn saving_ms(&self) -> u64 {
         const ELEMENT_SIZE: u64 = 40;
         let size: u64 = self.queues.iter().flat_map(|visit| &visit.asks).map(Ask::size).sum();
@@ -153,7 +151,7 @@ impl Case {
         2 * slices * (self.config.turn_us + self.config.disks.batch_us.1) / 1000
     }
 
-    /// When the last fault ends and the last request is sent.
+    /// Returns the time by which all faults with a fixed time have ended and all requests are due.
     pub fn quiet_at_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let steps = self.workload.steps.iter().map(|step| step.at_ms);
@@ -162,7 +160,7 @@ impl Case {
         faults.chain(steps).chain(visits).chain(parties).max().unwrap_or(0)
     }
 
-    /// The requests of all parties.
+    /// Returns the requests of all Pub/Sub and caching clients.
     pub fn deeds(&self) -> impl Iterator<Item = Deed> {
         self.parties.iter().flat_map(|party| &party.deeds).map(|(_, deed)| *deed)
     }

@@ -23,12 +23,10 @@ pub enum Op {
         keys: Vec<String>,
         value: String,
     },
-    /// COPY.
     Copy {
         from: String,
         to: String,
     },
-    /// DBSIZE.
     DbSize,
     /// DEL of one key.
     Del {
@@ -38,7 +36,7 @@ pub enum Op {
     Discard {
         key: String,
         value: String,
-        /// Instead, SET in a script that fails like this.
+        /// If present, the SET runs instead in a script that fails in this way.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         abort: Option<Abort>,
     },
@@ -49,7 +47,7 @@ pub enum Op {
     Expire {
         key: String,
         for_ms: u64,
-        /// Whether it is GETEX.
+        /// Whether the command is GETEX.
         get: bool,
     },
     /// EVAL of the script that extends a lock: PEXPIRE if the key has this value.
@@ -57,15 +55,12 @@ pub enum Op {
         key: String,
         value: String,
         for_ms: u64,
-        /// By SCRIPT LOAD and EVALSHA instead of EVAL.
+        /// Whether the script is run with SCRIPT LOAD and EVALSHA instead of EVAL.
         #[serde(default, skip_serializing_if = "is_false")]
         by_hash: bool,
     },
-    /// FLUSHALL.
     FlushAll,
-    /// FLUSHDB.
     FlushDb,
-    /// GET.
     Get {
         key: String,
     },
@@ -73,11 +68,9 @@ pub enum Op {
     GetBoth {
         keys: Vec<String>,
     },
-    /// GETDEL.
     GetDel {
         key: String,
     },
-    /// GETSET.
     GetSet {
         key: String,
         value: String,
@@ -87,7 +80,6 @@ pub enum Op {
         /// No key is set twice.
         parts: Vec<Part>,
     },
-    /// KEYS.
     Keys {
         prefix: String,
     },
@@ -115,31 +107,27 @@ pub enum Op {
     Release {
         key: String,
         value: String,
-        /// By SCRIPT LOAD and EVALSHA instead of EVAL.
+        /// Whether the script is run with SCRIPT LOAD and EVALSHA instead of EVAL.
         #[serde(default, skip_serializing_if = "is_false")]
         by_hash: bool,
     },
-    /// RENAME.
     Rename {
         from: String,
         to: String,
     },
-    /// RENAMENX.
     RenameNx {
         from: String,
         to: String,
     },
-    /// SAVE.
     Save,
     /// SCAN, continued where the last one on this connection ended.
     Scan {
-        /// Set when the request is sent.
+        /// Filled in when the request is sent.
         #[serde(default, skip_serializing_if = "is_start")]
         cursor: u64,
         count: u64,
         prefix: String,
     },
-    /// SET.
     Set {
         key: String,
         /// Unique within a case.
@@ -156,14 +144,14 @@ pub enum Op {
         key: String,
         value: String,
         condition: Condition,
-        /// Whether it has the option GET.
+        /// Whether the SET has the GET option.
         get: bool,
     },
     SetNx {
         key: String,
         value: String,
     },
-    /// ACL SETUSER: a user who may do everything with one key.
+    /// ACL SETUSER for a user who may run all commands on one key.
     SetUser {
         user: String,
         keys: String,
@@ -178,7 +166,7 @@ pub enum Op {
         /// Whether all keys are watched and read first.
         watched: bool,
         parts: Vec<Part>,
-        /// Whether a script makes the requests, instead of MULTI and EXEC. It watches nothing.
+        /// Whether a script runs the parts, instead of MULTI and EXEC. A script watches no keys.
         #[serde(default, skip_serializing_if = "is_false")]
         script: bool,
     },
@@ -257,7 +245,7 @@ pub enum Condition {
 }
 
 impl Op {
-    /// Its key, if it has exactly one.
+    /// Returns the request's key, if it has exactly one.
     pub fn key(&self) -> Option<&str> {
         match &self.keys()[..] {
             [key] => Some(key),
@@ -265,7 +253,7 @@ impl Op {
         }
     }
 
-    /// Its keys, each once.
+    /// Returns the request's keys, without duplicates.
     pub fn keys(&self) -> Vec<&str> {
         match self {
             Self::Add { key, .. }
@@ -314,7 +302,7 @@ impl Op {
         }
     }
 
-    /// The value that it may write.
+    /// Returns the value that the request may write.
     pub fn written(&self) -> Option<&str> {
         match self {
             Self::Append { value, .. }
@@ -339,7 +327,7 @@ impl Op {
         }
     }
 
-    /// The value that it writes and the one that it compares with.
+    /// Returns the values that the request writes or compares with.
     pub(super) fn values_mut<'a>(&'a mut self) -> Vec<&'a mut String> {
         match self {
             Self::InOrder { parts } | Self::Transact { parts, .. } => {
@@ -383,7 +371,7 @@ impl Op {
         matches!(self, Self::Extend { by_hash: true, .. } | Self::Release { by_hash: true, .. })
     }
 
-    /// The value that it compares with.
+    /// Returns the value that a conditional request compares with.
     pub(super) fn operand_mut(&mut self) -> Option<&mut String> {
         match self {
             Self::Extend { value: operand, .. }
@@ -434,7 +422,7 @@ impl Op {
         }
     }
 
-    /// Whether it may remove a key.
+    /// Returns whether the request may remove a key.
     pub fn deletes(&self) -> bool {
         match self {
             Self::Del { .. }

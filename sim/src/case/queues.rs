@@ -1,4 +1,4 @@
-//! The part of a workload that uses collections as queues: producers, and consumers that wait.
+//! The part of a workload that uses collections as queues: producers, and consumers that block.
 
 use std::{fmt, ops::Not};
 
@@ -12,18 +12,18 @@ pub const QUEUE_DB: u8 = 3;
 pub struct Visit {
     pub at_ms: u64,
     pub node: usize,
-    /// They are sent as pipelines, each of which ends with a request that waits.
+    /// The requests. They are sent as pipelines, each of which ends with a blocking request.
     pub asks: Vec<Ask>,
-    /// How long after `at_ms` the client leaves, whatever it waits for.
+    /// How long after `at_ms` the client leaves, even if it is blocked, and in which way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves: Option<(u64, Leaving)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Leaving {
-    /// It closes the connection in order.
+    /// The client closes the connection gracefully.
     Close,
-    /// It closes its own side, and reads the replies that still come.
+    /// The client shuts down its sending side, and reads the remaining replies.
     HalfClose,
     Reset,
     /// The client has logged in as a user of its own, and an operator deletes that user.
@@ -46,29 +46,30 @@ pub enum Queue {
     Sorted,
     /// A stream with one consumer group.
     Stream,
-    /// The list to which BLMOVE moves. Nobody takes from it.
+    /// The destination list of BLMOVE. No client pops from it.
     Moved,
 }
 
-/// A request. The simulator numbers the elements as it sends them. A timeout of 0 is none.
+/// A request of a producer or consumer. The simulator numbers the elements as it sends them. A timeout (`for_ms`) of 0
+/// means no timeout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Ask {
     /// BLMOVE from a list.
     Move { from: Queue, for_ms: u64 },
-    /// BLPOP, BZPOPMIN or XREADGROUP. Several queues must be lists.
+    /// BLPOP, BZPOPMIN or XREADGROUP. If there are several queues, all must be lists.
     Pop { from: Vec<Queue>, for_ms: u64 },
-    /// RPUSH, ZADD or XADD of elements with so many bytes of padding.
+    /// RPUSH, ZADD or XADD of `count` elements, each with `padding` bytes of padding.
     Push {
         to: Queue,
         count: u64,
         padding: usize,
-        /// A transaction with a command for each element.
+        /// Whether the push is a transaction with one command per element.
         #[serde(default, skip_serializing_if = "Not::not")]
         multi: bool,
     },
-    /// Reads all that no consumer has taken.
+    /// Reads all elements that no consumer has taken.
     Rest { of: Queue },
-    /// LPOP, which does not wait.
+    /// LPOP, which does not block.
     Take { from: Queue },
 }
 
@@ -88,7 +89,7 @@ impl Queue {
 }
 
 impl Ask {
-    /// The queues that it waits for, and its timeout.
+    /// Returns the queues on which the request blocks and its timeout, or `None` if it does not block.
     pub fn wait(&self) -> Option<(&[Queue], u64)> {
         match self {
             Self::Move { from, for_ms } => Some((std::slice::from_ref(from), *for_ms)),
@@ -97,7 +98,7 @@ impl Ask {
         }
     }
 
-    /// The queues from which it may take an element.
+    /// Returns the queues from which the request may take an element.
     pub fn sources(&self) -> &[Queue] {
         match self {
             Self::Take { from } => std::slice::from_ref(from),
@@ -105,7 +106,7 @@ impl Ask {
         }
     }
 
-    /// About how many bytes it adds to the log.
+    /// Returns roughly how many bytes the request adds to the log.
     pub const fn size(&self) -> u64 {
         match self {
             Self::Push { count, padding, .. } => *count * (*padding as u64 + 20) + 100,

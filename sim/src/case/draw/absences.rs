@@ -1,7 +1,7 @@
-//! Members that are away for long, in a cluster that keeps few tombstones for them.
+//! Long absences of members, in a cluster that keeps only a few tombstones for absent members.
 //!
-//! The others then go on without such a member, and it catches up when it returns. Crashes wait for the
-//! steps of both.
+//! The other members then remove tombstones without the absent one, which catches up when it returns. Crashes are
+//! triggered by hooks in both procedures.
 
 use base::{probe::Hook, time::Millis};
 
@@ -11,7 +11,7 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such members, where they suit.
+/// Percentage of the eligible seeds that get long absences.
 const PERCENT: u64 = 25;
 
 const HOOKS: [Hook; 7] = [
@@ -24,14 +24,14 @@ const HOOKS: [Hook; 7] = [
     Hook::UnmergedSaved,
 ];
 
-/// Lowers the limit and adds the faults, if the seed has such members. Returns whether it has.
+/// Lowers the tombstone limit and adds the faults, if the seed has long absences. Returns whether it has them.
 pub(super) fn add(seed: u64, config: &mut Config, faults: &mut Vec<Fault>) -> bool {
     let mut chance = Chance::new(seed, "absences", 0);
     if config.nodes < 2 || !chance.percent(PERCENT) {
         return false;
     }
     if !config.repairs() {
-        // Some differences end only with a periodic repair pass.
+        // Some differences between replicas are only fixed by a periodic repair pass.
         config.timing.repair = Millis(5 * config.timing.silence.0);
     }
     config.limits.tombstones_size_max = chance.pick(&[0, 0, 100, 300]);
@@ -46,8 +46,8 @@ pub(super) fn add(seed: u64, config: &mut Config, faults: &mut Vec<Fault>) -> bo
     true
 }
 
-/// The last node is cut off with a write of database 1 that it has not sent. When it returns, the
-/// coordinator is gone, and has not told the outcome of its round.
+/// Cuts off the last node while it has an unsent write of database 1. When that node returns, the coordinator is gone
+/// and has not announced the outcome of its round.
 fn lose_the_coordinator(schedule: &mut Schedule<'_>) {
     let (last, silence_ms) = (schedule.config.nodes - 1, schedule.config.timing.silence.0);
     let when = schedule.on(last, &[Hook::QuorumAssigned], &[1, 2, 3]);
@@ -59,13 +59,13 @@ fn lose_the_coordinator(schedule: &mut Schedule<'_>) {
     if schedule.chance.percent(50) {
         return schedule.add(when, 2 * for_ms, FaultKind::Absence { node: 0, runs: true });
     }
-    // It hands over the write and leaves again, and the coordinator is back before another round.
+    // The last node passes on its write and leaves again. The coordinator is back before the next round.
     schedule.add(when, for_ms + 2 * silence_ms, FaultKind::Absence { node: 0, runs: true });
     let when = schedule.on(1, &[Hook::CopyTaken], &[1]);
     schedule.add(when, 2 * for_ms, FaultKind::Absence { node: last, runs: true });
 }
 
-/// The last node reaches only some of the others before it leaves, so these must hand over its writes.
+/// Lets the last node reach only some of the others before it leaves, so that those must pass on its writes.
 fn leave_writes_with_one(schedule: &mut Schedule<'_>) {
     let (last, timing) = (schedule.config.nodes - 1, schedule.config.timing);
     let (apart_ms, other) = (4 * timing.silence.0, schedule.chance.below(2) as usize);
@@ -100,7 +100,7 @@ fn leave_at_random(schedule: &mut Schedule<'_>) {
     }
 }
 
-/// Adds clients that write and delete a few keys, most of the time while a member is away.
+/// Adds clients that write and delete a few keys, mostly while a member is absent.
 pub(super) fn add_clients(
     seed: u64,
     config: &mut Config,
@@ -112,7 +112,7 @@ pub(super) fn add_clients(
     let absences = faults.iter().filter(|fault| is_apart(fault.kind));
     let timed = absences.filter_map(|fault| Some((fault.at_ms()?, fault.for_ms)));
     let mut timed: Vec<(u64, u64)> = timed.collect();
-    // For absences that wait for a hook.
+    // This interval covers the absences that are triggered by a hook and have no fixed time.
     timed.push((config.start_ms, 8 * config.timing.silence.0));
     let (keys, margin_ms) = (chance.pick(&[3, 8, 20]), config.timing.silence.0);
     for db in [1, 1, 2, 2] {

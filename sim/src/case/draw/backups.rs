@@ -5,12 +5,12 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such a client.
+/// Percentage of seeds that have a backup client.
 const PERCENT: u64 = 12;
-/// The percentage of backups that begin during a fault, if a fault has a set time.
+/// Percentage of backups that start during a fault, if any fault has a fixed time.
 const TROUBLED_PERCENT: u64 = 60;
 
-/// Adds such a client, if the seed has one.
+/// Adds a backup client, if the seed has one.
 pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload, faults: &[Fault]) {
     let mut chance = Chance::new(seed, "backups", 0);
     if !chance.percent(PERCENT) {

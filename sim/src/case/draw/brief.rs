@@ -5,9 +5,9 @@
 use super::{outages, rolling, scenario::Scenario};
 use crate::chance::Chance;
 
-/// The percentage of brief cases among those that may be brief.
+/// Percentage of the eligible cases that are brief.
 const PERCENT: u64 = 90;
-/// The percentage of these with more than three nodes.
+/// Percentage of brief cases that have more than three nodes.
 const MANY_PERCENT: u64 = 4;
 
 pub(super) fn is_drawn(seed: u64) -> bool {
@@ -21,12 +21,12 @@ pub(super) fn nodes(seed: u64) -> usize {
     if many { chance.pick(&[4, 5]) } else { chance.pick(&[1, 1, 2, 2, 2, 3, 3, 3, 3, 3]) }
 }
 
-/// How long requests and faults go on.
+/// Returns the length of the period in which requests and faults start.
 pub(super) fn span_ms(seed: u64) -> u64 {
     Chance::new(seed, "brief", 2).between(200, 2000)
 }
 
-/// The number of steps of a client that would otherwise have up to `most`.
+/// Draws the number of steps for a client that would have up to `most` in a case that is not brief.
 pub(super) fn steps(chance: &mut Chance, most: u64) -> u64 {
     chance.between(1, most / 5)
 }
@@ -45,7 +45,8 @@ mod tests {
         let brief: Vec<Case> = (0..200).filter(|seed| is_drawn(*seed)).map(Case::draw).collect();
         assert!((100..=160).contains(&brief.len()), "{} of 200", brief.len());
         for case in brief {
-            // Any case can also get the faults of long work: all nodes busy, and one of each other kind.
+            // Any case can also get the faults of `long_work`: a busy fault for every node, and one fault of each other
+            // kind.
             let added = [FaultClass::Busy, FaultClass::FatalRequest, FaultClass::NarrowLinks];
             let own =
                 case.faults.iter().filter(|fault| !added.contains(&fault.kind.class())).count();

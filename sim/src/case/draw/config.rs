@@ -10,21 +10,21 @@ use base::{
     time::Millis,
 };
 
-/// The shortest and longest time that a message takes. Short ones are drawn more often, because
-/// slow messages make long runs.
+/// Choices for the minimum and maximum latency of a message. Low latencies are drawn more often, because slow messages
+/// make runs long.
 const LATENCIES_MS: [(u64, u64); 6] = [(0, 10), (0, 10), (1, 50), (1, 50), (5, 100), (20, 200)];
 
-/// The number of nodes. Usual numbers are drawn more often: small clusters show the same bugs in
-/// less time, which grows with the number of pairs.
+/// Choices for the number of nodes. Common sizes are drawn more often: small clusters show the same bugs faster, since
+/// the run time grows with the number of node pairs.
 const NODES: [usize; 16] = [1, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, 4, 5, 6, 7];
 
 /// The shortest heartbeat interval.
 const HEARTBEAT_MIN_MS: u64 = 50;
 
-/// Smaller reads and writes cost a node many turns.
+/// Reads and writes of fewer bytes than this cost a node many turns.
 const PIECE_MIN: usize = 500;
 
-/// A smaller window makes a link narrow.
+/// A link counts as narrow if its window is smaller than this.
 const NARROW_BYTES: usize = 1000;
 
 impl Disks {
@@ -42,7 +42,7 @@ impl Disks {
 
 impl Chop {
     fn draw(seed: u64, nodes: usize, chance: &mut Chance) -> Option<Self> {
-        // Larger pieces take less time to simulate.
+        // Larger reads and writes take less time to simulate.
         let whole: &[u64] = if nodes > 3 { &[90] } else { &[0, 60, 90, 90] };
         chance.percent(30).then(|| Self {
             read_max: chance.pick(&[7, 40, 40, 200, 200, 1000, 1000]),
@@ -54,8 +54,8 @@ impl Chop {
 }
 
 impl Config {
-    /// If processes can crash, repair is always on: it passes on writes whose sender crashed before
-    /// all nodes had them. Otherwise a case may do without.
+    /// Draws the environment of a seed. If processes can crash, periodic repair is always on, because it spreads writes
+    /// whose sender crashed before all nodes had them. Otherwise it may be off.
     pub(super) fn draw(seed: u64, plan: &Plan, nodes: Option<usize>) -> Self {
         let mut chance = Chance::new(seed, "config", 0);
         let (drawn, brief) = (chance.pick(&NODES), brief::is_drawn(seed));
@@ -85,7 +85,7 @@ impl Config {
             None if plan.outages => outages::disks(seed),
             None => Disks::draw(seed),
         };
-        // In most cases the cluster forms and elects leaders before the first fault.
+        // In most cases the cluster bootstraps and elects a leader before the first fault.
         let formed_ms = 8 * slowest_ms + 4 * disks.batch_us.1 / 1000 + 400;
         let start_ms = if chance.percent(85) { formed_ms } else { 200 };
         let span_ms = chance.between(1, 7) * 1000;
@@ -93,8 +93,8 @@ impl Config {
         let skew = timing.skew_max.0.min(4000) / 3;
         let (skewed, half) = (chance.percent(60), (skew / 2) as i64);
         let offset = |by: &mut Chance| if skewed { by.between(0, skew) as i64 - half } else { 0 };
-        // Through a narrow window an operation takes many round trips. At the end every database
-        // has to serve, whichever the clients used.
+        // An operation takes many round trips through a narrow window, so only fast networks get one. At the end of a
+        // run every database must serve requests, whichever ones the clients used.
         let quick = slowest_ms <= 50;
         let (tight, limits) = (chance.percent(12) && quick, draw_limits(seed, latency_ms.1));
         let windows: &[usize] =
@@ -127,12 +127,12 @@ impl Config {
         config
     }
 
-    /// Adjusts values that do not go together.
+    /// Adjusts drawn values that are incompatible with each other.
     fn adapt(&mut self, seed: u64, plan: &Plan) {
-        // Each small piece costs a node a turn.
+        // Each short read or write costs a node a turn.
         let small =
             |chop: Chop| chop.whole_percent < 90 && chop.read_max.min(chop.write_max) < PIECE_MIN;
-        // Scenarios depend on exact times, so their turns take none.
+        // Scenarios depend on exact timing, so their turns take no time.
         let plays = plan.scenario.is_some();
         if plays || self.window_bytes < NARROW_BYTES || self.chop.is_some_and(small) {
             self.turn_us = 0;
@@ -151,15 +151,17 @@ impl Config {
     }
 }
 
-/// How long a turn takes. An idle node handles one input per turn, a busy one several.
+/// Draws the duration of a turn. An idle node handles one input per turn, a loaded one several.
 fn draw_turn_us(seed: u64, latency_max_ms: u64) -> u64 {
     let way_us = latency_max_ms * 1000;
     Chance::new(seed, "turn", 0).pick(&[0, 0, way_us / 2, way_us, 2 * way_us, 2 * way_us])
 }
 
-/// The heartbeat interval, for a given time without a heartbeat after which a link counts as
-/// silent. Each pair of nodes sends heartbeats, so frequent ones would dominate the run. But
-/// deletions take several heartbeats to complete, and scenarios depend on them.
+/// Draws the heartbeat interval. `lacks_ms` is how long a heartbeat may be overdue before the link times out, and
+/// `plays` is whether the case has a scenario.
+///
+/// Each pair of nodes sends heartbeats, so frequent ones would dominate the run. But deletions take several heartbeats
+/// to complete, and scenarios depend on them.
 fn heartbeat_ms(seed: u64, nodes: usize, plays: bool, lacks_ms: u64) -> u64 {
     let often: &[u64] = match nodes {
         _ if plays => &[3, 3, 5],
@@ -179,7 +181,7 @@ fn draw_timing(
     let mut chance = Chance::new(seed, "timing", 0);
     let brief = brief::is_drawn(seed);
     let repairs = loses_nodes || chance.percent(50);
-    // Twice the longest round trip, slow link included, so that only a fault makes a link silent.
+    // At least twice the longest round trip, slow link included, so that only a fault makes a link time out.
     let lacks_ms = 4 * slowest_ms + chance.pick(&[200, 400, 1200]);
     let heartbeat = heartbeat_ms(seed, nodes, plays, lacks_ms);
     let silence = heartbeat + lacks_ms;
@@ -197,8 +199,8 @@ fn draw_timing(
         redial_min: Millis(chance.between(25, 200)),
         redial_max: Millis(redial_max),
         repair: if repairs { Millis(repair) } else { NEVER },
-        // Above the age of a message that a partition held back, since the receiver compares its
-        // timestamp with its own clock.
+        // The allowed skew exceeds the age of a message that a partition has held back, because the receiver compares
+        // the message's timestamp with its own clock.
         skew_max: Millis(chance.pick(&[6000, 60_000])),
         request: Millis(least + chance.pick(&[200, 500, 2000])),
         drain: Millis(2000),
@@ -207,7 +209,8 @@ fn draw_timing(
     Timing { progress: timing.request, ..timing }
 }
 
-/// Real clocks are off by tens of parts per million. Larger drift finds more bugs.
+/// Draws the drift of each node's clock. Real clocks are off by tens of parts per million, but larger drift finds more
+/// bugs.
 fn draw_rates(seed: u64, nodes: usize) -> Vec<i64> {
     let mut chance = Chance::new(seed, "rates", 0);
     let drifts = chance.percent(40);
@@ -227,13 +230,13 @@ fn draw_core(seed: u64, nodes: usize) -> Vec<usize> {
     core
 }
 
-/// Nodes that exchange much data through narrow links, and soon stop reading.
+/// Returns limits under which nodes exchange a lot of data through narrow links, and soon stop reading.
 const fn tight_limits(limits: Limits) -> Limits {
     Limits { output_pause: 64, outbox_size_max: 1 << 20, link_output: 256 << 10, ..limits }
 }
 
-/// Through the narrowest links, one survey per slot would leave no room for other messages, and a
-/// node that takes few requests would refuse the same ones again and again.
+/// Returns limits that work on the narrowest links. There, one repair message per slot would leave no room for other
+/// messages, and a node that accepts few requests would refuse the same ones again and again.
 const fn narrow_limits(limits: Limits) -> Limits {
     Limits { repair_span: 256, requests_max: Limits::DEFAULT.requests_max, ..limits }
 }
@@ -242,7 +245,7 @@ fn draw_limits(seed: u64, latency_max_ms: u64) -> Limits {
     let mut chance = Chance::new(seed, "limits", 0);
     let many = Limits::DEFAULT.requests_max;
     let requests_max = Chance::new(seed, "requests", 0).pick(&[many, many, many, many, 3, 1]);
-    // Usually there is room for all requests, otherwise for a few large values.
+    // Usually there is room for all requests, and otherwise for only a few large values.
     let room = Limits::DEFAULT.requests_size_max;
     let requests_size_max =
         Chance::new(seed, "request bytes", 0).pick(&[room, room, room, room, room, room, 2000]);

@@ -1,4 +1,5 @@
-//! Operators who mix up data directories: one of another cluster, a snapshot, a clone.
+//! Faults in which an operator starts a node with the wrong data directory: that of another cluster, an old disk
+//! snapshot, or a clone.
 
 use super::brief;
 use crate::{
@@ -6,14 +7,15 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with such an operator.
+/// Percentage of seeds with such a fault.
 const PERCENT: u64 = 15;
-/// The percentage of them in which the other faults give way. A snapshot and a clone need calm.
+/// Percentage of those seeds in which all other faults are removed. The snapshot and clone faults need an undisturbed
+/// cluster.
 const ALONE_PERCENT: u64 = 50;
-/// The other faults that stay in a brief case.
+/// Maximum number of other faults that a brief case keeps.
 const BRIEF_OTHERS_MAX: usize = 3;
 
-/// Adds one such fault, if the seed has it.
+/// Adds one wrong-directory fault, if the seed has one.
 pub(super) fn add(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     let mut chance = Chance::new(seed, "directories", 1);
     if config.nodes < 2 || !config.repairs() || !chance.percent(PERCENT) {
@@ -36,7 +38,7 @@ pub(super) fn add(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
                 2 * unmask_ms + stop_ms,
                 FaultKind::Clone { node, elsewhere: chance.percent(70) },
             );
-            // The chance for the clone to take its place.
+            // Stopping the original gives the clone a chance to take its place.
             add(at_ms + unmask_ms, unmask_ms, FaultKind::Stop { node });
         }
         _ => {

@@ -14,7 +14,7 @@ use crate::{
     chance::Chance,
 };
 
-/// The longest turn.
+/// Maximum duration of a busy node's turn.
 const BUSY_MAX_MS: u64 = 12_000;
 const BUSY_HOOKS: [Hook; 6] = [
     Hook::Committed,
@@ -24,12 +24,13 @@ const BUSY_HOOKS: [Hook; 6] = [
     Hook::SnapshotBegun,
     Hook::VoteSent,
 ];
-/// The clients of a burst, the writes that each sends at once, and the size of their values.
+/// Shape of a burst: the number of clients, the number of writes that each pipelines, and the size of each value.
 const BURST: (usize, u64, usize) = (4, 15, 1500);
-/// No value is split into more pieces, because each piece costs about as much time to simulate as a request.
+/// Maximum number of pieces that a value is split into. Each piece takes about as long to simulate as a request.
 const PIECES_MAX: usize = 40;
 
-/// Perhaps makes the cluster sound, and slowness its only fault. Returns whether it has.
+/// For some seeds, makes the cluster sound (no request fails without a fault) and replaces all faults by ones that only
+/// slow it down. Returns whether it did.
 pub(super) fn replace_faults(seed: u64, config: &mut Config, faults: &mut Vec<Fault>) -> bool {
     let mut chance = Chance::new(seed, "slowness", 0);
     if config.nodes < 3 || !chance.percent(15) {
@@ -59,7 +60,7 @@ pub(super) fn replace_faults(seed: u64, config: &mut Config, faults: &mut Vec<Fa
 }
 
 impl Schedule<'_> {
-    /// The same fault at all nodes, or at all but one.
+    /// Adds the same fault at all nodes, or at all but one.
     fn strike_many(&mut self, at_ms: u64, for_ms: u64, kind: impl Fn(usize) -> FaultKind) {
         let spared = self.chance.below(2) as usize;
         for node in self.shuffled().into_iter().skip(spared) {
@@ -67,7 +68,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// One node, several or all are busy at about the same time.
+    /// Makes one, two or all nodes busy at about the same time.
     fn add_busy_nodes(&mut self) {
         let at_ms = self.chance.between(self.config.start_ms, self.config.start_ms + 3000);
         let count = self.chance.pick(&[1, 1, 2, self.config.nodes]);
@@ -122,7 +123,7 @@ impl Case {
         self.config.timing.progress = Millis(self.config.timing.request.0 + self.stall_ms());
     }
 
-    /// Perhaps adds busy nodes and narrow links to the other faults.
+    /// For some seeds, adds busy nodes and narrow links to the other faults.
     pub(super) fn add_slowness(&mut self) {
         let mut schedule = Schedule::new(Chance::new(self.seed, "slowness", 2), &self.config);
         if schedule.chance.percent(20) {
@@ -145,7 +146,7 @@ impl Case {
         }
     }
 
-    /// Perhaps adds a client whose write stops the leader, and which later reads its key.
+    /// For some seeds, adds a client whose write stops the leader, and which later reads the same key.
     pub(super) fn add_fatal_request(&mut self) {
         let mut chance = Chance::new(self.seed, "fatal request", 0);
         if !self.config.repairs() || !chance.percent(12) {
@@ -162,7 +163,7 @@ impl Case {
         self.add_client(node, 0, vec![(at_ms + 1, vec![set]), (at_ms + for_ms, vec![get])]);
     }
 
-    /// Perhaps makes pieces so small that ordinary requests are logged in several.
+    /// For some seeds, makes the pieces of log entries so small that ordinary requests are split into several.
     pub(super) fn shrink_pieces(&mut self) {
         let mut chance = Chance::new(self.seed, "pieces", 0);
         if !chance.percent(35) {
@@ -181,7 +182,8 @@ impl Case {
         }
     }
 
-    /// Adds a client of a database that sends these pipelines at these times.
+    /// Adds a client of database `db` at `node`. Each item of `pipelines` is a time and the requests to send at that
+    /// time.
     fn add_client(&mut self, node: usize, db: u8, pipelines: Vec<(u64, Vec<Op>)>) {
         let (client, workload) = (self.config.clients, &mut self.workload);
         self.config.clients += 1;

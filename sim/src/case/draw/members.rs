@@ -1,8 +1,7 @@
-//! Cases in which the members change.
+//! Draws cases in which the membership changes.
 //!
-//! An operator gives several commands, often before the last one is carried out. Some cases have
-//! nothing else. The others have the faults of an ordinary seed, faults that are aimed at the steps
-//! of a change, or both.
+//! An operator gives several commands, often before the previous one has completed. Some cases have no other faults.
+//! The others have the faults of an ordinary seed, faults that are aimed at the steps of a change, or both.
 
 use super::{
     absences, messages, plan::Plan, queues, rolling, scans, schedule::Schedule, users, waits,
@@ -85,7 +84,7 @@ impl Case {
 }
 
 impl Config {
-    /// About how long an undisturbed change takes.
+    /// Returns roughly how long a membership change takes without faults.
     fn change_ms(&self) -> u64 {
         6 * self.timing.heartbeat.0 + 20 * (self.slowest_ms() + self.disks.batch_us.1 / 2000)
     }
@@ -96,7 +95,8 @@ fn adapt(config: &mut Config, chance: &mut Chance, sound: bool) {
         config.disks.batch_us = chance.pick(&[(50, 200), (500, 5000)]);
         rolling::make_sound(config, chance);
     }
-    // Small pieces and many slots cost much time, for each map has everything compared again.
+    // Short reads and writes and many slots are slow to simulate, because each new configuration makes the nodes
+    // compare all data again.
     config.chop = config.chop.filter(|chop| chop.whole_percent >= 90);
     config.slots = config.slots.min(16);
     config.core = (0..config.nodes).collect();
@@ -106,7 +106,8 @@ fn adapt(config: &mut Config, chance: &mut Chance, sound: bool) {
     config.start_ms = config.start_ms.max(2 * config.join_ms());
 }
 
-/// If the power fails before the next start, nobody may know any more that a log was longer.
+/// Keeps `ShorterLog` faults from removing synced frames if the case also has a power failure. If the power fails
+/// before the next start, no node may remember that the log was longer.
 pub(super) fn keep_cuts_detectable(faults: &mut [Fault]) {
     let outages = [FaultClass::Blackout, FaultClass::PowerLoss, FaultClass::Wipe];
     let has_outage = faults.iter().any(|fault| outages.contains(&fault.kind.class()));
@@ -117,8 +118,8 @@ pub(super) fn keep_cuts_detectable(faults: &mut [Fault]) {
     }
 }
 
-/// Clients that go on through all changes. Many of their keys are written once or twice, so that
-/// no later write hides a lost one.
+/// Adds clients that send requests throughout all membership changes. Many of their keys are written only once or
+/// twice, so that no later write hides a lost one.
 fn add_steady_clients(
     chance: &mut Chance,
     config: &mut Config,
@@ -157,7 +158,7 @@ fn add_client(config: &mut Config, workload: &mut Workload, db: u8) -> usize {
     config.clients - 1
 }
 
-/// A client that reads its own writes without a pause, at the first node that joins or leaves.
+/// Adds a client that continuously reads its own writes at the first node that joins or leaves.
 fn add_early_client(
     chance: &mut Chance,
     config: &mut Config,
@@ -186,17 +187,17 @@ fn add_early_client(
     workload.steps.sort_by_key(|step| step.at_ms);
 }
 
-/// The commands of a case, and the faults that belong to them.
+/// Builds the membership commands of a case and the faults that go with them.
 struct Story<'a> {
     schedule: Schedule<'a>,
-    /// Who the members are if all commands so far succeed.
+    /// The members, assuming that all commands so far succeed.
     members: Vec<usize>,
     next_id: usize,
     change_ms: u64,
     aimed_percent: u64,
-    /// When a client writes many keys, at which node, and in which database.
+    /// Bursts in which a client writes many keys, as (time, node, database).
     bursts: Vec<(u64, usize, u8)>,
-    /// That of the next burst.
+    /// The database of the next burst.
     db: u8,
 }
 
@@ -252,7 +253,8 @@ impl<'a> Story<'a> {
         self.schedule.chance.pick(&self.members)
     }
 
-    /// Too short to be noticed, long enough for an election, or for several changes.
+    /// Draws the duration of a fault: too short to be detected, long enough for an election, or long enough for several
+    /// changes.
     fn duration(&mut self) -> u64 {
         let silence_ms = self.schedule.config.timing.silence.0;
         let most_ms = [silence_ms, 3 * silence_ms, 3 * silence_ms + 3 * self.change_ms];
@@ -272,7 +274,8 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// The port of the next machine, if one is left. It may be that of a former member.
+    /// Adds the next spare machine to `members` and returns its port, or `None` if none is left. The port may be that
+    /// of a former member.
     fn newcomer(&mut self) -> Option<u16> {
         let id = Some(self.next_id).filter(|id| *id < self.schedule.config.nodes)?;
         let former = (0..id).find(|id| !self.members.contains(id));
@@ -304,13 +307,13 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// A member is taken for dead. It may still run, or come back.
+    /// Removes or replaces a member as dead. The member may in fact still run, or come back.
     fn part_from_dead(&mut self) {
         let (node, other) = (self.member(), self.member());
         let silence_ms = self.schedule.config.timing.silence.0;
         let for_ms = 2 * silence_ms + self.change_ms + self.duration();
         if node != other && self.schedule.chance.percent(50) {
-            // Its last writes reach only some.
+            // The member's last writes reach only some of the others.
             self.strike(for_ms, FaultKind::OneWay { from: node, to: other });
             self.schedule.at_ms += self.schedule.chance.below(self.change_ms);
         }
@@ -334,7 +337,7 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// Some members miss what one of them writes, from before the last change until after it.
+    /// Makes some members miss the writes of one `involved` node, from before the latest change until after it.
     fn hold_back(&mut self, involved: &[usize]) {
         let (for_ms, schedule) = (2 * self.change_ms + self.duration(), &mut self.schedule);
         let at_ms = schedule.at_ms.saturating_sub(self.change_ms).max(schedule.config.start_ms);
@@ -348,7 +351,7 @@ impl<'a> Story<'a> {
         }
     }
 
-    /// A fault during the last change, or at one of its steps.
+    /// Adds a fault during the latest change, or at the hook of one of its steps.
     fn aim(&mut self, involved: &[usize]) {
         let (for_ms, schedule) = (self.duration(), &mut self.schedule);
         let (node, other) = (schedule.chance.pick(involved), schedule.chance.pick(involved));

@@ -1,4 +1,5 @@
-//! Subscribers and publishers, and clients that cache keys with those who write them.
+//! Draws the Pub/Sub and client-side caching workload: subscribers, publishers, clients that cache keys, and clients
+//! that write those keys. Each of these connections is a `Party`.
 
 use super::queues::{is_wide, moment_ms};
 use crate::{
@@ -6,9 +7,9 @@ use crate::{
     chance::Chance,
 };
 
-/// The percentage of seeds with parties. A third of those has only messages, and a third only caches.
+/// Percentage of seeds with this workload. A third of those have only Pub/Sub, and a third only caching.
 const PERCENT: u64 = 30;
-/// For so many crashes a subscriber comes back.
+/// Maximum number of crashes around which a subscriber reconnects.
 const RETURNS_MAX: usize = 2;
 const CHANNELS: [&[Channel]; 3] = [&[Channel::Art], &[Channel::Art, Channel::Tech], &Channel::ALL];
 const FORMS: [Form; 8] = [
@@ -22,7 +23,7 @@ const FORMS: [Form; 8] = [
     Form::Script,
 ];
 
-/// The parties of a seed. Most seeds have none.
+/// Draws the Pub/Sub and caching connections of a seed. Most seeds have none.
 pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Party> {
     let mut chance = Chance::new(seed, "messages", 0);
     if !chance.percent(PERCENT) {
@@ -53,13 +54,13 @@ pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Party> {
     parties
 }
 
-/// What the parties of a case have in common.
+/// Parameters that all Pub/Sub and caching connections of a case share.
 struct Style<'a> {
     channels: &'static [Channel],
     padding: usize,
-    /// How many keys are cached.
+    /// Number of cached keys.
     keys: u64,
-    /// Requests crowd around these, so that they meet each other and the faults.
+    /// Times around which requests cluster, so that they race with each other and with the faults.
     moments_ms: Vec<u64>,
     chance: Chance,
     config: &'a Config,
@@ -81,8 +82,8 @@ impl Style<'_> {
         })
     }
 
-    /// A client subscribes just before its node crashes, and again as soon as that is back. Another one publishes
-    /// in between.
+    /// Returns three connections: a subscriber just before its node crashes, a publisher while the node is down, and
+    /// the same subscriber as soon as the node is back.
     fn around(&mut self, crash: &Fault) -> Option<[Party; 3]> {
         let (node, down_ms) = (*crash.kind.nodes().first()?, crash.at_ms()?);
         let ahead_ms = self.chance.between(1, 4 * self.config.slowest_ms());
@@ -96,7 +97,7 @@ impl Style<'_> {
     fn cacher(&mut self) -> Party {
         let mode = self.chance.pick(&[Mode::Broadcast, Mode::OptIn, Mode::Reads, Mode::Reads]);
         let manner = Manner::Caches { mode, no_loop: self.chance.percent(30) };
-        // It may read what it has just written.
+        // The client may read what it has just written.
         let mut first: Vec<Deed> = (0..self.chance.below(3)).map(|_| self.write()).collect();
         first.extend((0..self.chance.between(1, self.keys)).map(|_| self.get()));
         let later = |style: &mut Self| match style.chance.below(4) {
@@ -114,7 +115,8 @@ impl Style<'_> {
         self.sender(Self::write)
     }
 
-    /// Half of them are there from the start, and most stay to the end.
+    /// Draws a subscriber or caching client that sends `first` at once, and requests drawn by `later` afterwards. Half
+    /// of these clients connect at the start of the run, and most stay until its end.
     fn listener(
         &mut self,
         manner: Manner,
@@ -131,7 +133,7 @@ impl Style<'_> {
         Party { at_ms, node: self.node(), manner, deeds, leaves_ms }
     }
 
-    /// It sends a pipeline, or one request soon after the other.
+    /// Draws a publisher or writer, which sends its requests as a pipeline or in quick succession.
     fn sender(&mut self, deed: impl Fn(&mut Self) -> Deed) -> Party {
         let step_ms = self.chance.pick(&[0, 1, 4]) * self.config.slowest_ms();
         let deeds = (0..self.chance.between(1, 4)).map(|at| (at * step_ms, deed(self))).collect();

@@ -8,38 +8,38 @@ use crate::{
     chance::Chance,
 };
 
-/// A line of text has room for two values of this size.
+/// An inline command line has room for two values of this size.
 const VALUE_SIZE_MAX: usize = 30_000;
 
 /// How often requests are replaced, in percent.
 pub(super) struct Mixed {
-    /// SET with an expiry, in databases 1 and 2.
+    /// Percentage of SETs that get an expiry, in databases 1 and 2.
     terms_percent: u64,
-    /// PEXPIRE, GETEX and PERSIST instead of GET, in database 0 if values expire there.
+    /// Percentage of GETs that become PEXPIRE, GETEX or PERSIST, in database 0 if values expire there.
     again_percent: u64,
-    /// Requests on several keys, in databases 1 and 2.
+    /// Percentage of requests that get a second key, in databases 1 and 2.
     several_percent: u64,
-    /// MSET instead of MGET, in database 0.
+    /// Percentage of MGETs that become MSET, in database 0.
     msets_percent: u64,
-    /// Transactions that read and write.
+    /// Percentage of requests that become transactions which read and write.
     transact_percent: u64,
-    /// Transactions on watched keys, and on numbers.
+    /// Percentage of transactions that watch their keys. The next field is the percentage that work on numbers.
     watched_percent: u64,
     numbers_percent: u64,
     discards_percent: u64,
-    /// Scripts instead of GET, in database 0.
+    /// Percentage of GETs that become scripts, in database 0.
     scripts_percent: u64,
-    /// PTTL instead of GET, in database 0.
+    /// Percentage of GETs that become PTTL, in database 0.
     ttls_percent: u64,
-    /// EXEC of independent requests.
+    /// Percentage of requests that become a MULTI/EXEC of independent requests.
     ordered_percent: u64,
-    /// KEYS instead of GET, in databases 1 and 2.
+    /// Percentage of GETs that become KEYS, in databases 1 and 2.
     searches_percent: u64,
     /// Slots per database.
     slots: u32,
 }
 
-/// How the names of a pair of keys begin: usually with a hash tag, so that both are in one slot.
+/// Returns the prefix for the names of a pair of keys. Usually it opens a hash tag, so that both keys are in one slot.
 pub(super) fn opening(seed: u64) -> &'static str {
     Chance::new(seed, "opening", 0).pick(&["{", "{", "{}"])
 }
@@ -64,7 +64,8 @@ impl Mixed {
         }
     }
 
-    /// A request on database 0. `ends` says whether values expire there.
+    /// Returns `op`, a request on database 0, or its replacement. `ends` is whether values expire in that database, and
+    /// `opening` is the prefix for pairs of keys.
     pub(super) fn strong(&self, chance: &mut Chance, op: Op, (ends, opening): (bool, &str)) -> Op {
         let transact = chance.percent(self.transact_percent);
         let dice = chance.below(100);
@@ -103,7 +104,7 @@ impl Mixed {
                     Op::Expire { key, for_ms, get: kind == 2 }
                 }
             },
-            // Keys with sums hold no other values.
+            // Keys that hold numbers never get other values.
             Op::MGet { keys } if dice < self.msets_percent && keys[0].starts_with("hot") => {
                 let value = format!("m{:x}", chance.bits());
                 Op::MSet { keys, value }
@@ -112,8 +113,7 @@ impl Mixed {
         }
     }
 
-    /// A transaction on the two keys of a pair. It sets the value that `op` would have set, or a
-    /// new one.
+    /// Draws a transaction on the two keys of a pair. It sets the value that `op` would have set, or a new one.
     fn transaction(&self, chance: &mut Chance, op: &Op, opening: &str) -> Op {
         let numbers = chance.percent(self.numbers_percent);
         let (tag, pair) = (if numbers { "sum" } else { "mix" }, chance.below(2));
@@ -140,7 +140,7 @@ impl Mixed {
         Op::Transact { watched, parts, script: false }
     }
 
-    /// A request on databases 1 and 2, perhaps on `other` too.
+    /// Returns `op`, a request on database 1 or 2, or its replacement, which may also use the key `other`.
     pub(super) fn others(&self, chance: &mut Chance, op: Op, other: String) -> Op {
         let several = chance.percent(self.several_percent)
             && op.key().is_some_and(|key| key != other)
@@ -170,12 +170,12 @@ impl Mixed {
     }
 }
 
-/// Whether the request may be queued and its key belongs to no pair.
+/// Returns whether the request can be part of a transaction and its key belongs to no pair.
 fn alone(op: &Op) -> bool {
     part(op).is_some() && op.key().is_some_and(|key| !key.starts_with('{'))
 }
 
-/// The request as part of a transaction. A value loses its padding.
+/// Converts the request to a part of a transaction, if possible. The value loses its padding.
 fn part(op: &Op) -> Option<Part> {
     Some(match op.clone() {
         Op::Del { key } => Part::Del { key },
@@ -188,7 +188,7 @@ fn part(op: &Op) -> Option<Part> {
     })
 }
 
-/// EXEC of `op` and other requests, on its key and on `other`.
+/// Returns a MULTI/EXEC of `op` and further requests, on the key of `op` and on `other`.
 fn in_order(chance: &mut Chance, op: Op, other: String) -> Op {
     let (Some(first), Some(key)) = (part(&op), op.key().map(str::to_owned)) else { return op };
     let value = match &first {

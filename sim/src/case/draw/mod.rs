@@ -30,7 +30,7 @@ mod workload;
 use super::{Fault, FaultKind};
 use crate::chance::Chance;
 
-/// Replaces what the seeds would draw, for all cases of a batch.
+/// Overrides the sizes that the seeds would draw, for all cases of a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Size {
     pub nodes: Option<usize>,
@@ -43,7 +43,7 @@ impl Case {
         Self::draw_sized(seed, Size::default())
     }
 
-    /// The case of `seed`, with another size.
+    /// Draws the case of `seed`, with the overrides in `size`.
     pub fn draw_sized(seed: u64, size: Size) -> Self {
         let faults = plan::Plan::draw(seed);
         let mut config = Config::draw(seed, &faults, size.nodes);
@@ -52,7 +52,7 @@ impl Case {
         }
         // In a rolling restart that clients must not notice, no node starts from a backup.
         let sound = faults.rolling && rolling::has_only_stops(seed);
-        // A scenario may have more roles than this size has nodes.
+        // A scenario may need more nodes than `size` allows.
         let least = if size.nodes.is_some() && !faults.suits_any_case() { 2 } else { 1 };
         let suits_any_case = faults.suits_any_case();
         let may_be_absent = suits_any_case && !brief::is_drawn(seed);
@@ -99,7 +99,7 @@ impl Case {
         let why = String::new();
         let mut case =
             Self { version: VERSION, why, seed, config, workload, queues, parties, faults };
-        // These add requests, so they are left out if the number of requests is given.
+        // These calls add requests, so they are skipped if the number of requests is given.
         if size.operations.is_none() && is_slowed {
             case.adapt_to_slowness();
         } else if size.operations.is_none() && suits_any_case {
@@ -113,7 +113,7 @@ impl Case {
     }
 }
 
-/// Lets some of the slowest disks hang for longer than a node takes to notice.
+/// Makes some of the slowest disks hang for so long that their nodes detect it.
 fn hang_disks(seed: u64, faults: &mut [Fault]) {
     let mut chance = Chance::new(seed, "hanging disks", 0);
     for fault in faults {

@@ -1,9 +1,8 @@
 //! Variants of a case.
 //!
-//! A regression case brings a cluster, in few steps, into a state where something is half done and
-//! a fault strikes. Other bugs are often near: other faults at that moment, other requests, other
-//! times. Fuzzers do the same with inputs that reached new code (Zalewski, "Technical whitepaper
-//! for afl-fuzz", 2014).
+//! A regression case takes few steps to bring a cluster into a state where something is half done and a fault occurs.
+//! Other bugs often need only a small change to it: other faults at that moment, other requests, or other times.
+//! Fuzzers do the same with inputs that reached new code (Zalewski, "Technical whitepaper for afl-fuzz", 2014).
 
 use base::time::Millis;
 
@@ -13,33 +12,33 @@ use crate::{
     chance::Chance,
 };
 
-/// By how many percent times may be shifted.
+/// Choices for the maximum shift of times, in percent.
 const PERCENTS: [u64; 4] = [2, 10, 10, 40];
-/// Whether faults change, and whether requests do.
+/// Choices for what a variant changes, as (faults, requests).
 const CHANGES: [(bool, bool); 6] =
     [(false, false), (true, false), (true, false), (false, true), (false, true), (true, true)];
-/// The percentage of faults that stay if others are added.
+/// Percentage of the existing faults that are kept when others are added.
 const FAULTS_STAY_PERCENT: u64 = 75;
-/// The most requests and clients that are added.
+/// Choices for the maximum number of added requests. The next constant limits the added clients.
 const REQUESTS_MAX: [usize; 4] = [5, 20, 20, 100];
 const CLIENTS_MAX: u64 = 3;
-/// Added requests have at least this time.
+/// Minimum length of the period over which added requests are spread.
 const SPAN_MIN_MS: u64 = 500;
-/// An outbox with room for a survey of the strong database.
+/// Minimum outbox size if the added clients use the strong database.
 const OUTBOX_MIN: usize = 4 << 10;
 
 /// The first letters of values that are added. The values of drawn cases begin with `v`.
 const FIRST_LETTERS: [&str; 8] = ["w", "x", "y", "z", "W", "X", "Y", "Z"];
 
 impl Case {
-    /// The variant that `seed` makes of one of `kept`, which must not be empty.
+    /// Returns the variant that `seed` derives from one of the cases in `kept`, which must not be empty.
     pub fn near(seed: u64, kept: &[Self]) -> Self {
         let mut chance = Chance::new(seed, "near", 0);
         let parent = &kept[chance.below(kept.len() as u64) as usize];
         let mut case = parent.shifted(seed, chance.pick(&PERCENTS));
         case.seed = seed;
         case.why.clear();
-        // Timeouts were drawn for messages that take no longer.
+        // The timeouts were drawn for the parent's latency, so the latency must not grow.
         let latency_ms = &mut case.config.latency_ms;
         latency_ms.1 = latency_ms.1.min(parent.config.latency_ms.1);
         let (faults, requests) = chance.pick(&CHANGES);
@@ -57,8 +56,8 @@ impl Case {
         case
     }
 
-    /// The case with another seed and times shifted by at most `percent`. Large shifts also
-    /// renumber the nodes and change the timing of network and nodes.
+    /// Returns the case with another seed and with times shifted by at most `percent`. Large shifts also renumber the
+    /// nodes and change the timing of the network and the nodes.
     pub fn shifted(&self, number: u64, percent: u64) -> Self {
         let mut chance = Chance::new(number, "neighbour", percent);
         let mut near = self.clone();
@@ -122,7 +121,7 @@ impl Case {
         }
     }
 
-    /// Adds clients and their requests, or replaces all requests by them.
+    /// Adds new clients with their requests, and sometimes removes all existing requests.
     fn change_requests(&mut self, chance: &mut Chance) {
         self.make_room();
         let seed = chance.bits();
@@ -138,8 +137,8 @@ impl Case {
         if chance.percent(30) {
             self.workload.steps.clear();
         }
-        // No two writes of a case have the same value. If the case is itself a variant, some
-        // letters are taken.
+        // No two writes of a case may have the same value. If the case is itself a variant, some first letters are
+        // already in use.
         let ops = self.workload.steps.iter().flat_map(|step| &step.ops);
         let written: Vec<&str> = ops.filter_map(Op::written).collect();
         let mut letters = FIRST_LETTERS.iter();
@@ -158,7 +157,7 @@ impl Case {
         self.workload.steps.sort_by_key(|step| step.at_ms);
     }
 
-    /// A shrunk case may have no time left for requests and faults.
+    /// Extends the case so that there is time for more requests and faults. A shrunk case may have none.
     fn make_room(&mut self) {
         let least_ms = self.config.start_ms + SPAN_MIN_MS;
         self.config.span_ms = self.config.span_ms.max(least_ms);

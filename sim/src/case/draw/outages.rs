@@ -1,9 +1,9 @@
-//! Power failures of nodes that sync once a second: one node, some or all lose power and come back
-//! one after the other, and sometimes a disk is lost.
+//! Power failures of nodes that sync once a second: one node, some or all lose power and come back one after the other,
+//! and sometimes a disk is lost.
 //!
-//! A node that may have lost data does not vote before it has recovered, and if too many have, all
-//! disks are merged. A crash in the middle of either is the hardest case, so some faults wait for
-//! just that.
+//! A node that may have lost data does not vote until it has recovered. If too many nodes have lost data, the contents
+//! of all disks are merged. A crash in the middle of either procedure is the hardest case, so some faults are triggered
+//! by hooks in them.
 
 use base::probe::Hook;
 
@@ -31,7 +31,7 @@ pub(super) fn nodes(seed: u64) -> usize {
     Chance::new(seed, "dark", 1).pick(&[1, 2, 2, 3, 3, 3, 3, 3, 4, 5])
 }
 
-/// Nodes run with `--fsync everysec`.
+/// Draws the disk settings, always with `--fsync everysec`.
 pub(super) fn disks(seed: u64) -> Disks {
     let mut chance = Chance::new(seed, "dark", 2);
     Disks {
@@ -60,7 +60,7 @@ pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {
 }
 
 impl Schedule<'_> {
-    /// Some nodes, in random order.
+    /// Returns `count` random nodes, in random order.
     fn victims(&mut self, count: usize) -> Vec<usize> {
         let mut nodes = self.shuffled();
         nodes.truncate(count);
@@ -74,7 +74,7 @@ impl Schedule<'_> {
         self.maybe_crash_during_recovery();
     }
 
-    /// Several nodes lose power at about the same time, each for its own time.
+    /// Makes `count` nodes lose power at about the same time, each for a different duration.
     fn staggered_power_losses(&mut self, count: usize) {
         let mut longest = 0;
         for node in self.victims(count) {
@@ -87,8 +87,8 @@ impl Schedule<'_> {
         self.maybe_crash_during_recovery();
     }
 
-    /// A minority loses power. As soon as it is back, the nodes that still have all data are cut
-    /// off or killed.
+    /// Makes a minority lose power. As soon as that minority is back, as many of the nodes that still have all data are
+    /// cut off or killed.
     fn isolate_survivors(&mut self) {
         let nodes = self.config.nodes;
         let few = nodes - (nodes / 2 + 1);
@@ -109,8 +109,8 @@ impl Schedule<'_> {
         self.at_ms += for_ms + long_ms;
     }
 
-    /// Of two nodes with all data one loses its disk and the other crashes. The rest, which may
-    /// lack some of the data, is started with `--cold-start`.
+    /// Lets only two nodes have all data, then wipes the disk of one and kills the other. The nodes that still run,
+    /// which may lack some data, are restarted with `--cold-start`.
     fn cold_start(&mut self) {
         let mut victims = self.victims(self.config.nodes).into_iter();
         let (Some(first), away) = (victims.next(), victims.next()) else { return };
@@ -142,7 +142,7 @@ impl Schedule<'_> {
         self.maybe_crash_during_recovery();
     }
 
-    /// Perhaps crashes a node in the middle of its recovery.
+    /// Half of the time, adds crashes of up to two nodes in the middle of their recovery.
     fn maybe_crash_during_recovery(&mut self) {
         if self.chance.percent(50) {
             return;

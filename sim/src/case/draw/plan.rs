@@ -1,8 +1,8 @@
 //! Chooses the faults of a seed.
 //!
-//! Each seed has some classes of faults and not others: a run in which few things happen often
-//! finds more than one in which everything happens a little (Groce et al., "Swarm testing", 2012).
-//! Some seeds strike the same node each time. Faults may overlap.
+//! Each seed enables only some classes of faults: a run in which few things happen often finds more than one in which
+//! everything happens a little (Groce et al., "Swarm testing", 2012). In some seeds every fault hits the same node.
+//! Faults may overlap.
 
 use super::{
     brief, outages, rolling,
@@ -14,7 +14,7 @@ use crate::{
 };
 use base::probe::Hook;
 
-/// Hooks at which faults may strike: something is half done there.
+/// Hooks that may trigger a fault. At each of them an operation is half done.
 const HOOKS: [Hook; 10] = [
     Hook::AckSent,
     Hook::CheckpointBegun,
@@ -28,7 +28,7 @@ const HOOKS: [Hook; 10] = [
     Hook::RepairPassCompleted,
 ];
 
-/// The same in the strong database.
+/// Hooks of the strong databases that may trigger a fault.
 const STRONG_HOOKS: [Hook; 17] = [
     Hook::SnapshotInstalled,
     Hook::PreVoteSent,
@@ -52,17 +52,17 @@ const STRONG_HOOKS: [Hook; 17] = [
 pub(super) struct Plan {
     classes: Vec<FaultClass>,
     count: u64,
-    /// All faults strike the same node.
+    /// Whether all faults hit the same node.
     one_victim: bool,
-    /// The percentage of faults that wait for a hook.
+    /// Percentage of faults that are triggered by a hook.
     on_hook_percent: u64,
-    /// Power fails just after a node has answered, on a slow disk and with hardly any other node.
+    /// Whether the case has one or two nodes with slow disks, and the power fails just after a node has replied.
     pub(super) alone: bool,
-    /// Only the faults of [`outages`], with `--fsync everysec`.
+    /// Whether the case has only the faults of [`outages`], with `--fsync everysec`.
     pub(super) outages: bool,
-    /// Only rolling restarts.
+    /// Whether the case has only the faults of a rolling restart.
     pub(super) rolling: bool,
-    /// Only the faults of a scenario.
+    /// The scenario, if the case has only the faults of one.
     pub(super) scenario: Option<Scenario>,
 }
 
@@ -131,18 +131,18 @@ impl Plan {
         Self { classes, count, scenario, outages, rolling, one_victim, on_hook_percent, alone }
     }
 
-    /// Whether its faults suit any case.
+    /// Returns whether the plan's faults can be added to any case, because they need no special environment.
     pub(super) const fn suits_any_case(&self) -> bool {
         !self.alone && !self.outages && !self.rolling && self.scenario.is_none()
     }
 
-    /// Whether processes end.
+    /// Returns whether the plan's faults can make a process exit.
     pub(super) fn crashes(&self) -> bool {
         let crashes = [
             FaultClass::Blackout,
             FaultClass::ColdRestart,
             FaultClass::Kill,
-            // A node that finds a misdirected write ends.
+            // A node that detects a misdirected write exits.
             FaultClass::MisdirectedWrite,
             FaultClass::PowerLoss,
             FaultClass::ShorterLog,
@@ -154,8 +154,8 @@ impl Plan {
             || others.any(|class| self.classes.contains(&class))
     }
 
-    /// The faults, in order of time. A node that is down can't crash again, but several nodes may
-    /// be down at once.
+    /// Draws the faults, in order of time. A node that is down can't crash again, but several nodes may be down at
+    /// once.
     pub(super) fn faults(&self, seed: u64, config: &Config) -> Vec<Fault> {
         if let Some(scenario) = self.scenario {
             return scenario.faults(seed, config);
@@ -200,8 +200,8 @@ impl Plan {
         let a = Chance::new(seed, "victim", victim).below(nodes);
         let b = ((a + chance.between(1, nodes.max(2) - 1)) % nodes) as usize;
         let a = a as usize;
-        // Shorter than the silence that ends a link, somewhat longer, or, except in brief cases,
-        // long enough for an outbox to overflow.
+        // The fault is shorter than the link timeout, somewhat longer, or, except in brief cases, long enough for an
+        // outbox to overflow.
         let silence_ms = config.timing.silence.0;
         let for_ms = match chance.below(if brief::is_drawn(seed) { 4 } else { 5 }) {
             0 => chance.between(20, 500),
@@ -261,11 +261,11 @@ impl Plan {
         Fault { when, for_ms, kind }
     }
 
-    /// At a set time, or when a node reaches a hook.
+    /// Draws the trigger of a fault: the fixed time `at_ms`, or a hook at node `a` or `b`.
     fn when(&self, chance: &mut Chance, at_ms: u64, kind: FaultKind, [a, b]: [usize; 2]) -> When {
         let trigger = chance.percent(self.on_hook_percent);
         if trigger {
-            // Data that was shown but is not durable is lost only in a power failure.
+            // Data that clients have seen but that is not durable is lost only in a power failure.
             let held = matches!(kind, FaultKind::PowerLoss { .. }) && chance.percent(40);
             let eventual = held || chance.percent(35);
             let hook = match (held, eventual) {
@@ -274,7 +274,7 @@ impl Plan {
                 (false, false) => chance.pick(&STRONG_HOOKS),
             };
             let hook = hook.name().to_owned();
-            // A fault of one node may affect another.
+            // A hook at one node may trigger a fault at another.
             let node = if held || chance.percent(60) { a } else { b };
             When::OnNth { node, hook, nth: chance.pick(&[1, 1, 2, 5, 20]) }
         } else {
@@ -283,7 +283,8 @@ impl Plan {
     }
 }
 
-/// A jump so small that clocks still agree, or one too far ahead.
+/// Draws a clock jump in milliseconds: either small enough that the clocks still agree, or forward by more than the
+/// allowed skew.
 fn clock_jump(chance: &mut Chance, config: &Config) -> i64 {
     let skew_max = config.timing.skew_max.0;
     let reach = skew_max.min(4000) / 4;

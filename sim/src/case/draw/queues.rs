@@ -1,4 +1,4 @@
-//! Producers and consumers of queues.
+//! Draws the producers and consumers of queues. Each of their connections is a `Visit`.
 
 use crate::{
     case::{Ask, Config, Fault, FaultKind, Leaving, Queue, Visit, When},
@@ -8,7 +8,7 @@ use base::probe::Hook;
 
 /// The percentage of seeds with queues.
 const PERCENT: u64 = 30;
-/// The queues of a case.
+/// Choices for the set of queues that a case uses.
 const QUEUES: [&[Queue]; 6] = [
     &[Queue::List],
     &[Queue::List, Queue::OtherList],
@@ -17,12 +17,12 @@ const QUEUES: [&[Queue]; 6] = [
     &[Queue::Sorted],
     &[Queue::Stream],
 ];
-/// Through links that take less at a time only short elements go.
+/// If links carry fewer bytes than this at a time, only short elements are used.
 const WIDE_BYTES: usize = 1000;
-/// A long push has about so many bytes: more than a record holds, or than a leaf of a tree.
+/// Choices for the approximate size of a long push in bytes: more than fits into a record, or into a leaf of a tree.
 const LONG_SIZES: [u64; 3] = [1800, 1800, 9000];
 
-/// The visits of a seed. Most seeds have none.
+/// Draws the producer and consumer connections of a seed. Most seeds have none.
 pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
     let mut chance = Chance::new(seed, "queues", 0);
     if !chance.percent(PERCENT) {
@@ -45,7 +45,7 @@ pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
     visits
 }
 
-/// Adds a fault that strikes just when a wait begins or ends, in some cases with queues.
+/// In some cases with queues, adds a fault that is triggered just when a client blocks or is unblocked.
 pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     let mut chance = Chance::new(seed, "queue faults", 0);
     if config.nodes < 2 || !chance.percent(50) {
@@ -69,7 +69,7 @@ pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     }
 }
 
-/// Lets an operator revoke the users of some consumers, in some cases with queues.
+/// In some cases with queues, makes an operator delete or restrict the users of some consumers.
 pub(super) fn revoke(seed: u64, config: &Config, visits: &mut [Visit]) {
     let mut chance = Chance::new(seed, "revoked users", 0);
     if !chance.percent(15) {
@@ -85,12 +85,12 @@ pub(super) fn revoke(seed: u64, config: &Config, visits: &mut [Visit]) {
     }
 }
 
-/// Whether long elements can go through the links.
+/// Returns whether the links are wide enough for long elements.
 pub(super) fn is_wide(config: &Config) -> bool {
     config.window_bytes.min(config.limits.link_output) >= WIDE_BYTES && config.chop.is_none()
 }
 
-/// A time for a request. Half of them are around a fault.
+/// Draws the time of a request. About half of the times are near the start or end of a fault.
 pub(super) fn moment_ms(chance: &mut Chance, config: &Config, faults: &[Fault]) -> u64 {
     let mut at_ms = chance.between(config.start_ms, config.span_ms);
     let near = faults.get(chance.below(2 * faults.len() as u64 + 1) as usize);
@@ -103,12 +103,12 @@ pub(super) fn moment_ms(chance: &mut Chance, config: &Config, faults: &[Fault]) 
     at_ms
 }
 
-/// What the visits of a case have in common.
+/// Parameters that all producers and consumers of a case share.
 struct Style<'a> {
     queues: &'static [Queue],
     padding: usize,
     long_size: u64,
-    /// How many more pushes may be long.
+    /// Number of long pushes that may still be drawn.
     long_left: u64,
     chance: Chance,
     config: &'a Config,
@@ -118,7 +118,7 @@ struct Style<'a> {
 impl Style<'_> {
     fn producer(&mut self) -> Visit {
         let mut asks: Vec<Ask> = (0..self.chance.between(1, 3)).map(|_| self.push()).collect();
-        // It must not overtake those who wait already.
+        // This LPOP must not overtake clients that are already blocked.
         if self.chance.percent(20) {
             let from = self.chance.pick(&[Queue::List, Queue::List, Queue::OtherList]);
             asks.insert(self.chance.between(1, asks.len() as u64) as usize, Ask::Take { from });

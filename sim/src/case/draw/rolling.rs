@@ -1,8 +1,8 @@
-//! Rolling restarts: one node after the other is stopped, killed or frozen and comes back, while clients go
-//! on.
+//! Rolling restarts: one node after the other is stopped, killed or frozen and comes back, while clients keep sending
+//! requests.
 //!
-//! Usually nothing else goes wrong and the cluster is sound. Then clients of the other nodes must
-//! not notice. In some cases other faults strike too.
+//! Usually there is no other fault and the cluster is sound (no request fails without a fault). Clients of the other
+//! nodes must then notice nothing. Some cases have other faults too.
 
 use base::{limits::Limits, probe::Hook, time::Millis};
 
@@ -18,16 +18,16 @@ use crate::{
 /// Hooks in the middle of a stop or of the elections after it.
 const STOP_HOOKS: [Hook; 5] =
     [Hook::TransferSent, Hook::TransferSent, Hook::SteppedDown, Hook::Stood, Hook::Elected];
-/// With a longer silence, a minute is too short for each node to stop and then serve for a while.
+/// Maximum link timeout. With a longer one, a minute is too short for each node to stop and then serve for a while.
 const SILENCE_MAX: Millis = Millis(2000);
-/// Each stopped node is back by then, so that the faults end within a minute.
+/// The time by which every stopped node is back, so that the faults end within a minute.
 const BACK_BY_MS: u64 = 55_000;
 
 pub(super) fn is_drawn(seed: u64) -> bool {
     Chance::new(seed, "rolling", 0).percent(5)
 }
 
-/// Whether there are no other faults.
+/// Returns whether the seed has a rolling restart and no other faults.
 pub(super) fn has_only_stops(seed: u64) -> bool {
     is_drawn(seed) && Chance::new(seed, "rolling", 1).percent(60)
 }
@@ -60,7 +60,7 @@ pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
     let before_ms = config.slowest_ms();
     config.slow_link = None;
     config.latency_ms = chance.pick(&[(0, 10), (0, 10), (1, SLOWEST_MS)]);
-    // The time of a turn adds to that of a message.
+    // The duration of a turn adds to the latency of a message.
     config.turn_us = config.turn_us.min((SLOWEST_MS - config.latency_ms.1) * 250);
     config.core = (0..config.nodes).collect();
     config.window_bytes = WINDOW_MIN;
@@ -78,7 +78,7 @@ pub(super) fn make_sound(config: &mut Config, chance: &mut Chance) {
         entries_kept: Limits::DEFAULT.entries_kept,
         ..config.limits
     };
-    // Four times, as in the drawn timing.
+    // The link timeout changes by four times the change in latency, the same factor as in `draw_timing`.
     let shorter_ms = 4 * before_ms.saturating_sub(config.slowest_ms());
     let longer_ms = 4 * config.slowest_ms().saturating_sub(before_ms);
     let silence = Millis(config.timing.silence.0 - shorter_ms + longer_ms);
@@ -120,7 +120,7 @@ pub(super) fn faults(seed: u64, config: &Config) -> Vec<Fault> {
 }
 
 impl Schedule<'_> {
-    /// Another fault near a stop.
+    /// Adds another fault around the stop of `node`, which starts at `at_ms` and lasts `for_ms`.
     fn disturb(&mut self, node: usize, at_ms: u64, for_ms: u64) {
         let other = (node + 1 + self.chance.below(self.config.nodes.max(2) as u64 - 1) as usize)
             % self.config.nodes;
@@ -128,7 +128,7 @@ impl Schedule<'_> {
         let short_ms = self.chance.between(20, 1500);
         let back_ms = at_ms + for_ms + self.chance.below(1200);
         match self.chance.below(10) {
-            // Only what it has acknowledged since its start may be lost.
+            // The node may lose only what it has acknowledged since its restart.
             0 => self.add(When::At(back_ms), short_ms, FaultKind::PowerLoss { node }),
             1 => {
                 let at_ms = at_ms + for_ms + self.chance.below(200);

@@ -1,5 +1,5 @@
-//! Clients that list all keys of a node while others write. One goes through them page by page,
-//! another one adds keys meanwhile, so that tables grow.
+//! Clients that list all keys of a node while others write. One client scans the keys page by page, and another adds
+//! keys meanwhile, so that tables grow.
 
 use super::{outages, scenario::Scenario};
 use crate::{
@@ -9,21 +9,22 @@ use crate::{
 
 /// The percentage of seeds with such clients, among those without a scenario.
 const PERCENT: u64 = 10;
-/// The percentage of KEYS and of DBSIZE; the rest is SCAN.
+/// Percentage of the scanning client's requests that are KEYS. The next constant is that of DBSIZE, and the rest are
+/// SCAN.
 const KEYS_PERCENT: u64 = 8;
 const SIZES_PERCENT: u64 = 8;
-/// The smallest page of the records that nodes exchange.
+/// Minimum size in bytes of a page of records that nodes exchange.
 const PAGE_MIN: usize = 1000;
-/// How much longer the scans may take than the other requests.
+/// How long the scans may continue after the other requests have ended.
 const LATER_MS: u64 = 4000;
 
-/// Adds these clients, if the seed has them.
+/// Adds the scanning client and the writing client, if the seed has them.
 pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload) {
     let mut chance = Chance::new(seed, "scans", 0);
     if !chance.percent(PERCENT) || Scenario::draw(seed).is_some() || outages::is_drawn(seed) {
         return;
     }
-    // Many keys may be in one slot then, which a candidate has to read before it leads.
+    // These clients may put many keys into one slot, which a candidate has to read before it becomes leader.
     config.limits.offer_size = config.limits.offer_size.max(PAGE_MIN);
     let db = chance.pick(&workload.databases);
     let (reader, writer) = (config.clients, config.clients + 1);
@@ -46,7 +47,7 @@ fn step(at_ms: u64, client: usize, node: usize, ops: Vec<Op>) -> Step {
     Step { at_ms, client, node, fresh: false, ops, db: None, torn: None }
 }
 
-/// Consecutive requests on one node. Returns when they end.
+/// Adds a series of listing requests at one node. Returns the time at which the series ends.
 fn scan(
     seed: u64,
     client: usize,
@@ -59,10 +60,10 @@ fn scan(
     let node = chance.below(config.nodes as u64) as usize;
     let prefix = chance.pick(&["", "", "", "hot", "cold", "{set"]);
     let count = chance.pick(&[1, 3, 10, 30]);
-    // A round trip, so that the client keeps up.
+    // Requests are a round trip apart, so that the client keeps up.
     let gap_ms = 2 * config.latency_ms.1 + chance.pick(&[2, 10, 50]);
     for _ in 0..chance.between(5, 30) {
-        // With slow messages this would take minutes.
+        // With slow messages the whole series would take minutes.
         if at_ms > config.span_ms + LATER_MS {
             break;
         }
@@ -81,7 +82,7 @@ fn scan(
     at_ms
 }
 
-/// New keys, in one slot or in all. Some are deleted again.
+/// Adds writes of new keys, either in one slot or in all slots. Some keys are deleted again.
 fn write(
     seed: u64,
     client: usize,

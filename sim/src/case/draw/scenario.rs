@@ -31,39 +31,39 @@ pub(super) enum Scenario {
     /// The clock of a node is far ahead while it can't compare it with others, and clients use
     /// WAIT.
     Ahead,
-    /// When one node reaches a hook, some nodes crash or are cut off, each in its own way.
+    /// When one node reaches a hook, some nodes crash or are cut off. The kind of fault is drawn for each node.
     Around,
-    /// One node lags while the others delete, and comes back when another one goes.
+    /// One node is cut off while the others delete keys, and comes back when another node is cut off.
     LaggingDeletes,
     /// The node with the slow clock loses its disk and its clock falls back further, while only one
     /// other node has its data.
     SlowClock,
-    /// The followers see their links to the leader end and elect another one, while it notices nothing.
+    /// The followers see their links to the leader close and elect a new leader, while the old one notices nothing.
     Unawares,
-    /// All disks are slow, so a leader's changes wait long for their commit.
+    /// All disks are slow, so a leader's changes take long to commit.
     SlowCommits,
     /// The clock of one node is fast, and values expire.
     FastClock,
-    /// All but one node have slow disks, and lose power just after that one has answered.
+    /// All nodes but one have slow disks, and lose power just after the remaining node has replied.
     SlowDisks,
     /// Two nodes get writes long before the others, and fail together.
     SlowLinks,
     /// Clients of the quorum database write on one node and read on another, while links fail one
     /// by one.
     LinkFailures,
-    /// Nodes stand still while the others go on, and continue as if no time had passed.
+    /// Nodes are frozen while the others keep running, and then resume as if no time had passed.
     Pauses,
     /// A leader is away just long enough to be replaced. Then it can reach only one of the two
     /// others, which may have restarted or lost its disk meanwhile.
     LeaderReturns,
-    /// One node after the other is cut off, each for about the time in which it is replaced.
+    /// One node after the other is cut off, each for about as long as it takes to replace a leader.
     Rotation,
     /// The clock of one node jumps by hours, again and again.
     ClockSteps,
-    /// Log frames are written over earlier ones of the same size, and nodes that stopped in order
-    /// lose power soon after their next start.
+    /// Log frames overwrite earlier ones of the same size, and nodes that stopped gracefully lose power soon after
+    /// their next start.
     MisdirectedFrames,
-    /// A node loses its disk and recovers from some of the others, while links between those fail.
+    /// A node loses its disk and recovers from some of the others, while links between nodes fail.
     DiskLoss,
 }
 
@@ -96,7 +96,7 @@ impl Scenario {
         chance.percent(27).then(|| chance.pick(&scenarios))
     }
 
-    /// The database that its clients use.
+    /// Returns the database that the scenario's clients use.
     pub(super) const fn database(self) -> u8 {
         match self {
             Self::SlowClock | Self::LinkFailures => 1,
@@ -134,16 +134,16 @@ impl Scenario {
         }
     }
 
-    /// Some scenarios need writes that are lost in a power failure.
+    /// Returns the scenario's disk settings. Some scenarios need writes that are lost in a power failure.
     pub(super) fn disks(self) -> Disks {
         Disks { everysec: matches!(self, Self::MisdirectedFrames), ..Disks::default() }
     }
 
-    /// A node's clock that is wrong from the start on.
+    /// Returns the clock that is wrong from the start of the run, if the scenario has one.
     pub(super) fn clock(self, seed: u64, nodes: usize) -> Option<Clock> {
         let by_ms = match self {
-            // Not here: a value that expired by a clock far ahead stays on the other nodes for the
-            // largest clock difference.
+            // No initial offset in this scenario: a value that a clock far ahead has expired stays on the other nodes
+            // for as long as the maximum clock skew.
             Self::Ahead => 0,
             Self::SlowClock => -5000,
             Self::FastClock => 3000,
@@ -153,12 +153,12 @@ impl Scenario {
         Some(Clock { node, by_ms, skew_max_ms: 6000 })
     }
 
-    /// Whether many values expire.
+    /// Returns whether many values expire in the scenario.
     pub(super) const fn expires(self) -> bool {
         matches!(self, Self::FastClock | Self::ClockSteps)
     }
 
-    /// Whether its clients use WAIT.
+    /// Returns whether the scenario's clients use WAIT.
     pub(super) const fn waits(self) -> bool {
         matches!(self, Self::Ahead)
     }
@@ -191,18 +191,18 @@ impl Scenario {
 pub(super) struct Clock {
     pub(super) node: usize,
     pub(super) by_ms: i64,
-    /// Clocks that are further apart count as wrong.
+    /// Maximum clock skew. Clocks that are further apart count as wrong.
     pub(super) skew_max_ms: u64,
 }
 
 impl Schedule<'_> {
-    /// From `start_ms` to `span_ms`.
+    /// Returns the start and duration of a fault that lasts from `start_ms` to `span_ms`.
     fn always(&self) -> (When, u64) {
         let Config { start_ms, span_ms, .. } = *self.config;
         (When::At(start_ms), span_ms - start_ms)
     }
 
-    /// Longer than the others need to replace a node.
+    /// Draws a duration that is longer than the other nodes need to replace a leader.
     fn long_ms(&mut self) -> u64 {
         let silence = self.config.timing.silence.0;
         self.chance.between(2 * silence, 6 * silence)
@@ -240,7 +240,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// Three different nodes, in random order.
+    /// Returns the nodes 0, 1 and 2 in random order.
     fn three(&mut self) -> (usize, usize, usize) {
         let (a, turn) = (self.node(), self.chance.between(1, 2) as usize);
         (a, (a + turn) % 3, (a + 3 - turn) % 3)
@@ -254,7 +254,7 @@ impl Schedule<'_> {
             let away_ms = self.long_ms() / 2;
             let away = FaultKind::Isolation { node: c, way: Way::Both };
             self.add(When::At(at_ms), away_ms, away);
-            // At about the time when the other one is back.
+            // Node `a` is cut off at about the time when node `c` is back.
             let (early, late) = (self.chance.below(200), self.chance.below(200));
             let gone_at_ms = (at_ms + away_ms + late).saturating_sub(early);
             let for_ms = self.long_ms();
@@ -274,7 +274,7 @@ impl Schedule<'_> {
             at_ms += self.chance.between(50, 800);
             let for_ms = self.chance.between(100, 2500);
             if self.config.nodes > 3 && self.chance.percent(60) {
-                // Only one other node gets its writes soon, and shows them.
+                // Only node `b` gets the writes of node `a` quickly, and shows them to clients.
                 for far in (0..self.config.nodes).filter(|node| ![a, b].contains(node)) {
                     let by_ms = self.chance.between(100, 900);
                     self.add(When::At(at_ms), for_ms, FaultKind::SlowLink { a, b: far, by_ms });
@@ -290,7 +290,7 @@ impl Schedule<'_> {
             };
             self.add(When::At(at_ms), for_ms, kind);
             if self.chance.percent(50) {
-                // The node with all data goes when the two others can reach each other.
+                // The node with all data is cut off by the time the other two can reach each other again.
                 let from_ms = at_ms + self.chance.below(for_ms + 1);
                 let gone = FaultKind::Isolation { node: c, way: Way::Both };
                 let gone_ms = self.chance.between(100, 2500);
@@ -306,8 +306,8 @@ impl Schedule<'_> {
         while at_ms < self.config.span_ms {
             let (a, b, c) = self.three();
             at_ms += self.chance.between(100, 1500);
-            // The others elect a new leader after one silence. A leader that hears nobody steps
-            // down after two.
+            // The others elect a new leader after one link timeout. A leader that receives nothing steps down after
+            // two.
             let away_ms = silence + self.chance.between(0, silence);
             let away = match self.chance.below(3) {
                 0 => FaultKind::Isolation { node: a, way: Way::Both },
@@ -389,8 +389,8 @@ impl Schedule<'_> {
         };
         let turn = self.chance.between(1, 2) as usize;
         let (cut, other) = ((node + turn) % 3, (node + 3 - turn) % 3);
-        // The wall clock gives an incarnation its number, so the last one must have lasted longer
-        // than the clock falls back.
+        // An incarnation's number comes from the wall clock, so the previous incarnation must have lasted longer than
+        // the clock is set back.
         let (back_ms, ahead_ms) =
             (self.chance.between(1500, 3000), skew_max_ms - by_ms.unsigned_abs());
         let least_ms = (back_ms + 500).max(self.config.start_ms);
@@ -410,7 +410,7 @@ impl Schedule<'_> {
 
     fn clock_steps(&mut self) {
         let node = self.node();
-        // By then all nodes have compared clocks.
+        // After 1500 ms all nodes have compared their clocks.
         let mut at_ms = self.config.start_ms.max(1500);
         while at_ms < self.config.span_ms {
             let (by_ms, for_ms) = (hours(&mut self.chance), self.chance.between(100, 3000));
@@ -501,7 +501,7 @@ impl Schedule<'_> {
     fn pauses(&mut self) {
         let silence = self.config.timing.silence.0;
         if self.chance.percent(50) {
-            // When a leader has just asked the others to confirm its leadership.
+            // Pause a leader just after it has asked the others to confirm its leadership.
             for node in 0..self.config.nodes {
                 let when = self.on(node, &[Hook::ForwardTaken], &[1, 2, 3, 5, 10, 20]);
                 let for_ms = self.chance.between(silence * 3 / 2, 3 * silence);
@@ -540,7 +540,7 @@ impl Schedule<'_> {
     }
 }
 
-/// Some hours, forward or back.
+/// Draws a clock jump of one to five hours, forward or back, in milliseconds.
 pub(super) fn hours(chance: &mut Chance) -> i64 {
     let by_ms = chance.between(1, 5) as i64 * 3_600_000;
     if chance.percent(50) { by_ms } else { -by_ms }

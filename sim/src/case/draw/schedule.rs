@@ -38,7 +38,7 @@ impl<'a> Schedule<'a> {
         nodes
     }
 
-    /// When `node` reaches one of `hooks`, for one of the times in `nths`.
+    /// Draws a trigger: `node` reaches one of `hooks` for the nth time, where n is one of `nths`.
     pub(super) fn on(&mut self, node: usize, hooks: &[Hook], nths: &[u64]) -> When {
         let hook = self.chance.pick(hooks).name().to_owned();
         When::OnNth { node, hook, nth: self.chance.pick(nths) }

@@ -15,7 +15,7 @@ pub(super) fn add(seed: u64, config: &mut Config, workload: &mut Workload) {
     if !chance.percent(PERCENT) {
         return;
     }
-    // With the first, a turn has room for one or two scripts.
+    // With the lower limit, only one or two scripts fit into a turn.
     config.limits.script_steps_max = chance.pick(&[3000, 30_000]);
     let (scripts_percent, aborts_percent) = (chance.pick(&[30, 70, 100]), chance.pick(&[0, 5, 15]));
     let strong = workload.steps.iter_mut().filter(|step| workload.databases[step.client] == 0);

@@ -1,13 +1,12 @@
 //! The number of requests of a case.
 //!
-//! Most bugs need a few requests at the right moment, and more small cases fit into the same time.
-//! With at most 60 requests planted bugs were found sooner than without a limit, and sooner than
-//! with 20. Some cases are large all the same.
+//! Most bugs need a few requests at the right moment, and more small cases fit into the same time. A limit of 60
+//! requests found planted bugs sooner than no limit, and sooner than a limit of 20. Some cases are large nevertheless.
 
 use super::{outages, rolling, scenario::Scenario};
 use crate::chance::Chance;
 
-/// The percentage of large cases, and their limit.
+/// Percentage of cases that are large. The next constant is their maximum number of requests.
 const LARGE_PERCENT: u64 = 2;
 const LARGE: usize = 1000;
 

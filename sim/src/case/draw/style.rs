@@ -11,14 +11,14 @@ use crate::{
     chance::Chance,
 };
 
-/// Sizes of large values. A line of text must have room for the request.
+/// Minimum and maximum size of a large value. The request must fit into an inline command line.
 const LARGE: (usize, usize) = (10_000, 60_000);
 
 pub(super) struct Style {
     hot_keys: u64,
     cold_keys: u64,
     hot_percent: u64,
-    /// Shares of SET and DEL; the rest reads.
+    /// Percentage of SET. The next field is that of DEL, and the remaining requests are reads.
     set_percent: u64,
     del_percent: u64,
     /// Flushes per ten thousand requests.
@@ -26,38 +26,37 @@ pub(super) struct Style {
     /// Checkpoints per ten thousand requests.
     saves: u64,
     sizes: &'static [u64],
-    /// The share of values far above all sizes and most limits of the case.
+    /// Percentage of values that are far larger than all `sizes` and most limits of the case.
     large_percent: u64,
     depths: &'static [u64],
-    /// The share of steps on another node than the client's own.
+    /// Percentage of steps that go to a node other than the client's usual one.
     roam_percent: u64,
-    /// The share of steps on a new connection.
+    /// Percentage of steps that use a new connection.
     churn_percent: u64,
-    /// The share of steps whose bytes are sent in two parts, or only in part.
+    /// Percentage of steps whose bytes are sent in two parts, or only in part.
     torn_percent: u64,
     pub(super) storms: bool,
-    /// A node without clients after this time.
+    /// A node, and the time from which it gets no more ordinary steps.
     quiet: Option<(usize, u64)>,
     /// The database of all clients, if they share one.
     database: Option<u8>,
-    /// The share of clients of the strong database that only read, one key at a time, on changing
-    /// nodes.
+    /// Percentage of the strong database's clients that only read, one key at a time, at varying nodes.
     readers_percent: u64,
     strong: Strong,
     mixed: Mixed,
 }
 
-/// A step whose requests are not drawn yet. A large seed drops most of them to keep its case small,
-/// and drawing large values takes long.
+/// A step whose requests are not drawn yet. A seed with many steps drops most requests to keep its case small, and
+/// drawing large values for those would waste time.
 pub(super) struct Draft {
     pub(super) step: Step,
     pub(super) asks: Vec<Ask>,
 }
 
 pub(super) enum Ask {
-    /// A read; the number of its step.
+    /// A read, with the id of its step.
     Read(u64),
-    /// Any request; its number.
+    /// A request of any kind, with the number from which it is drawn.
     Any(u64),
 }
 
@@ -79,40 +78,39 @@ pub(super) fn uses_strong(seed: u64) -> bool {
     database(seed).is_none_or(|database| database == 0)
 }
 
-/// Requests on the strong database.
+/// Parameters for drawing requests on the strong database.
 struct Strong {
-    /// The largest value: its record must fit into an outbox, and pass the network before the
-    /// request times out.
+    /// Maximum size of a value. Its record must fit into an outbox, and cross the network before the request times out.
     size_max: usize,
     hot_keys: u64,
     hot_percent: u64,
-    /// Share of keys that hold numbers.
+    /// Percentage of keys that hold numbers.
     numbers_percent: u64,
-    /// Shares of plain SET, of DEL and GETDEL, of conditional writes, and of requests on several
-    /// keys. The rest reads.
+    /// This field and the next three are the percentages of plain SET, of DEL and GETDEL, of conditional writes, and of
+    /// requests on several keys. The remaining requests are reads.
     set_percent: u64,
     del_percent: u64,
     conditional_percent: u64,
     several_percent: u64,
-    /// Share of SET with an expiry.
+    /// Percentage of SETs that have an expiry.
     terms_percent: u64,
-    /// INCR of values that are not numbers.
+    /// Whether INCR is also sent for values that are not numbers.
     confused: bool,
     batches: Batches,
 }
 
-/// Requests on a pair of keys.
+/// Parameters for drawing requests on a pair of keys.
 struct Batches {
     percent: u64,
-    /// Pairs of keys: some are only written together, in others a value is renamed from one key to
-    /// the other.
+    /// Number of pairs of keys. Some pairs are only written together. In others a value is renamed from one key to the
+    /// other.
     pairs: u64,
-    /// Shares of compare-and-set on a watched key, and of RENAME.
+    /// Percentage of compare-and-set on a watched key. The next field is that of RENAME.
     swap_percent: u64,
     rename_percent: u64,
-    /// The share of MSETNX.
+    /// Percentage of MSETNX.
     unless_percent: u64,
-    /// How the names of pairs begin.
+    /// Prefix of the key names of a pair.
     opening: &'static str,
 }
 
@@ -168,7 +166,7 @@ impl Style {
         db == 0 && client > 0 && chance.percent(self.readers_percent)
     }
 
-    /// Step `id` of a client with this node and database.
+    /// Draws step `id` of a client, without its requests. `at` is the client's usual node and its database.
     pub(super) fn step(&self, seed: u64, id: u64, config: &Config, at: (usize, u8)) -> Draft {
         let mut chance = Chance::new(seed, "step", id);
         let client = (id >> 32) as usize;
@@ -213,7 +211,7 @@ impl Style {
         step
     }
 
-    /// A request, perhaps replaced by a rarer one.
+    /// Draws a request, and sometimes replaces it by a rarer one. `by` is the client and its database.
     fn asked(&self, seed: u64, by: (usize, u8), number: u64) -> Op {
         let op = self.op(seed, by, number);
         let mut chance = Chance::new(seed, "mixed", number);
@@ -273,7 +271,7 @@ impl Style {
         }
     }
 
-    /// Steps around a fault, on the nodes that it strikes and on one more.
+    /// Draws extra steps around a fault, at the nodes that the fault hits and at one more.
     pub(super) fn storm(
         &self,
         seed: u64,
@@ -294,7 +292,7 @@ impl Style {
             let at_ms = fault.at_ms().unwrap_or(drawn_ms).saturating_sub(early);
             let at_ms = at_ms + chance.below(spread);
             let depth = chance.pick(&[1, 1, 3, 10]);
-            // Above the numbers of all other steps.
+            // Bit 47 puts the id above those of all other steps.
             let id = 1 << 47 | number << 16 | go << 8;
             let asks = (0..depth).map(|nth| Ask::Any(id | nth)).collect();
             let fresh = chance.percent(self.churn_percent);
@@ -320,7 +318,7 @@ impl Batches {
     }
 }
 
-/// MSETNX of a pair of keys, or a request that decides whether it succeeds.
+/// Draws MSETNX of a pair of keys, or a request that affects whether MSETNX succeeds.
 fn unless(chance: &mut Chance, keys: Vec<String>, value: String) -> Op {
     let one = || keys[0].clone();
     match chance.below(10) {
@@ -356,7 +354,7 @@ impl Strong {
         }
     }
 
-    /// A request on a pair of keys, or on a watched key.
+    /// Draws a request on a pair of keys, or on a watched key.
     fn batch(&self, chance: &mut Chance, value: String) -> Op {
         let Batches { pairs, swap_percent, rename_percent, unless_percent, opening, .. } =
             self.batches;
@@ -414,7 +412,7 @@ impl Strong {
             return if chance.percent(30) { Op::GetDel { key } } else { Op::Del { key } };
         }
         if number && dice < writes {
-            // Distinct addends show which of them a sum includes.
+            // With distinct increments, a sum shows which of them it includes.
             let by = chance.pick(&[1, 1, 1, -1, 1 << 20, 1 << 30, -(1 << 25)]);
             return Op::Add { key, by };
         }

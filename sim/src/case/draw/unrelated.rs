@@ -1,7 +1,7 @@
-//! Transactions, scripts and commands on several keys that have no hash tag, and that other requests use alone.
+//! Transactions, scripts and multi-key commands on keys that have no hash tag, and that single-key requests use too.
 //!
-//! They are drawn for pairs of keys. In some seeds each of them gets ordinary keys instead, so that the requests of
-//! database 0 overlap in changing ways and only one order over all keys can explain them.
+//! These requests are first drawn for pairs of keys. In some seeds each of them gets ordinary keys instead, so that the
+//! requests of database 0 overlap in varying ways and only a single order over all keys can explain them.
 
 use crate::{
     case::{Op, Part, Workload},
@@ -25,7 +25,7 @@ pub(super) fn add(seed: u64, workload: &mut Workload) {
             if !key.starts_with('{') {
                 continue;
             }
-            // Keys with sums hold no other values.
+            // Keys that hold numbers never get other values.
             let kind = if key.contains("sum") { "num" } else { "hot" };
             let number = match place {
                 2.. if is_transaction => chance.below(count),
@@ -37,7 +37,7 @@ pub(super) fn add(seed: u64, workload: &mut Workload) {
     }
 }
 
-/// The keys of the requests that are drawn for pairs.
+/// Returns the keys of `op` if it is a kind of request that is drawn for pairs of keys.
 fn keys_mut(op: &mut Op) -> Vec<&mut String> {
     match op {
         Op::Both { keys, .. } | Op::GetBoth { keys } | Op::MSetNx { keys, .. } => {

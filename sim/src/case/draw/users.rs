@@ -1,4 +1,4 @@
-//! Operators who change users while nodes are away.
+//! Operators who change ACL users while nodes are down or cut off.
 
 use crate::{
     case::{Config, Op, Workload},
@@ -7,7 +7,7 @@ use crate::{
 
 /// The percentage of seeds with such operators.
 const PERCENT: u64 = 10;
-/// The percentage of their steps that begin with a change.
+/// Percentage of steps that start with ACL SETUSER, in those seeds.
 const STEPS_PERCENT: u64 = 10;
 
 /// Adds changes of users to some steps, if the seed has such operators.

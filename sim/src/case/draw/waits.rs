@@ -8,7 +8,7 @@ use crate::{
 
 /// The percentage of seeds with such clients.
 const PERCENT: u64 = 15;
-/// The percentage of their writing steps that end with WAIT.
+/// Percentage of the steps with a SET that end with WAIT, in those seeds.
 const STEPS_PERCENT: u64 = 50;
 
 /// Adds WAIT to some steps, if the seed has such clients.

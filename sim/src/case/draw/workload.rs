@@ -59,7 +59,8 @@ impl Workload {
         workload
     }
 
-    /// Lets conditions compare with a value that was recently written to the key.
+    /// Makes each conditional request compare with a value that was recently written to its key. Also chooses which
+    /// scripts run by their hash.
     fn choose_operands(&mut self, seed: u64) {
         let mut written: BTreeMap<(u8, String), Vec<String>> = BTreeMap::new();
         let mut number = 0;

@@ -1,4 +1,4 @@
-//! Short stories that lead to what chance rarely brings about. Each is about one rule of
+//! Short scenarios that produce situations which random faults rarely reach. Each tests one rule of
 //! `docs/reconfiguration.md`.
 
 use base::{probe::Hook, time::Millis};
@@ -9,7 +9,7 @@ use crate::{
     chance::Chance,
 };
 
-/// The keys of a burst. Repair takes a round trip for each.
+/// Number of keys that a burst writes. Repair takes a round trip for each.
 const BURST_KEYS: u64 = 30;
 
 /// Makes repair take longer than the steps of a change.
@@ -22,7 +22,8 @@ pub(super) fn adapt(config: &mut Config) {
     config.start_ms = config.join_ms();
 }
 
-/// Writes all keys of a burst at these times and nodes, and deletes some.
+/// Adds a client for each burst, given as (time, node, database). The client sets most of the burst's keys and deletes
+/// the rest.
 pub(super) fn add_bursts(
     chance: &mut Chance,
     config: &mut Config,
@@ -41,14 +42,15 @@ pub(super) fn add_bursts(
 }
 
 impl Story<'_> {
-    /// Needs three members.
+    /// Adds a random scenario. Does nothing if there are fewer than three members.
     pub(super) fn plot(&mut self) {
         let mut cast = self.schedule.shuffled();
         cast.retain(|node| self.members.contains(node));
         let [a, b, c, ..] = cast[..] else { return };
         let plot = self.schedule.chance.below(10);
         self.db = if plot == 3 { 2 } else { self.schedule.chance.below(3) as u8 };
-        // Other members would take as long to offer these keys.
+        // Not for `lagging_leaver`: with these keys, the other members' repair passes would take as long as the
+        // leaver's.
         if plot != 3 {
             self.burst(c);
         }
@@ -73,7 +75,7 @@ impl Story<'_> {
         }
     }
 
-    /// A member that stays has missed much (M5, M7).
+    /// Scenario: a member that stays has missed many writes (M5, M7).
     fn lagging_stayer(&mut self, stayer: usize, leaver: usize) {
         self.strike(800, FaultKind::Kill { node: stayer });
         self.schedule.at_ms += 400;
@@ -89,7 +91,7 @@ impl Story<'_> {
         }
     }
 
-    /// Only the leaver has its last writes, and no stream has them any more (M7).
+    /// Scenario: only the leaving member has its last writes, and they are in no replication stream any more (M7).
     fn lagging_leaver(&mut self, node: usize) {
         self.strike(220, FaultKind::Isolation { node, way: Way::Both });
         self.burst(node);
@@ -97,7 +99,8 @@ impl Story<'_> {
         self.remove(node, false, false);
     }
 
-    /// A member recovers while it can't reach one whom only one of the majorities needs (M8).
+    /// Scenario: a member recovers from a lost disk under a joint configuration. It can't reach a node that only one of
+    /// the two majorities needs (M8).
     fn loss_while_joint(&mut self, node: usize, leaver: usize) {
         let (chance, at_ms) = (&mut self.schedule.chance, self.schedule.at_ms);
         let (other, on_hook) = (chance.pick(&[leaver, self.next_id]), chance.percent(50));
@@ -114,7 +117,7 @@ impl Story<'_> {
         self.schedule.at_ms += self.change_ms;
     }
 
-    /// A member hears of maps only on the links that it has dialed (M2).
+    /// Scenario: a member learns of new configurations only over the links that it has dialed itself (M2).
     fn shielded_member(&mut self, node: usize) {
         self.strike(4 * self.change_ms, FaultKind::Shield { node });
         self.schedule.at_ms += 200;
@@ -123,7 +126,8 @@ impl Story<'_> {
         self.burst(node);
     }
 
-    /// The last writes of a dead member have reached one, and another one misses the change (M10).
+    /// Scenario: the last writes of a dead member have reached only `heir`, and `absent` misses the membership change
+    /// (M10).
     fn last_words(&mut self, node: usize, heir: usize, absent: usize) {
         self.cut(4 * self.change_ms, node, heir);
         self.burst(node);
@@ -135,7 +139,7 @@ impl Story<'_> {
         self.remove(node, false, true);
     }
 
-    /// A removed node still runs, and is the first that a member with an empty disk meets (M11).
+    /// Scenario: a removed node still runs, and is the first peer that a member with an empty disk connects to (M11).
     fn ghost(&mut self, ghost: usize, node: usize) {
         let apart_ms = 2 * self.change_ms;
         self.cut(2 * apart_ms + 400, ghost, node);
