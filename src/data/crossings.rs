@@ -1,9 +1,9 @@
-//! The count of requests that have needed keys of several slots, with an example of each kind. They work with one
-//! shard and fail with two, so an operator must know of them before there is a second one.
+//! Counts cross-slot requests ("crossings"), with an example of each kind. Such requests work with one shard and fail
+//! with two, so an operator must know about them before adding a second shard.
 
-/// Further kinds count, but are not listed.
+/// Maximum number of kinds that are listed. Further kinds only add to the total.
 const KINDS_MAX: usize = 16;
-/// Bytes that are kept of a key.
+/// Keys in an example are truncated to this many bytes.
 const KEY_KEPT_MAX: usize = 100;
 
 #[derive(Clone, Debug, Default)]
@@ -12,22 +12,22 @@ pub struct Crossings {
     kinds: Vec<Kind>,
 }
 
-/// Requests with one command, and one reason.
+/// The cross-slot requests that have the same `command` and the same `is_undeclared`.
 #[derive(Clone, Debug)]
 pub struct Kind {
     pub command: &'static str,
-    /// Their words name one slot at most, but they have used a key of another one.
+    /// Whether the requests name keys of at most one slot in their arguments, but used a key of another slot.
     pub is_undeclared: bool,
     pub count: u64,
-    /// The first of them.
+    /// The first request of this kind.
     pub example: Example,
 }
 
 #[derive(Clone, Debug, Default)]
 pub struct Example {
-    /// The command of a script or a transaction that one slot was not enough for.
+    /// The command inside a script or transaction that needed another slot.
     pub inner: Option<&'static str>,
-    /// At most two, as text.
+    /// At most two keys, as escaped text.
     pub keys: Vec<String>,
 }
 

@@ -5,14 +5,15 @@
 //! | [`store`] | the tables in memory |
 //! | [`command`] | the table of commands, their arguments, and their effect on a key |
 //! | [`tx`] | requests in the strong databases: their changes, and their undo |
-//! | [`messages`] | publish and subscribe, and keyspace events |
-//! | [`acl`] | users, and what each may do |
+//! | [`messages`] | Pub/Sub and keyspace notifications |
+//! | [`acl`] | users and their permissions |
 //! | [`lua`] | scripts |
-//! | [`crossings`] | the count of requests that a second shard would refuse |
-//! | [`rdb`] | the files of Redis, and the payloads of DUMP |
+//! | [`crossings`] | the count of cross-slot requests, which a second shard would refuse |
+//! | [`rdb`] | Redis' RDB files, and the payloads of DUMP |
 //! | [`check`] | whether a history of commands is linearizable, for `quorate check` and the simulator |
 //!
-//! It knows no node, connection or log. It does no I/O: time, randomness and readers are handed in.
+//! This crate knows nothing of nodes, connections or logs. It does no I/O: the caller supplies time, randomness and
+//! readers.
 
 pub mod acl;
 pub mod check;

@@ -1,7 +1,7 @@
-//! Commands and categories of Redis and Valkey that do not exist here.
+//! Commands and categories of Redis and Valkey that quorate does not have.
 //!
-//! Rules that were written for Redis name them. Such a rule is kept and has no effect. Any other unknown
-//! name is refused, so that a misspelled `-flushal` does not pass for a ban.
+//! ACL rules that were written for Redis may name them. Such a rule is kept and has no effect. Any other unknown name
+//! is refused, so that a misspelled `-flushal` is not mistaken for a working ban.
 
 const COMMANDS: &str = "\
     client|capa client|import-source client|pause cluster|addslots cluster|addslotsrange \
@@ -15,7 +15,7 @@ const COMMANDS: &str = "\
     psync replconf replicaof restore-asking script|show sentinel slaveof sync trimslots vadd vcard vdim \
     vemb vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex";
 
-/// The modules that come with Redis 8: their categories, and how the names of their commands begin.
+/// The modules that come with Redis 8, as (ACL category, prefix of the command names).
 const MODULES: [(&str, &str); 8] = [
     ("bloom", "bf."),
     ("cms", "cms."),
@@ -27,7 +27,8 @@ const MODULES: [(&str, &str); 8] = [
     ("topk", "topk."),
 ];
 
-/// Whether a rule names such a command, subcommand or category. `rule` is in lower case, without its sign.
+/// Whether `rule` names a command, subcommand or category that quorate does not have. `rule` is in lower case, without
+/// its `+` or `-`.
 pub(super) fn is_named(rule: &str) -> bool {
     let is_command = |name: &str| COMMANDS.split(' ').any(|absent| absent == name);
     let is_word = |word: &str| {

@@ -9,17 +9,18 @@ use base::proto::Args;
 
 const WORDS: usize = Spec::COUNT.div_ceil(64);
 
-/// Allowed commands, and the rules that came to them: categories may get new commands in a later
-/// release, so the rules are kept as they were given.
+/// The allowed commands, and the rules that produced them. The rules are kept as they were given, because a later
+/// release may add commands to a category.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Commands {
-    /// The rules begin with `+@all`, not with `-@all`.
+    /// Whether the rules start with `+@all` rather than `-@all`.
     all: bool,
-    /// A bit for each command and subcommand, by its number.
+    /// One bit for each command and subcommand, indexed by `Spec::number`.
     allowed: [u64; WORDS],
-    /// Later rules, in lower case: whether they allow, and what.
+    /// The rules after the initial `+@all` or `-@all`, as (whether the sign is `+`, the rest in lower case).
     rules: Vec<(bool, Box<str>)>,
-    /// Commands that are allowed only with this first argument, such as `+select|0`. Sorted.
+    /// Commands that are allowed only with a certain first argument, such as `+select|0`, as (command number,
+    /// argument). Sorted.
     with: Vec<(usize, Box<str>)>,
 }
 
@@ -28,7 +29,7 @@ impl Commands {
         Self { all: true, allowed: [u64::MAX; WORDS], ..Self::default() }
     }
 
-    /// Whether all commands are allowed, those of later releases too.
+    /// Whether all commands are allowed, including those that later releases add.
     pub(super) fn is_all(&self) -> bool {
         self.all && self.allowed == [u64::MAX; WORDS]
     }
@@ -45,7 +46,7 @@ impl Commands {
         bit || self.with.iter().any(with) || called.is("no_auth")
     }
 
-    /// Applies what follows `+` or `-`.
+    /// Applies a command rule. `allows` is true for `+` and false for `-`, and `rule` is the text after the sign.
     pub(super) fn apply(&mut self, allows: bool, rule: &[u8]) -> Result<(), RuleError> {
         let rule =
             str::from_utf8(rule).map_err(|_| RuleError::UnknownCommand)?.to_ascii_lowercase();
@@ -83,7 +84,7 @@ impl Commands {
         if argument.is_empty() || rules::is_split(argument.as_bytes()) {
             return Err(RuleError::Syntax);
         }
-        // What follows DEBUG is an argument in Redis.
+        // Redis treats the word after DEBUG as an argument, not as a subcommand.
         if command.has_subcommands() && command.name != "debug" {
             return Err(RuleError::UnknownCommand);
         }
@@ -102,7 +103,7 @@ impl Commands {
         }
     }
 
-    /// A rule takes the place of earlier ones about the same, or about a part of it.
+    /// Records a rule, and drops earlier rules about the same name or about one of its subcommands or first arguments.
     fn note(&mut self, allows: bool, rule: &str) {
         self.rules.retain(|(_, earlier)| {
             let rest = earlier.strip_prefix(rule);
@@ -111,7 +112,7 @@ impl Commands {
         self.rules.push((allows, rule.into()));
     }
 
-    /// The rules that lead here.
+    /// Returns the rules that produce this set of commands, separated by spaces.
     pub(super) fn rules(&self) -> String {
         let mut text = (if self.all { "+@all" } else { "-@all" }).to_owned();
         for (allows, rule) in &self.rules {

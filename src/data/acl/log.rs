@@ -1,5 +1,5 @@
-//! What was denied, for ACL LOG and INFO. Repeated denials are one entry, so that nobody can push out the
-//! others by trying again.
+//! The log of denied requests, for ACL LOG and INFO. Repeats of a denial share one entry, so that a client can't push
+//! other entries out by retrying.
 
 use std::{
     collections::VecDeque,
@@ -9,16 +9,16 @@ use std::{
 use super::selector::Denied;
 use base::{proto::reply::ReplyWriter, time::Millis};
 
-/// The most entries, whatever `acllog-max-len` says. One takes up to a KiB.
+/// Maximum number of entries, even if `acllog-max-len` is higher. An entry takes up to 1 KiB.
 pub(super) const LOG_MAX: usize = 10_000;
-/// How long a denial may be ago to count as the same.
+/// A denial is merged into an equal entry that was last updated at most this long ago.
 const SAME_WITHIN: Millis = Millis(60_000);
-/// Entries that are compared with a new one.
+/// Number of most recent entries that a new denial is compared with.
 const COMPARED_MAX: usize = 10;
-/// Bytes of a key or name that are kept.
+/// Keys and names are truncated to this many bytes.
 const SHOWN_MAX: usize = 128;
 
-/// Where a request was denied.
+/// Where a request was denied: at top level (`Alone`), in a script, or in a transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     Alone,
@@ -52,7 +52,7 @@ impl Reason {
 pub struct Denial {
     pub reason: Reason,
     pub context: Context,
-    /// The command, the key or the channel.
+    /// The command, key or channel that was denied.
     pub object: Vec<u8>,
     pub user: Vec<u8>,
 }
@@ -69,7 +69,7 @@ impl Denial {
         Self { reason, context, object: shown(object), user: shown(user) }
     }
 
-    /// A failed login.
+    /// Returns the denial for a failed login.
     #[must_use]
     pub fn login(command: &str, user: &[u8]) -> Self {
         let object = command.to_ascii_uppercase().into_bytes();
@@ -86,7 +86,7 @@ struct Entry {
     id: u64,
     denial: Denial,
     count: u64,
-    /// In Unix milliseconds.
+    /// When the denial first occurred, in Unix milliseconds.
     first_ms: u64,
     last_ms: u64,
     /// The connection, as CLIENT LIST shows it.
@@ -95,20 +95,20 @@ struct Entry {
 
 #[derive(Clone, Debug, Default)]
 pub struct AclLog {
-    /// The latest comes first.
+    /// The entries, newest first.
     entries: VecDeque<Entry>,
     next_id: u64,
-    /// By reason.
+    /// Number of denials, indexed by `Reason`.
     counts: [u64; 5],
 }
 
-/// It is no part of the state.
+/// Hashes nothing: the ACL log does not count as part of a node's state.
 impl Hash for AclLog {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl AclLog {
-    /// Counts a denial, and keeps it if the log has room for `most` entries.
+    /// Counts a denial and adds it to the log, which keeps at most `most` entries.
     pub fn note(&mut self, wall_ms: u64, denial: Denial, client: String, most: usize) {
         if let Some(count) = self.counts.get_mut(denial.reason as usize) {
             *count += 1;
@@ -134,7 +134,7 @@ impl AclLog {
         self.entries.clear();
     }
 
-    /// The fields of INFO.
+    /// Returns the denial counters for INFO, as (reason, count).
     pub fn counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         let reasons =
             [Reason::Login, Reason::Command, Reason::Key, Reason::Channel, Reason::Database];

@@ -1,8 +1,8 @@
-//! Users, and what each may do, by the rules of Redis' ACL.
+//! Users and their permissions, following Redis' ACL rules.
 //!
-//! A [`User`] is made of rules ([`User::apply`]), and writes them again for lists and for the log.
-//! [`User::check`] decides whether a request may be carried out. The connection asks before anything
-//! happens, and a script before each of its commands.
+//! A [`User`] is built from rules ([`User::apply`]), and can be turned back into rules for listings and for the log.
+//! [`User::check`] decides whether a request is allowed. A connection calls it before a request has any effect, and a
+//! script calls it before each of its commands.
 
 mod absent;
 mod commands;

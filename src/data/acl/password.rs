@@ -1,4 +1,4 @@
-//! Passwords: only their hashes are kept, and new ones are made from a secret seed.
+//! Passwords. Only their hashes are stored, and new passwords are generated from a secret seed.
 
 use std::fmt;
 
@@ -37,13 +37,13 @@ impl PasswordHash {
         hex(&self.0)
     }
 
-    /// Takes the same time whatever the difference is.
+    /// Compares two hashes in constant time.
     pub(super) fn is(&self, other: &Self) -> bool {
         self.0.ct_eq(&other.0).into()
     }
 }
 
-/// Shows nothing that could be tried elsewhere.
+/// Omits the hash, so that debug output can't be used to guess the password.
 impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("PasswordHash")
@@ -55,7 +55,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
-/// Makes passwords for ACL GENPASS: the hashes of a secret seed and a counter.
+/// Generates passwords for ACL GENPASS by hashing a secret seed and a counter.
 #[derive(Clone, Hash)]
 pub struct Passwords {
     seed: [u8; 32],
@@ -68,7 +68,7 @@ impl Passwords {
         Self { seed, made: 0 }
     }
 
-    /// So many hexadecimal digits that nobody can guess.
+    /// Returns a new, unpredictable password of `digits` hexadecimal digits.
     pub fn next(&mut self, digits: usize) -> String {
         let mut password = String::new();
         while password.len() < digits {

@@ -1,15 +1,15 @@
-//! Rules as a client or the log gives them: how they are split, and what can be wrong with them.
+//! Splits the ACL rules that come from a client or from the log, and defines their errors.
 
 use std::fmt;
 
-/// Why a rule is refused, in Redis' words.
+/// Why a rule is refused. The error texts are those of Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RuleError {
-    /// A channel pattern where all channels are allowed.
+    /// A channel pattern was added although all channels are already allowed.
     AfterAllChannels,
-    /// A key pattern where all keys are allowed.
+    /// A key pattern was added although all keys are already allowed.
     AfterAllKeys,
-    /// `+config|get|port`.
+    /// The rule allows a first argument of a subcommand, as in `+config|get|port`.
     ArgumentOfSubcommand,
     Hash,
     NoSuchPassword,
@@ -39,18 +39,18 @@ impl fmt::Display for RuleError {
     }
 }
 
-/// Rules that are refused. The text never has a password.
+/// Why a list of rules is refused. The error text never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WrongRules {
     Rule {
         rule: String,
         error: RuleError,
     },
-    /// The text of the user would be too long for a record.
+    /// The user's rules, as stored text, would be too long for a record.
     TooLong,
-    /// The text of the user would be read as another user, or not at all.
+    /// The user's stored text would be read back as a different user, or could not be parsed.
     Unstorable,
-    /// A selector that begins here has no end.
+    /// The selector that starts with `rule` has no closing parenthesis.
     Unmatched {
         rule: String,
     },
@@ -62,7 +62,7 @@ impl WrongRules {
     }
 }
 
-/// A rule up to what may be a password: also one that is given as a hash, or within a selector.
+/// Returns `rule` cut off where a password or a password hash may start, even inside a selector.
 fn redacted(rule: &[u8]) -> String {
     let begins_word = |at: usize| at == 0 || matches!(rule[at - 1], b'(' | b' ');
     match (0..rule.len()).find(|at| b"<>#!".contains(&rule[*at]) && begins_word(*at)) {
@@ -89,7 +89,7 @@ impl fmt::Display for WrongRules {
     }
 }
 
-/// Joins the words of each selector: `(+get`, `~a*)` are one rule.
+/// Joins the words of each selector into one rule, such as `(+get` and `~a*)`.
 pub(super) fn joined<'a>(
     words: impl IntoIterator<Item = &'a [u8]>,
 ) -> Result<Vec<Vec<u8>>, WrongRules> {
@@ -114,7 +114,7 @@ pub(super) fn joined<'a>(
     }
 }
 
-/// Whether a name or a pattern has characters that would split it.
+/// Whether a name or pattern contains whitespace or NUL, which would split it into several words.
 pub(super) fn is_split(text: &[u8]) -> bool {
     text.iter().any(|byte| byte.is_ascii_whitespace() || matches!(byte, 0 | 0x0b))
 }

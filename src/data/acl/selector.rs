@@ -1,5 +1,5 @@
-//! A selector: commands that may be called, on some keys, in some databases. Each user has one, and
-//! may have more.
+//! An ACL selector: a set of commands that may be called on certain keys in certain databases. Each user has a root
+//! selector and may have more.
 
 use super::{
     commands::Commands,
@@ -17,15 +17,15 @@ use base::proto::{Args, integer};
 pub enum Denied<'a> {
     Command,
     Database,
-    /// One that the user may access in a way does not count as one that it may access in another.
-    /// The number is its place among the keys of the request.
+    /// A key that the user may not access in the way that the request needs, even if another kind of access is allowed.
+    /// The number is its index among the keys of the request.
     Key(usize, &'a [u8]),
-    /// A channel or a pattern, and its place among those of the request.
+    /// The index of the denied channel or pattern among those of the request, and its name.
     Channel(usize, &'a [u8]),
 }
 
 impl Denied<'_> {
-    /// For the user, who is not told the key.
+    /// Returns the error text for the client. The text does not name the key.
     #[must_use]
     pub fn error(&self, called: &Spec, user: &[u8]) -> String {
         match self {
@@ -39,7 +39,7 @@ impl Denied<'_> {
         }
     }
 
-    /// What the user has no permissions to do.
+    /// Describes the denied action, as in "run the 'get' command".
     #[must_use]
     pub fn explain(&self, called: &Spec) -> String {
         match self {
@@ -56,11 +56,12 @@ impl Denied<'_> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Selector {
     pub(super) commands: Commands,
-    /// None allows all keys.
+    /// The allowed key patterns. `None` allows all keys.
     keys: Option<Vec<KeyPattern>>,
-    /// None allows all channels.
+    /// The allowed channel patterns. `None` allows all channels.
     channels: Option<Vec<Box<[u8]>>>,
-    /// A bit for each number. The levels `quorum` and `eventual` go by those of 1 and 2.
+    /// The allowed databases, one bit for each database number. The consistency levels `quorum` and `eventual` use the
+    /// bits of databases 1 and 2.
     databases: u16,
 }
 
@@ -74,7 +75,7 @@ struct KeyPattern {
 const ALL_DATABASES: u16 = u16::MAX >> (u16::BITS as usize - StrongDb::COUNT);
 
 impl Selector {
-    /// It allows nothing, in all databases.
+    /// Returns a selector with `commands` that allows no keys and no channels, and is not restricted to any database.
     pub(super) const fn none(commands: Commands) -> Self {
         Self {
             commands,
@@ -88,7 +89,7 @@ impl Selector {
         Self { commands: Commands::all(), keys: None, channels: None, databases: ALL_DATABASES }
     }
 
-    /// Makes a selector of the rules between parentheses.
+    /// Builds a selector from the rules that were given between its parentheses.
     pub(super) fn of(rules: &[u8]) -> Result<Self, RuleError> {
         let mut selector = Self::none(Commands::default());
         let words = rules.split(|byte| *byte == b' ').filter(|word| !word.is_empty());
@@ -98,8 +99,8 @@ impl Selector {
         Ok(selector)
     }
 
-    /// Rules such as `%R~* %W~*` add up to all keys. They are written as `~*`, after which no pattern may
-    /// follow.
+    /// Replaces the key patterns with "all keys" if they add up to that, as `%R~* %W~*` do. Such patterns are written
+    /// as `~*`, after which no other pattern may follow.
     pub(super) fn simplify(&mut self) {
         let is_all = |known: &KeyPattern| known.reads && known.writes && *known.pattern == *b"*";
         self.keys.take_if(|keys| keys.iter().any(is_all));
@@ -143,7 +144,7 @@ impl Selector {
         Ok(())
     }
 
-    /// `~pattern`, `%R~pattern`, `%W~pattern` or `%RW~pattern`.
+    /// Applies a key rule: `~pattern`, `%R~pattern`, `%W~pattern` or `%RW~pattern`.
     fn apply_key(&mut self, rule: &[u8]) -> Result<(), RuleError> {
         let keys = self.keys.as_mut().ok_or(RuleError::AfterAllKeys)?;
         let tilde = rule.iter().position(|byte| *byte == b'~').ok_or(RuleError::Syntax)?;
@@ -178,7 +179,7 @@ impl Selector {
         Ok(())
     }
 
-    /// Whether a request may be carried out. `keys` are those that it names.
+    /// Checks whether this selector allows a request. `keys` are the keys that the request names.
     pub(super) fn check<'a>(
         &self,
         called: &Spec,
@@ -214,7 +215,8 @@ impl Selector {
         denied.map_or(Ok(()), Err)
     }
 
-    /// A pattern is allowed only if a rule has the very same one.
+    /// Whether this selector allows the Pub/Sub channel or pattern `name`. A pattern is allowed only if a rule contains
+    /// exactly the same pattern.
     pub(super) fn may_hear(&self, topic: Topic, name: &[u8]) -> bool {
         let fits = |rule: &[u8]| match topic {
             Topic::Pattern => rule == name,
@@ -227,7 +229,8 @@ impl Selector {
         matches!(self.databases.checked_shr(db as u32), Some(bits) if bits & 1 == 1)
     }
 
-    /// Whether it allows the databases into which a request carries keys. A wrong number is left to the command.
+    /// Whether this selector allows the databases that COPY, MOVE or SWAPDB name as arguments. An invalid number
+    /// passes, and is left for the command to reject.
     fn may_use_named(&self, called: &Spec, request: Args<'_>) -> bool {
         let may_use = |at| request.get(at).and_then(database).is_none_or(|db| self.may_use(db));
         let is_option =
@@ -278,7 +281,7 @@ impl Selector {
         channels.iter().map(|channel| [b"&", &**channel].concat()).collect::<Vec<_>>().join(&b' ')
     }
 
-    /// The rules for databases; none if all are allowed.
+    /// Returns the rule for databases, or `None` if all are allowed.
     pub(super) fn database_rules(&self) -> Option<String> {
         let allowed = StrongDb::all().map(StrongDb::number).filter(|db| self.may_use(*db));
         let allowed: Vec<String> = allowed.map(|db| db.to_string()).collect();
@@ -289,7 +292,7 @@ impl Selector {
         }
     }
 
-    /// All rules, in the order of Redis.
+    /// Returns all rules, in the order in which Redis lists them.
     pub(super) fn rules(&self) -> Vec<u8> {
         let mut rules = vec![self.key_rules()];
         if self.channels.is_some() {
@@ -303,7 +306,7 @@ impl Selector {
     }
 }
 
-/// The number of a database.
+/// Parses a database number.
 fn database(word: &[u8]) -> Option<u8> {
     StrongDb::new(u8::try_from(integer(word)?).ok()?).map(StrongDb::number)
 }

@@ -1,4 +1,5 @@
-//! The stored text of a user makes the same user again, and nothing shows a value to a user who may not read.
+//! Tests that a user's stored text reads back as the same user, and that no command reveals a value to a user without
+//! read access.
 
 use proptest::{collection::vec, prelude::*, sample::select};
 
@@ -9,7 +10,7 @@ use base::{
     proto::{Dialect, Progress, Step, Workspace, next_request},
 };
 
-/// Rules with commas between them.
+/// The rules to draw from, separated by commas.
 const RULES: &str = "on,off,nopass,resetpass,reset,>a,>b c,<a,clearselectors,sanitize-payload,allkeys,\
     resetkeys,~*,%R~*,%W~*,%RW~*,~tmp:*,%R~tmp:*,%W~tmp:*,~,~a),~(,&*,&a,&),resetchannels,db=1,db=15,resetdbs,alldbs,\
     +@all,-@all,+@read,-@fast,-@dangerous,+@hash,-@json,+get,-get,+select,-select,+select|0,+select|1,\
@@ -38,7 +39,7 @@ proptest! {
         let mut user = User::new(b"ann");
         for rules in changes {
             let outcome = user.apply(rules.iter().map(|rule| rule.as_bytes()));
-            // Only a parenthesis in a selector's pattern has no text.
+            // Rules can only be unstorable if a pattern inside a selector contains a parenthesis.
             let is_odd = rules.iter().any(|rule| rule.contains(')'));
             prop_assert!(is_odd || outcome != Err(WrongRules::Unstorable), "{rules:?}");
             prop_assert_eq!(User::with_rules(b"ann", &user.rules()), Ok(user.clone()));

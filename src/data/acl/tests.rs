@@ -1,4 +1,4 @@
-//! What rules allow, how they are written, and who is which user.
+//! Tests of what rules allow, how they are written as text, and how clients log in.
 
 use super::*;
 use crate::command::Spec;
@@ -21,7 +21,7 @@ fn wrong(rules: &str) -> String {
     wrong.to_string()
 }
 
-/// What a user gets for a request: `ok`, or why not.
+/// Returns `ok` if `user` may make the request `line`, and otherwise what is denied.
 fn check(user: &User, db: u8, line: &str) -> String {
     let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
     let (line, limits) = (format!("{line}\n"), Limits::DEFAULT);

@@ -1,4 +1,4 @@
-//! A user: passwords, and selectors that say what it may do.
+//! An ACL user: its passwords, and the selectors that define its permissions.
 
 use super::{
     commands::Commands,
@@ -17,15 +17,16 @@ use base::{
 pub struct User {
     name: Box<[u8]>,
     on: bool,
-    /// Any password is right.
+    /// Whether any password is accepted.
     nopass: bool,
     passwords: Vec<PasswordHash>,
-    /// Set by a rule of Redis that has no effect here, because nothing restores its payloads.
+    /// Set by Redis' rules `skip-sanitize-payload` and `sanitize-payload`. The flag is stored and listed, but has no
+    /// effect here.
     skips_sanitize: Option<bool>,
-    /// The first is the root: the rules without parentheses.
+    /// The root selector, which holds the rules outside parentheses.
     root: Selector,
     selectors: Vec<Selector>,
-    /// It may do everything.
+    /// Whether the user is unrestricted: one of its selectors allows everything.
     is_free: bool,
 }
 
@@ -45,7 +46,7 @@ impl User {
         }
     }
 
-    /// A user who may do everything. Without a password, anybody is this user.
+    /// Returns an unrestricted user. If `password` is `None`, anybody can log in as this user.
     #[must_use]
     pub fn free(name: &[u8], password: Option<PasswordHash>) -> Self {
         let passwords: Vec<_> = password.into_iter().collect();
@@ -60,13 +61,13 @@ impl User {
         }
     }
 
-    /// A user with these rules, as [`User::rules`] has written them.
+    /// Builds a user from rules that [`User::rules`] has written.
     ///
     /// # Errors
-    /// If a rule is of a later release.
+    /// If a rule is known only to a later release.
     pub fn with_rules(name: &[u8], rules: &[u8]) -> Result<Self, WrongRules> {
         let mut user = Self::new(name);
-        // Earlier releases have stored patterns behind `~*`, which its long form allows.
+        // Earlier releases stored patterns after `~*`. The long form `%RW~*` accepts patterns after it.
         let words = rules.split(|byte| *byte == b' ').map(|word| match word {
             b"~*" => &b"%RW~*"[..],
             b"(~*" => b"(%RW~*",
@@ -86,40 +87,40 @@ impl User {
         self.on
     }
 
-    /// Whether any password is right.
+    /// Whether any password is accepted (`nopass`).
     #[must_use]
     pub const fn takes_any_password(&self) -> bool {
         self.nopass
     }
 
-    /// Whether it needs no password.
+    /// Whether the user is enabled and needs no password.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.on && self.nopass
     }
 
-    /// Whether it may do everything.
+    /// Whether the user is unrestricted.
     #[must_use]
     pub const fn is_free(&self) -> bool {
         self.is_free
     }
 
-    /// Whether somebody with this password may log in. It compares with all passwords, whichever is
-    /// right.
+    /// Whether a login with this password succeeds. Always compares with all of the user's passwords, even after a
+    /// match.
     #[must_use]
     pub fn accepts(&self, password: &[u8]) -> bool {
         self.accepts_hash(&PasswordHash::of(password))
     }
 
-    /// The same for the hash of a password.
+    /// Like `accepts`, but takes the hash of the password.
     #[must_use]
     pub fn accepts_hash(&self, given: &PasswordHash) -> bool {
         let right = self.passwords.iter().fold(false, |right, known| right | known.is(given));
         self.on && (self.nopass || right)
     }
 
-    /// Whether somebody can log in as this user and change users. Without a password that takes a
-    /// certificate.
+    /// Whether somebody can log in as this user and run ACL SETUSER. A user who has no password and is not `nopass` can
+    /// log in only if `by_certificate` is true.
     #[must_use]
     pub fn is_administrator(&self, by_certificate: bool) -> bool {
         let set_user = Spec::named(b"acl|setuser").expect("the table has it");
@@ -130,7 +131,7 @@ impl User {
     /// Applies all rules, or none of them.
     ///
     /// # Errors
-    /// If one is wrong, or if [`User::with_rules`] would not make the same user of its stored text.
+    /// If a rule is invalid, or if [`User::with_rules`] would not rebuild the same user from its stored text.
     pub fn apply<'a>(
         &mut self,
         words: impl IntoIterator<Item = &'a [u8]>,
@@ -201,10 +202,10 @@ impl User {
         Ok(())
     }
 
-    /// Whether this user may make a request in the database with this number.
+    /// Checks whether this user may make a request in database `db`.
     ///
     /// # Errors
-    /// If no selector allows all of it: what came closest.
+    /// If no selector allows the whole request. The error comes from the selector that came closest to allowing it.
     pub fn check<'a>(&self, called: &Spec, request: Args<'a>, db: u8) -> Result<(), Denied<'a>> {
         if self.is_free {
             return Ok(());
@@ -220,7 +221,8 @@ impl User {
         Err(closest)
     }
 
-    /// STATUSJSON shows the figures of INFO and the addresses and names of clients, so it needs those commands too.
+    /// STATUSJSON shows the figures of INFO and the addresses and names of clients, so it also needs permission for
+    /// INFO and CLIENT LIST.
     fn check_implied(&self, called: &Spec, db: u8) -> Result<(), Denied<'static>> {
         if called.name != "statusjson" {
             return Ok(());
@@ -242,7 +244,7 @@ impl User {
         self.all_selectors().any(|one| one.may_use(db) && one.may_access(key, Access::Look))
     }
 
-    /// Whether a subscription may go on.
+    /// Whether the user may be subscribed to the Pub/Sub channel or pattern `name`.
     #[must_use]
     pub fn may_hear(&self, topic: Topic, name: &[u8]) -> bool {
         self.all_selectors().any(|selector| selector.may_hear(topic, name))
@@ -271,7 +273,7 @@ impl User {
         [Some(on), self.nopass.then_some("nopass"), sanitize].into_iter().flatten()
     }
 
-    /// Rules that make the same user of a new one, without a password in clear.
+    /// Returns rules that turn a new user into this one. Passwords appear only as hashes.
     #[must_use]
     pub fn rules(&self) -> Vec<u8> {
         let mut rules: Vec<Vec<u8>> = self.flags().map(|flag| flag.as_bytes().to_vec()).collect();
@@ -279,7 +281,7 @@ impl User {
         self.with_selectors(rules)
     }
 
-    /// The name and what the user may do, for the node that runs its script.
+    /// Returns the user's name and selectors as text, for the node that runs a script on the user's behalf.
     #[must_use]
     pub fn permissions(&self) -> Vec<u8> {
         self.with_selectors(vec![self.name.to_vec()])
@@ -341,7 +343,8 @@ impl Rights for User {
         self.may_use(db.number())
     }
 
-    /// One selector must allow both, or the keys of one would be read by the commands of another.
+    /// A single selector must allow both the request and reading all keys. Otherwise the commands of one selector could
+    /// read the keys of another.
     fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool {
         Spec::of(request).is_ok_and(|called| {
             let keys = called.keys_of(request);

@@ -1,40 +1,40 @@
-//! All users of a cluster, and who a connection is.
+//! The users of a cluster, and which user a connection is logged in as.
 
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{password::PasswordHash, user::User};
 
-/// Whoever has not logged in is this user, if it needs no password.
+/// The user of connections that have not logged in, provided that it needs no password.
 pub const DEFAULT_USER: &[u8] = b"default";
 
-/// The answer to a failed login.
+/// The error reply to a failed login.
 pub const WRONG_PASSWORD: &str = "WRONGPASS invalid username-password pair or user is disabled.";
 
-/// Who a connection is.
+/// The user that a connection is logged in as.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Login {
-    /// The default user, while it may do everything.
+    /// The default user, as long as it is unrestricted.
     #[default]
     Default,
-    /// It must log in first.
+    /// The connection must log in first.
     Nobody,
     User(Arc<User>),
 }
 
-/// Why nobody was logged in.
+/// Why a login failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LoginError {
-    /// A password was given alone, and the default user has none.
+    /// A password was given without a user name, and the default user has no password.
     NoPassword,
     /// The password is wrong, or the user does not exist or is off.
     Wrong,
 }
 
 impl Login {
-    /// AUTH where there are no users: the default user takes any password.
+    /// Handles AUTH where no users are configured: the default user accepts any password.
     ///
     /// # Errors
-    /// For any other user.
+    /// If `user` is missing or is not the default user.
     pub fn without_users(user: Option<&[u8]>) -> Result<Self, LoginError> {
         match user {
             None => Err(LoginError::NoPassword),
@@ -53,7 +53,7 @@ impl Login {
         }
     }
 
-    /// The user, unless it may do everything.
+    /// Returns the user if its permissions are restricted.
     #[must_use]
     pub fn limited(&self) -> Option<&Arc<User>> {
         match self {
@@ -67,7 +67,7 @@ impl Login {
 #[derive(Clone, Debug, Hash)]
 pub struct Users {
     by_name: BTreeMap<Box<[u8]>, Arc<User>>,
-    /// The default user until a rule changes it.
+    /// The default user as it is before any rule changes it.
     initial: Arc<User>,
 }
 
@@ -86,7 +86,7 @@ impl Users {
         Self { by_name, initial }
     }
 
-    /// Gives the default user another password from the next [`Users::remove`] of it on.
+    /// Sets the password that the default user gets the next time that [`Users::remove`] resets it.
     pub fn set_initial(&mut self, password: Option<&[u8]>) {
         self.initial = Self::new(password).initial;
     }
@@ -96,7 +96,8 @@ impl Users {
         self.by_name.insert(user.name().into(), Arc::new(user));
     }
 
-    /// Removes a user; the default user is as at first again. Returns whether it was there.
+    /// Removes a user and returns whether it existed. The default user is reset to its initial state instead, and the
+    /// result is false.
     pub fn remove(&mut self, name: &[u8]) -> bool {
         if name == DEFAULT_USER {
             self.by_name.insert(name.into(), Arc::clone(&self.initial));
@@ -110,25 +111,24 @@ impl Users {
         self.by_name.get(name)
     }
 
-    /// The default user.
     #[must_use]
     pub fn default_user(&self) -> &Arc<User> {
         self.get(DEFAULT_USER).unwrap_or(&self.initial)
     }
 
-    /// The default user as it is until a rule changes it.
+    /// Returns the default user as it is before any rule changes it.
     #[must_use]
     pub fn initial(&self) -> &User {
         &self.initial
     }
 
-    /// By name.
+    /// Iterates over the users in name order.
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &Arc<User>> {
         self.by_name.values()
     }
 
-    /// Whether nobody could change users any more if those that `goes` names were removed, and `new` were
-    /// added. See [`User::is_administrator`].
+    /// Whether nobody could change users any more after the users for which `goes` returns true are removed and `new`
+    /// is added. See [`User::is_administrator`].
     #[must_use]
     pub fn would_lock_out(
         &self,
@@ -145,7 +145,7 @@ impl Users {
         self.iter().map(|user| [b"user ", user.name(), b" ", &user.rules()[..]].concat())
     }
 
-    /// Who a connection is that has not logged in.
+    /// Returns the login state of a connection that has not logged in.
     #[must_use]
     pub fn before_login(&self) -> Login {
         let user = self.default_user();
@@ -155,7 +155,7 @@ impl Users {
     /// Logs in with a password.
     ///
     /// # Errors
-    /// If that is wrong. It takes as long if the user does not exist.
+    /// If the name or password is wrong. The check takes just as long if the user does not exist.
     pub fn log_in(&self, name: Option<&[u8]>, password: &[u8]) -> Result<Login, LoginError> {
         if name.is_none() && self.default_user().takes_any_password() {
             return Err(LoginError::NoPassword);
@@ -165,17 +165,19 @@ impl Users {
         user.filter(|_| right).map(Self::login_of).ok_or(LoginError::Wrong)
     }
 
-    /// Logs in whoever has proved to be this user.
+    /// Logs in a client that has already proved that it is the user `name`. Returns `None` if that user does not exist
+    /// or is off.
     #[must_use]
     pub fn proved(&self, name: &[u8]) -> Option<Login> {
         self.get(name).filter(|user| user.is_on()).map(Self::login_of)
     }
 
-    /// Logs in with a password on a connection that has the certificate of `holder`. It can't become
-    /// another user who has no password: nothing but certificates may protect the default user.
+    /// Logs in with a password on a connection that has the certificate of the user `holder`. The connection can't
+    /// switch to another user who needs no password, because certificates may be the only protection of the default
+    /// user.
     ///
     /// # Errors
-    /// As [`Users::log_in`], and for such a user.
+    /// As [`Users::log_in`], and for another user who needs no password.
     pub fn log_in_from(
         &self,
         holder: &[u8],
@@ -187,7 +189,7 @@ impl Users {
         if is_open && login.name() != holder { Err(LoginError::Wrong) } else { Ok(login) }
     }
 
-    /// The present state of who a connection is; none if that user is gone.
+    /// Returns `login` with the current rules of its user, or `None` if that user has been removed.
     #[must_use]
     pub fn renewed(&self, login: &Login) -> Option<Login> {
         match login {

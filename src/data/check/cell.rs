@@ -1,7 +1,7 @@
-//! A key of a strong database as a [`Model`]: the commands that workloads send for one value.
+//! A [`Model`] of one key of a strong database, with the single-key commands that workloads send.
 //!
-//! It does not call the commands of the nodes, so their mistakes show. Expiry and VERSION are left out,
-//! because time and versions are no part of the state.
+//! The model does not call the nodes' command implementations, so it exposes their bugs. Expiry and VERSION are left
+//! out, because time and versions are not part of the model's state.
 
 use super::model::Model;
 use crate::command::op::{Answer, Condition, Held, SetReply};
@@ -29,7 +29,7 @@ pub enum Action<'a> {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Asked {
     key: Box<[u8]>,
-    /// The value and the operand of the condition, which `action` lacks.
+    /// The value, and the operand of the condition. `action` holds empty slices in their place.
     bytes: [Box<[u8]>; 2],
     action: Action<'static>,
 }
@@ -38,7 +38,8 @@ pub struct Asked {
 pub struct Told(pub Answer<'static>);
 
 impl<'a> Action<'a> {
-    /// The same with another value (0) and another operand (1).
+    /// Returns this action with its byte strings replaced by `other`, which is called with index 0 for the value and 1
+    /// for the operand of the condition.
     fn with<'b>(self, mut other: impl FnMut(usize, &'a [u8]) -> &'b [u8]) -> Action<'b> {
         match self {
             Self::Append { value } => Action::Append { value: other(0, value) },

@@ -1,14 +1,15 @@
-//! A few keys together as a [`Model`]: commands over several of them, and transactions of such commands.
+//! A [`Model`] of a small group of keys, with multi-key commands and transactions of such commands.
 //!
 //! The whole group is one object, and a transaction is one step. So a history is linearizable only if the transactions
-//! are strictly serializable: no half of one is seen or left, also if its result is unknown. All values are numbers.
+//! are strictly serializable: no transaction is seen or left half done, even if its result is unknown. All values are
+//! numbers.
 
 use std::fmt::{self, Display};
 
 use super::{cell::Told, model::Model};
 use crate::command::op::Answer;
 
-/// The keys of a group.
+/// Number of keys in a group.
 pub const SIZE: usize = 3;
 
 type Values = [Option<i64>; SIZE];
@@ -17,12 +18,12 @@ type Values = [Option<i64>; SIZE];
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Group;
 
-/// Keys are given by their numbers, which are below [`SIZE`].
+/// A command on a group. Keys are given by their indexes, which are below [`SIZE`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// INCRBY.
     Add(usize, i64),
-    /// MSETNX, with one value for all.
+    /// MSETNX, with the same value for all keys.
     Claim(Vec<usize>, i64),
     /// COPY with REPLACE, to another key.
     Copy { from: usize, to: usize },
@@ -30,20 +31,20 @@ pub enum Command {
     Delete(Vec<usize>),
     /// MGET.
     Read(Vec<usize>),
-    /// MSET, with one value for all.
+    /// MSET, with the same value for all keys.
     Write(Vec<usize>, i64),
 }
 
-/// One command is sent as it is, and several between MULTI and EXEC.
+/// Commands that run atomically. A single command is sent alone, and several are sent between MULTI and EXEC.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Transaction {
-    /// The name of the group, with which those of its keys begin.
+    /// The name of the group, which is the prefix of the names of its keys.
     pub group: String,
     pub commands: Vec<Command>,
 }
 
 impl Command {
-    /// `name` gives the name of a key.
+    /// Returns the command's name and arguments. `name` maps the index of a key to its name.
     fn words(&self, name: impl Fn(usize) -> String) -> Vec<String> {
         let each = |keys: &[usize]| keys.iter().map(|key| name(*key)).collect();
         let pairs = |keys: &[usize], value: &i64| {
@@ -99,7 +100,7 @@ impl Transaction {
         format!("{}:{}", self.group, letter(number))
     }
 
-    /// The words of each command.
+    /// Returns the name and arguments of each command.
     pub fn words(&self) -> Vec<Vec<String>> {
         self.commands.iter().map(|command| command.words(|key| self.key(key))).collect()
     }
@@ -128,7 +129,7 @@ impl Model for Group {
     }
 }
 
-/// Without the name of the group.
+/// Shows the keys without the group's prefix.
 impl Display for Transaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let short = |command: &Command| command.words(|key| letter(key).into()).join(" ");
@@ -155,7 +156,7 @@ mod tests {
         Event { process: 0, asked: Request::Group(transaction(commands)), start, end, fate }
     }
 
-    /// An MGET of the first two keys.
+    /// Returns an MGET of the first two keys that returned `values`.
     fn read(start: u64, values: [Option<i64>; 2]) -> Event {
         let answer = Read(vec![0, 1]).apply(&mut [values[0], values[1], None]);
         event((start, start + 1), &[Read(vec![0, 1])], Fate::Ok(Told(answer)))

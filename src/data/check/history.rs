@@ -2,14 +2,14 @@
 //!
 //! The search relies on these rules:
 //!
-//! - An operation comes before another if it ended *before* the other started. If the end of one is
-//!   the start of the other they overlap, because the clock can't tell which was first.
-//! - `end: None` is for every operation whose result the client does not know: no answer, a broken
-//!   link, or INDOUBT. It takes effect at most once, at any time from its start on, or never.
-//! - An operation that certainly had no effect is left out. If its value is read all the same,
-//!   nobody has written it.
+//! - An operation precedes another if it ended *before* the other started. If one ends at the time when the other
+//!   starts, they overlap, because the clock can't tell which was first.
+//! - `end: None` is for every operation whose result the client does not know: no reply, a broken connection, or
+//!   INDOUBT. Such an operation takes effect at most once, at any time from its start on, or never.
+//! - An operation that certainly had no effect is left out. If its value is read anyway, that counts as reading a value
+//!   that nobody wrote.
 //! - The key does not exist before the first operation.
-//! - Of two operations of one client that ended, the one recorded first took effect first.
+//! - If two operations of one client both ended, the one that was recorded first took effect first.
 
 use std::fmt;
 
@@ -17,15 +17,15 @@ use super::model::Model;
 
 #[derive(Clone, Debug)]
 pub struct Operation<M: Model> {
-    /// When it was sent.
+    /// When the request was sent.
     pub start: u64,
-    /// When it was answered. None if it is pending, or never will be answered.
+    /// When the reply arrived. `None` if the request is pending or will never be answered.
     pub end: Option<u64>,
     pub op: M::Op,
-    /// The answer. None if there was none, or if it does not matter.
+    /// The reply. `None` if there was none, or if it does not matter.
     pub outcome: Option<M::Outcome>,
-    /// Set if requests that one client sends without waiting take effect in the order in which it
-    /// has sent them. Those of one client are recorded in that order.
+    /// The client, if its pipelined requests take effect in the order in which it sent them. The operations of one
+    /// client are recorded in that order.
     pub client: Option<usize>,
 }
 

@@ -1,4 +1,4 @@
-//! Judges what clients of many keys recorded.
+//! Checks the recorded operations of clients on many keys for linearizability.
 
 use std::collections::BTreeMap;
 
@@ -10,17 +10,17 @@ use super::{
     search::{self, Budget, Verdict, Violation},
 };
 
-/// What became of one operation.
+/// The outcome of one operation, as the client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// It certainly had no effect, for this reason.
+    /// The operation certainly had no effect. The string is the reason.
     Failed(String),
     Ok(Told),
-    /// It may have taken effect, or may still do so, for this reason.
+    /// The operation may have taken effect, or may still do so. The string is the reason.
     Unknown(String),
 }
 
-/// What a client asks for. No key is used in both ways.
+/// A request on a group of keys or on a single key. No key is used in both kinds of request.
 #[derive(Clone, Debug)]
 pub enum Request {
     Group(Transaction),
@@ -30,27 +30,27 @@ pub enum Request {
 /// One operation of one client.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// The client. After an operation with an unknown result it goes on as another process.
+    /// The client. After an operation with an unknown result, a client continues under a new process number.
     pub process: u64,
     pub asked: Request,
-    /// When it was sent, by a clock that all clients share.
+    /// When the request was sent, by a clock that all clients share.
     pub start: u64,
-    /// When its result was known, or given up.
+    /// When the result arrived, or when the client gave up waiting.
     pub end: u64,
     pub fate: Fate,
 }
 
-/// The result for all keys.
+/// The result of the check for all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Judgement {
     pub keys: usize,
-    /// Keys and groups for which the budget was too small.
+    /// Keys and groups for which the search ran out of budget.
     pub undecided: Vec<Vec<u8>>,
     /// Keys and groups that are not linearizable.
     pub violations: Vec<(Vec<u8>, Violation)>,
 }
 
-/// Judges each key and each group by itself. That is enough, because linearizability is local.
+/// Checks each key and each group separately. That is enough, because linearizability is a local property.
 pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -> Judgement {
     let (mut keys, mut groups) = (Histories::<Cell>::new(), Histories::<Group>::new());
     for event in events {
@@ -66,7 +66,7 @@ pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -
     judgement
 }
 
-/// By the name of a key or group.
+/// Histories by the name of their key or group.
 type Histories<M> = BTreeMap<Vec<u8>, History<M>>;
 
 fn record<M: Model<Outcome = Told>>(

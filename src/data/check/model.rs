@@ -1,21 +1,20 @@
-//! What one key does when operations come one after the other: the specification for a history.
+//! The specification that a history is checked against: how one key behaves when operations run one after the other.
 
 use std::{
     fmt::{Debug, Display},
     hash::Hash,
 };
 
-/// A sequential specification. Every operation can follow every state, and gives one next state and
-/// one answer.
+/// A sequential specification. Every operation is valid in every state, and gives exactly one next state and one reply.
 pub trait Model: Clone + Debug {
-    /// Everything that later answers depend on.
+    /// Everything that later replies depend on.
     type State: Clone + Debug + Eq + Hash;
     type Op: Clone + Debug + Display + PartialEq;
     type Outcome: Clone + Debug + Display + PartialEq;
 
-    /// The key before any operation.
+    /// Returns the state before any operation.
     fn initial() -> Self::State;
 
-    /// The state after `op`, and the answer to it.
+    /// Returns the state after `op`, and the reply to `op`.
     fn step(state: &Self::State, op: &Self::Op) -> (Self::State, Self::Outcome);
 }

@@ -1,23 +1,22 @@
-//! Looks for an order of operations that explains a history, for any model.
+//! Searches for an order of operations that explains a history, for any model.
 //!
-//! After J. M. Wing and C. Gong, "Testing and verifying concurrent objects", Journal of Parallel
-//! and Distributed Computing 17, 1993, with the memory of G. Lowe, "Testing for linearizability",
-//! Concurrency and Computation: Practice and Experience 29(4), 2017.
+//! Follows J. M. Wing and C. Gong, "Testing and verifying concurrent objects", Journal of Parallel and Distributed
+//! Computing 17, 1993, with the memoization of G. Lowe, "Testing for linearizability", Concurrency and Computation:
+//! Practice and Experience 29(4), 2017.
 //!
-//! The starts and ends of all operations are in a list, sorted by time. Each operation whose start
-//! comes before the first end in the list may be the next to take effect, because nothing that is
-//! left ended before it. One is tried. If its answer is the one that the client saw, its start and
-//! end leave the list, and the search goes on from the front. At an end, the operation to which it
-//! belongs should have been taken already, so the last choice is undone and the next one tried.
-//! Lowe's addition: the same *set* of operations with the same state has the same future, whatever
-//! the order was, so each such pair is visited once.
+//! The starts and ends of all operations are kept in a list, sorted by time. Any operation whose start comes before the
+//! first end in the list may be the next to take effect, because no remaining operation ended before it. The search
+//! tries one. If the model's reply is the one that the client saw, the operation is *taken*: its start and end leave
+//! the list, and the search continues from the front. When the search reaches an end, that operation should have been
+//! taken already, so the last choice is undone and the next one is tried. Lowe's addition: the same *set* of taken
+//! operations with the same state has the same continuations, whatever their order was, so each such pair is visited
+//! only once.
 //!
-//! Pending operations have no end in the list: they may be taken at any time, or never. Of several
-//! with the same request the one that started first is taken first, because it can explain whatever
-//! another one could. One is taken only if the next operation notices it, by its answer or by the
-//! state that it leaves: otherwise the order would be as good without it. An operation is not taken
-//! before the one that its client sent before it. The search is over when no end is left. It loops
-//! instead of recursing, because histories may be long.
+//! Pending operations have no end in the list: they may be taken at any time, or never. Among pending operations with
+//! the same request, the one that started first is taken first, because it can explain whatever a later one could. A
+//! pending operation is taken only if it changes the reply of the next operation or the state after it; otherwise the
+//! order would be just as good without it. An operation is never taken before the one that its client sent before it.
+//! The search succeeds when no end is left. It loops instead of recursing, because histories may be long.
 
 use std::{
     collections::BTreeMap,
@@ -36,11 +35,11 @@ use super::{
 /// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// There is an order that explains every answer.
+    /// There is an order that explains every reply.
     Linearizable,
-    /// The budget was spent before the answer was found.
+    /// The budget ran out before the search finished.
     Unknown,
-    /// There is no such order.
+    /// No order explains every reply.
     Violation(Violation),
 }
 
@@ -58,17 +57,17 @@ impl fmt::Display for Violation {
     }
 }
 
-/// How long a search may last.
+/// Limits how much work a search may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
-    /// Pairs of (operations taken, state) to visit. This limits the memory, because each pair is
-    /// remembered, and the time, because each tries the operations that are open then.
+    /// Maximum number of pairs of (operations taken, state) to visit. This limits memory, because each pair is
+    /// remembered, and time, because each visit tries the operations that are open at that point.
     pub visits_max: usize,
 }
 
 impl Default for Budget {
-    /// Ten thousand operations of eight clients took 20,000 to 40,000 visits when they were
-    /// linearizable, and 200,000 when the last one was not.
+    /// For scale: ten thousand operations of eight clients took 20,000 to 40,000 visits when they were linearizable,
+    /// and 200,000 when the last one was not.
     fn default() -> Self {
         Self { visits_max: 1_000_000 }
     }
@@ -79,15 +78,15 @@ pub fn check<M: Model>(history: &History<M>, budget: &Budget) -> Verdict {
     check_with(history, budget, &Rules::ALL)
 }
 
-/// What makes the search right. The tests leave out one at a time, to show that their histories
-/// would notice.
+/// The rules that make the search correct. The tests switch off one at a time, to show that their histories would
+/// detect the flaw.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     /// A pending operation may take effect.
     pub(super) pending_acts: bool,
     /// An operation that ended is taken before one that started later.
     pub(super) real_time: bool,
-    /// The same operations taken with another state are another future.
+    /// The same set of taken operations with a different state counts as a different pair to visit.
     pub(super) state_matters: bool,
 }
 
@@ -128,7 +127,7 @@ pub(super) fn check_with<M: Model>(
     }
 }
 
-/// An operation that was taken, and what was known before.
+/// An operation that was taken, with the search's `state` and `without_last` from before, for backtracking.
 struct Choice<S> {
     index: usize,
     state: S,
@@ -139,28 +138,28 @@ struct Search<'a, M: Model> {
     history: &'a History<M>,
     rules: &'a Rules,
     timeline: Timeline,
-    /// Of each pending operation, the one before it that asks for the same.
+    /// For each pending operation, the previous pending operation with the same request.
     twins: Vec<Option<usize>>,
-    /// Of each operation that ended, the one that its client sent before it.
+    /// For each completed operation, the previous completed operation of the same client.
     earlier: Vec<Option<usize>>,
-    /// The entry to look at next.
+    /// Index of the timeline entry to look at next.
     cursor: usize,
-    /// Completed operations not yet taken.
+    /// Number of completed operations that are not taken yet.
     ends_left: usize,
     /// The state after the operations taken.
     state: M::State,
     taken: Taken,
-    /// The operations taken in order, each with the state it found.
+    /// The operations taken, in order, each with the state before it.
     choices: Vec<Choice<M::State>>,
-    /// The last operation taken is pending; the state without it.
+    /// If the last operation taken is pending, the state before that operation.
     without_last: Option<M::State>,
-    /// A hash of every pair that was visited. With 128 bits no two are the same.
+    /// The hash of every pair that was visited. With 128 bits, collisions are negligible.
     visited: HashTable<u128>,
-    /// Where the search has come furthest.
+    /// The dead end at which the most operations were taken, for the report of a violation.
     furthest: Option<Stuck<M>>,
 }
 
-/// A place where an operation could not be explained.
+/// A dead end of the search: `operation` could not be explained after `taken` operations had led to `state`.
 struct Stuck<M: Model> {
     taken: usize,
     operation: usize,
@@ -188,14 +187,15 @@ impl<'a, M: Model> Search<'a, M> {
         }
     }
 
-    /// Takes the operation next if its answer fits and that leads to a pair not yet visited.
+    /// Takes operation `index` next, if its reply matches and that leads to a pair that was not visited yet. Returns
+    /// whether it was taken.
     fn maybe_take(&mut self, index: usize) -> bool {
         let operation = &self.history.operations()[index];
         let (state, answer) = M::step(&self.state, &operation.op);
         if operation.outcome.as_ref().is_some_and(|seen| *seen != answer) {
             return false;
         }
-        // A pending operation that changes nothing is as good left out.
+        // A pending operation that changes nothing can be left out.
         let pending = operation.end.is_none();
         if pending && (state == self.state || !self.rules.pending_acts) {
             return false;
@@ -228,7 +228,7 @@ impl<'a, M: Model> Search<'a, M> {
         true
     }
 
-    /// A hash of the operations taken, and of all else that the future depends on.
+    /// Returns a hash of the set of taken operations and of everything else that the rest of the search depends on.
     fn fingerprint(&self, state: &M::State, without_last: Option<&M::State>) -> u128 {
         let mut hasher = Xxh3Default::new();
         if self.rules.state_matters {
@@ -243,7 +243,7 @@ impl<'a, M: Model> Search<'a, M> {
         self.cursor = self.timeline.next[self.cursor];
     }
 
-    /// Undoes the last choice, and goes on with what follows it. Returns false if there is none.
+    /// Undoes the last choice and moves the cursor to the entry after it. Returns false if there is no choice to undo.
     fn put_back(&mut self) -> bool {
         let Some(Choice { index, state, without_last }) = self.choices.pop() else { return false };
         (self.state, self.without_last) = (state, without_last);
@@ -277,7 +277,7 @@ impl<'a, M: Model> Search<'a, M> {
     }
 }
 
-/// Of each pending operation, the last one that started before it and asks for the same.
+/// Returns, for each pending operation, the last pending operation that started before it with the same request.
 fn twins<M: Model>(operations: &[Operation<M>]) -> Vec<Option<usize>> {
     let pending = operations.iter().enumerate().filter(|(_, operation)| operation.end.is_none());
     let mut pending: Vec<usize> = pending.map(|(index, _)| index).collect();
@@ -290,7 +290,7 @@ fn twins<M: Model>(operations: &[Operation<M>]) -> Vec<Option<usize>> {
     twins
 }
 
-/// Of each operation that ended, the last one of its client before it that did.
+/// Returns, for each completed operation, the previous completed operation of the same client.
 fn earlier<M: Model>(operations: &[Operation<M>]) -> Vec<Option<usize>> {
     let mut last = BTreeMap::new();
     let ended = |operation: &Operation<M>| operation.end.and(operation.client);
@@ -299,7 +299,7 @@ fn earlier<M: Model>(operations: &[Operation<M>]) -> Vec<Option<usize>> {
         .collect()
 }
 
-/// What happens at a point of the timeline.
+/// An entry of the timeline: the end or start of the operation with this index, or the list's sentinel.
 #[derive(Clone, Copy, Debug)]
 enum Entry {
     End(usize),
@@ -307,18 +307,18 @@ enum Entry {
     Tail,
 }
 
-/// The starts and ends of the operations not taken: a doubly linked list by time, in which the
-/// entries keep their places, so that unlinking can be undone in reverse.
+/// The starts and ends of the operations that are not taken, as a doubly linked list in time order. Entries keep their
+/// indexes, so unlinking can be undone in reverse order.
 struct Timeline {
-    /// Sorted by time, at equal times the starts first; the tail is last.
+    /// Sorted by time, with starts before ends at equal times. The tail is last.
     entries: Vec<Entry>,
-    /// The following entry of the list.
+    /// For each entry, the index of the next entry in the list.
     next: Vec<usize>,
-    /// The preceding entry of the list. The head shares the tail's place.
+    /// For each entry, the index of the previous entry in the list. The tail also serves as the head.
     previous: Vec<usize>,
-    /// Where an operation starts.
+    /// For each operation, the index of its start entry.
     start_of: Vec<usize>,
-    /// Where it ends, if it does.
+    /// For each operation, the index of its end entry, unless it is pending.
     end_of: Vec<Option<usize>>,
 }
 
@@ -351,7 +351,7 @@ impl Timeline {
         Self { entries, next, previous, start_of, end_of }
     }
 
-    /// The first entry: the list is a ring, closed by the tail.
+    /// Returns the index of the first entry. The list is a ring that the tail closes.
     fn first(&self) -> usize {
         self.next[self.entries.len() - 1]
     }
@@ -365,7 +365,7 @@ impl Timeline {
         }
     }
 
-    /// Undoes the last [`unlink`](Self::unlink) that is not undone.
+    /// Undoes the most recent [`unlink`](Self::unlink) that is still in effect.
     fn relink(&mut self, operation: usize) {
         for place in [self.end_of[operation], Some(self.start_of[operation])].into_iter().flatten()
         {
@@ -379,7 +379,7 @@ impl Timeline {
 /// A set of operations.
 struct Taken {
     taken: Vec<bool>,
-    /// The hashes of its members, combined by XOR.
+    /// The XOR of the hashes of the operations in the set.
     hash: u128,
 }
 

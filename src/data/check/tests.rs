@@ -1,10 +1,10 @@
-//! Tests of the search: what they share.
+//! Helpers for the tests of the search.
 //!
-//! Histories are made in two ways. *Honest* ones come from a simulated key: each operation gets a
-//! moment between its start and its end, and the answers are those of the operations one by one at
-//! their moments. So they are linearizable by construction. *Perturbed* ones are honest ones with
-//! one to three lies about answers or times; whether they are still linearizable is for the
-//! search to say. Times are small numbers, so that operations often touch.
+//! Histories are generated in two ways. *Honest* ones come from a simulated key: each operation gets a moment between
+//! its start and its end, and the replies come from running the operations in the order of those moments. So they are
+//! linearizable by construction. *Perturbed* ones are honest ones in which one to three replies or times are falsified,
+//! and may or may not still be linearizable. Times are small numbers, so that one operation often ends exactly when
+//! another starts.
 
 mod cases;
 mod cross;
@@ -37,7 +37,7 @@ fn bulk(value: impl ToString) -> Answer<'static> {
     Answer::Bulk(value.to_string().into_bytes().into())
 }
 
-/// An operation; the number is different for each operation of a history.
+/// Returns a random operation. `number` is unique within a history, and is the value that a SET writes.
 fn pick(rng: &mut Rng, number: u64) -> Asked {
     let value = number.to_string();
     match rng.below(10) {
@@ -49,7 +49,7 @@ fn pick(rng: &mut Rng, number: u64) -> Asked {
     }
 }
 
-/// Another answer than the true one.
+/// Replaces `answer` with a random reply, which is usually wrong.
 fn lie(rng: &mut Rng, answer: &mut Answer<'static>) {
     *answer = match answer {
         Answer::Integer(_) => Answer::Integer(rng.below(5).cast_signed()),
@@ -66,19 +66,19 @@ fn history(operations: Vec<Operation<Cell>>) -> History<Cell> {
     history
 }
 
-/// An operation before it is answered.
+/// An operation whose reply is not computed yet.
 struct Draft {
     operation: Operation<Cell>,
-    /// When it takes effect, and a number to order those of the same time; `None` is never.
+    /// When the operation takes effect, and a tie-breaker for equal times. `None` if it never does.
     moment: Option<(u64, u64)>,
 }
 
-/// An honest history. One operation in `pending_one_in` stays pending; its process goes on as a
-/// new one would.
+/// Generates an honest history. About one in `pending_one_in` operations stays pending, and its process continues as if
+/// it were a new one.
 fn honest(rng: &mut Rng, count: u64, processes: u64, pending_one_in: u64) -> Vec<Operation<Cell>> {
     let mut clocks: Vec<u64> = (0..processes).map(|_| rng.below(4)).collect();
     let mut drafts: Vec<Draft> = Vec::new();
-    // Long operations make nearly every order possible, short ones nearly none: some of each.
+    // Long operations allow nearly every order and short ones very few, so the length varies between histories.
     let length = 1 + rng.below(4);
     for number in 0..count {
         let clock = &mut clocks[rng.below(processes) as usize];
@@ -108,7 +108,7 @@ fn honest(rng: &mut Rng, count: u64, processes: u64, pending_one_in: u64) -> Vec
     drafts.into_iter().map(|draft| draft.operation).collect()
 }
 
-/// Tells one to three lies.
+/// Falsifies one to three replies or times.
 fn perturb(rng: &mut Rng, operations: &mut [Operation<Cell>]) {
     let size = operations.len() as u64;
     for _ in 0..=rng.below(3) {
@@ -144,7 +144,7 @@ fn perturb(rng: &mut Rng, operations: &mut [Operation<Cell>]) {
     }
 }
 
-/// A small history, honest when [`is_honest`] says so, else perturbed.
+/// Generates a small history: an honest one if [`is_honest`] is true for the seed, and otherwise a perturbed one.
 fn small(seed: u64) -> History<Cell> {
     let mut rng = Rng::new(seed);
     let (count, processes) = (4 + rng.below(5), 2 + rng.below(3));
@@ -160,8 +160,8 @@ fn is_honest(seed: u64) -> bool {
     seed.is_multiple_of(4)
 }
 
-/// The definition, word by word: tries every order of the operations that time allows, with and
-/// without each pending one. No memory and no list, so a second opinion.
+/// Checks the definition of linearizability by brute force: tries every order of the operations that their times allow,
+/// with and without each pending one. Uses neither memoization nor the timeline, so it is independent of the search.
 fn explainable(
     operations: &[Operation<Cell>],
     state: &<Cell as Model>::State,

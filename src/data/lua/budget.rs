@@ -1,11 +1,12 @@
 //! Limits the time and the memory of scripts.
 //!
-//! A step is an instruction of the interpreter, or about as much work in a library. Steps decide how often the clock
-//! is read and when a turn has run enough scripts. One instruction can compare or copy megabytes, so the clock is read
-//! more often the larger a script's objects are. Simulations have no clock, and limit the steps instead.
+//! A step is one instruction of the interpreter, or about as much work in a library function. The step count decides
+//! how often the clock is read, and when a turn has run enough scripts. One instruction can compare or copy megabytes,
+//! so the larger a script's objects are, the more often the clock is read. Simulations have no clock, and limit the
+//! steps instead.
 //!
-//! The garbage collector runs only when it is called: then the growth of memory bounds the size of a
-//! new object, and weak tables don't depend on earlier scripts.
+//! The garbage collector runs only when it is called explicitly. That way the growth of the heap bounds the size of a
+//! new object, and the contents of weak tables don't depend on earlier scripts.
 
 use std::cell::RefCell;
 
@@ -16,25 +17,27 @@ use base::{
     time::Deadline,
 };
 
-/// Instructions between two checks, while all strings are known to be short.
+/// Number of instructions between two checks of the budget, as long as all strings are known to be short.
 const INTERVAL_MAX: usize = 1024;
 const SHORT_MAX: usize = INTERVAL_BYTES / INTERVAL_MAX;
-/// The same otherwise, at most: `..` can double a string with every third instruction.
+/// Maximum number of instructions between two checks if strings may be long: `..` can double a string with every third
+/// instruction.
 const WARY_INTERVAL: usize = 32;
-/// Bytes that the instructions between two checks may go through.
+/// Number of bytes that the instructions between two checks may process.
 const INTERVAL_BYTES: usize = 8 << 20;
-/// Steps between two readings of the clock, while a script has no object above [`SMALL_MAX`] bytes.
+/// Number of steps between two readings of the clock, as long as a script has no object above [`SMALL_MAX`] bytes.
 const UNTIMED_MAX: usize = 256;
 const SMALL_MAX: usize = INTERVAL_BYTES / UNTIMED_MAX;
-/// Bytes that are copied in the time of a step.
+/// Number of bytes that can be copied in the time of one step.
 const BYTES_PER_STEP: usize = 32;
-/// No more scripts begin in a turn that has used this fraction of [`Limits::script_steps_max`].
+/// No more scripts start in a turn once it has used [`Limits::script_steps_max`] divided by this number.
 const TURN_SHARE: u64 = 8;
-/// Without a clock, a request ends after this multiple of [`Limits::script_steps_max`].
+/// Without a clock, a request is stopped after this multiple of [`Limits::script_steps_max`].
 const UNTIMED_FACTOR: u64 = 20;
-/// A script may hold this many of the largest values, so that it can read one and compute another.
+/// A script's memory limit as a multiple of the maximum value size, so that it can read one such value and compute
+/// another.
 const VALUES_HELD: usize = 4;
-/// The memory that a script may hold however small `proto-max-bulk-len` is.
+/// A script may use this much memory, however small `proto-max-bulk-len` is.
 const MEMORY_MIN: usize = 64 << 20;
 /// Garbage is collected when the heap has doubled, but not before it has grown by this many bytes.
 const GROWTH_MIN: usize = 32 << 20;
@@ -48,7 +51,7 @@ pub(super) enum Exceeded {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Budget {
-    /// [`Limits::script_steps_max`] and [`Limits::script_memory_max`].
+    /// Copy of [`Limits::script_steps_max`]. The next field is a copy of [`Limits::script_memory_max`].
     steps_unit: u64,
     memory_ceiling: usize,
     text_max: usize,
@@ -58,9 +61,9 @@ pub(super) struct Budget {
     steps_max: u64,
     memory_max: usize,
     pub(super) has_timed_out: bool,
-    /// Steps since the turn began.
+    /// Number of steps used since the turn started.
     used: u64,
-    /// The value of `used` when the request began.
+    /// The value of `used` when the request started.
     before: u64,
 }
 
@@ -94,7 +97,7 @@ impl Budget {
         self.before = self.used;
     }
 
-    /// The deadline of a request that would begin now.
+    /// Returns the deadline that a request would get if it started at this moment.
     pub(super) fn next_deadline(&self) -> Deadline {
         self.deadline.renewed(self.limits.time_max)
     }
@@ -121,18 +124,19 @@ impl Budget {
 /// The budget of the script that runs on this thread.
 struct Meter {
     budget: Budget,
-    /// Once it is set, every check fails, so a script can't catch it.
+    /// The limit that the script has exceeded. Once this is set, every check fails, so a script can't catch the error
+    /// and continue.
     exceeded: Option<Exceeded>,
 
-    /// Steps since the last check.
+    /// Number of steps since the last check.
     unchecked: usize,
     interval: usize,
-    /// Steps since the clock was read.
+    /// Number of steps since the clock was last read.
     untimed: usize,
     is_small: bool,
-    /// The script may have a string above [`SHORT_MAX`] bytes.
+    /// Whether the script may have a string above [`SHORT_MAX`] bytes.
     is_wary: bool,
-    /// The interpreter's bytes at the last check.
+    /// The interpreter's memory use at the last check, in bytes.
     memory: usize,
     memory_limit: usize,
     collect_at: usize,
@@ -177,8 +181,8 @@ impl Meter {
         self.budget.has_timed_out |= self.budget.deadline.has_passed();
     }
 
-    /// Plans the next collection for when the heap has doubled or is halfway to its limit, but not so soon that a full
-    /// heap is collected over and over.
+    /// Schedules the next garbage collection for when the heap has doubled or is halfway to its limit, but not so soon
+    /// that a full heap is collected over and over.
     fn plan_collection(&mut self, memory: usize) {
         let room = self.memory_limit.saturating_sub(memory);
         let growth = (room / 2).max(self.budget.memory_max / 16).min(memory.max(GROWTH_MIN));
@@ -187,7 +191,7 @@ impl Meter {
     }
 }
 
-/// Does work at the expense of a budget.
+/// Runs `work` and charges its steps to `budget`.
 pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
     METER.set(Meter::new(*budget));
     let result = work();
@@ -198,17 +202,18 @@ pub(super) fn spend<T>(budget: &mut Budget, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Whether a script can have a long string for which no library has charged.
+/// Whether the script `text` can create a long string that no library function has charged for, by a literal or by
+/// `..`.
 pub(super) fn may_hide_long_strings(text: &[u8]) -> bool {
     text.len() > SHORT_MAX || memchr::memmem::find(text, b"..").is_some()
 }
 
-/// From the next check on the script is taken to have long strings.
+/// Assumes from the next check on that the script has long strings, which makes checks more frequent.
 pub(super) fn be_wary() {
     METER.with_borrow_mut(|meter| meter.is_wary = true);
 }
 
-/// A script begins: what the interpreter holds now is not its own.
+/// Starts metering a script. The memory that the interpreter already holds does not count against the script's limit.
 pub(super) fn begin_script(lua: &Lua, is_wary: bool) -> Result<()> {
     let memory = lua.used_memory();
     METER.with_borrow_mut(|meter| {
@@ -218,7 +223,7 @@ pub(super) fn begin_script(lua: &Lua, is_wary: bool) -> Result<()> {
     check_every(lua, if is_wary { WARY_INTERVAL } else { INTERVAL_MAX })
 }
 
-/// Sets the instructions between checks, also for coroutines that are created from now on.
+/// Sets the number of instructions between checks, also for coroutines that are created later.
 pub(super) fn check_every(lua: &Lua, interval: usize) -> Result<()> {
     METER.with_borrow_mut(|meter| meter.interval = interval);
     let triggers = HookTriggers::new().every_nth_instruction(interval as u32);
@@ -230,8 +235,9 @@ pub(super) fn check_every(lua: &Lua, interval: usize) -> Result<()> {
     })
 }
 
-/// Makes values without the allocator's limit, with which each one costs a protected call. The caller
-/// charges for their bytes, and runs no Lua. The limit holds afterwards.
+/// Runs `make` with the allocator's limit switched off, because under a limit each new Lua value costs a protected
+/// call. The caller must charge for the bytes of the values, and must not run Lua code. The limit is restored
+/// afterwards.
 pub(super) fn unlimited<T>(lua: &Lua, make: impl FnOnce() -> Result<T>) -> Result<T> {
     lua.set_memory_limit(0)?;
     let made = make();
@@ -253,18 +259,19 @@ pub(super) fn charge(lua: &Lua, steps: usize) -> Result<()> {
     if is_due { check(lua) } else { Ok(()) }
 }
 
-/// The same where a check follows soon anyway.
+/// Like `charge`, but never checks the budget. For callers that a check follows soon anyway.
 pub(super) fn add(steps: usize) {
     METER.with_borrow_mut(|meter| meter.add(steps));
 }
 
-/// To be asked before a buffer outside the interpreter grows to `size` bytes.
+/// Fails if a buffer of `size` bytes would exceed the memory limit. Call this before growing a buffer outside the
+/// interpreter.
 pub(super) fn reserve(size: usize) -> Result<()> {
     let fits = METER.with_borrow(|meter| size <= meter.budget.memory_max);
     if fits { Ok(()) } else { Err(exceed(Exceeded::Memory)) }
 }
 
-/// Appends to such a buffer.
+/// Appends to a buffer outside the interpreter, within the memory limit, and charges for the copy.
 pub(super) fn append(lua: &Lua, buffer: &mut Vec<u8>, bytes: &[u8]) -> Result<()> {
     reserve(buffer.len() + bytes.len())?;
     buffer.extend_from_slice(bytes);
@@ -308,14 +315,14 @@ pub(super) fn collect(lua: &Lua) -> Result<()> {
     if fits { collected } else { Err(exceed(Exceeded::Memory)) }
 }
 
-/// Ends the script.
+/// Records that a limit is exceeded, which ends the script. Returns the error to raise.
 #[cold]
 pub(super) fn exceed(what: Exceeded) -> Error {
     METER.with_borrow_mut(|meter| meter.exceeded = meter.exceeded.or(Some(what)));
     Error::runtime("limit exceeded")
 }
 
-/// The error of a script that has exceeded a limit.
+/// Returns the error reply if the script has exceeded a limit.
 pub(super) fn error() -> Option<String> {
     METER.with_borrow(|Meter { budget, exceeded, .. }| {
         let limit = match (*exceeded)? {

@@ -1,4 +1,4 @@
-//! The commands of a script: which ones it may call, and what they come to.
+//! The commands that a script calls: decides whether they are allowed, and passes them on to be executed.
 
 use super::{Call, DENIALS_MAX, Tally, budget};
 use crate::{
@@ -7,26 +7,27 @@ use crate::{
 };
 use base::{proto::Args, rng::Rng};
 
-/// Steps for reading or writing one key.
+/// Number of steps charged for reading or writing one key.
 const KEY_STEPS: usize = 32;
-/// Bytes of a key that an error repeats.
+/// Maximum number of bytes of a command name that an error quotes.
 const SHOWN_MAX: usize = 256;
 
 pub(super) type Answered = Result<Answer<'static>, String>;
 
-/// What carries out the commands of a script.
+/// Executes the commands that a script calls.
 pub trait Commands {
-    /// The user may call it. With `is_resp3` the answer is [`Answer::Written`], in that protocol.
+    /// Executes a command that the user is already known to be allowed to call. If `is_resp3` is true, the reply is an
+    /// [`Answer::Written`] in RESP3.
     ///
     /// # Errors
-    /// The error reply, without its sign.
+    /// The error reply, without its leading `-`.
     fn call(
         &mut self,
         called: &'static Spec,
         request: Args<'_>,
         is_resp3: bool,
     ) -> Result<Answer<'static>, String>;
-    /// The database that is selected.
+    /// Returns the number of the selected database.
     fn db_number(&self) -> u8;
     fn has_written(&self) -> bool;
     fn rng(&mut self) -> &mut Rng;
@@ -38,7 +39,7 @@ pub(super) trait Host {
     /// Whether the user's rules allow a request.
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool;
     fn random_bits(&mut self) -> u64;
-    /// Whether the script gets the replies to its commands as in RESP3.
+    /// Whether the script gets the replies to its commands in RESP3.
     fn is_resp3(&self) -> bool;
     fn set_resp3(&mut self, on: bool);
 }
@@ -51,7 +52,8 @@ pub(super) struct Session<'a> {
     denials: &'a mut Vec<Denial>,
     tally: &'a mut Tally,
     resp3: bool,
-    /// During a shortage: the script has called a write command, whether or not that has changed anything.
+    /// Whether the script has called a write command, even one that changed nothing. Tracked only while
+    /// `Call::shortage` is set.
     has_called_write: bool,
 }
 
@@ -121,8 +123,8 @@ impl<'a> Session<'a> {
             return Err("ERR Write commands are not allowed from read-only scripts.".to_owned());
         }
         let Some(error) = self.call.shortage else { return Ok(()) };
-        // As in Redis, lack of memory does not stop a script that has begun to write. The scripts of job queues
-        // remove a job and then add to other keys, so a full queue could never drain.
+        // As in Redis, lack of memory does not stop a script that has started to write. The scripts of job queues
+        // remove a job and then add to other keys, so otherwise a full queue could never drain.
         if called.is("denyoom") && !(self.has_called_write && error.starts_with("OOM")) {
             return Err(error.to_owned());
         }
@@ -131,17 +133,17 @@ impl<'a> Session<'a> {
     }
 }
 
-/// A command of the running script has gone through so many keys and bytes.
+/// Charges the running script for a command that has processed `keys` keys and `bytes` bytes.
 ///
 /// # Errors
-/// If the script has no steps left. It ends then.
+/// If the script has no steps left, which ends it.
 pub fn charge(keys: usize, bytes: usize) -> Result<(), String> {
     budget::add(keys * KEY_STEPS + budget::steps_of(bytes));
     // One MGET can copy a large value thousands of times.
     if budget::has_steps() { Ok(()) } else { Err(String::new()) }
 }
 
-/// Ends the running script, whatever it catches. Returns the error for its command.
+/// Ends the running script in a way that it can't catch. Returns the error for its current command.
 #[must_use]
 pub fn abort() -> String {
     budget::exceed(budget::Exceeded::Memory).to_string()

@@ -26,15 +26,15 @@ use base::proto::Args;
 
 /// The name of every script in error messages, as in Redis.
 const SCRIPT: &str = "@user_script";
-/// Bytes of compiled scripts and their texts, beyond which the interpreter is replaced.
+/// The interpreter is replaced when its compiled scripts and their texts exceed this many bytes.
 const CACHE_MAX: usize = 8 << 20;
-/// Bytes of garbage that are worth a collection: some hundred short scripts leave as much.
+/// Minimum number of bytes of garbage that is worth a collection. A few hundred short scripts leave this much.
 const GARBAGE_MIN: usize = 256 << 10;
-/// Steps for beginning and ending a script.
+/// Number of steps charged for starting and ending a script.
 const RUN_STEPS: usize = 64;
-/// Frames that are searched for the line of an error.
+/// Maximum number of stack frames that are searched for the line of an error.
 const FRAMES_MAX: usize = 8;
-/// Bytes of an error message that reach the client.
+/// Error messages to the client are truncated to this many bytes.
 const MESSAGE_MAX: usize = 64 << 10;
 
 thread_local! {
@@ -44,7 +44,7 @@ thread_local! {
 
 pub(super) struct Compiled {
     text: Box<[u8]>,
-    /// Its place in the cache.
+    /// The script's hash key in the cache.
     key: u64,
     function: RegistryKey,
     is_wary: bool,
@@ -53,21 +53,21 @@ pub(super) struct Compiled {
 }
 
 pub(super) struct Interpreter {
-    /// Their texts are compared, for two can have the same SHA-1.
+    /// The cache of compiled scripts. Lookups compare the full text, because two scripts can have the same SHA-1.
     compiled: HashTable<Rc<Compiled>>,
     texts_size: usize,
-    /// Bytes after the last collection.
+    /// Memory in use after the last garbage collection, in bytes.
     live: usize,
     /// The globals, and the read-only view of them that scripts have.
     globals: (Table, Table),
-    /// `KEYS` and `ARGV`.
+    /// The strings `KEYS` and `ARGV`.
     names: [LuaString; 2],
     xpcall: Function,
     note_line: Function,
     lua: Lua,
 }
 
-/// Lends the interpreter, at the expense of a budget.
+/// Runs `work` with this thread's interpreter, and charges its steps to `budget`.
 pub(super) fn with<T>(
     budget: &mut Budget,
     work: impl FnOnce(&mut Interpreter) -> Result<T, String>,
@@ -111,8 +111,9 @@ impl Interpreter {
         })
     }
 
-    /// This costs time but no steps, which must not depend on what is cached. A known hash is hashed instead
-    /// of the text, which for a job queue's scripts takes nearly a tenth of their time.
+    /// Compiles a script, or finds it in the cache. This is charged no steps, because the step count must not depend on
+    /// what is cached. If the script's hash is `known`, the cache key is computed from that instead of from the text:
+    /// for a job queue's scripts, hashing the text takes nearly a tenth of their time.
     pub(super) fn compile(
         &mut self,
         text: &[u8],
@@ -126,7 +127,8 @@ impl Interpreter {
         let (flags, code) = Flags::of(text)?;
         let function = source::compile(&self.lua, (SCRIPT, code), self.globals.1.clone())
             .map_err(|error| format!("ERR Error compiling script (new function): {error}"))?;
-        // A handle would take one of the few thousand places that arguments need.
+        // Keep the function in the registry: an `mlua` handle would take one of the few thousand reference slots that
+        // arguments need.
         let function = self.lua.create_registry_value(function);
         let function = function.map_err(|error| format!("ERR {error}"))?;
         let (hash, is_wary) = (script::hash(text), budget::may_hide_long_strings(text));
@@ -171,11 +173,11 @@ impl Interpreter {
         for (index, word) in (1..).zip(words.iter()) {
             budget::add(VALUE_STEPS + budget::steps_of(word.len()));
             match str::from_utf8(word) {
-                // This takes no handle.
+                // Passing a `&str` uses no `mlua` handle.
                 Ok(text) => list.raw_seti(index, text)?,
                 Err(_) => list.raw_seti(index, LuaString::wrap(word))?,
             }
-            // Strings with the same hash take long to intern.
+            // Check the budget regularly, because strings with the same hash take long to intern.
             if index % 64 == 0 {
                 budget::check(&self.lua)?;
             }
@@ -208,7 +210,7 @@ impl Interpreter {
         })
     }
 
-    /// Collects garbage if there is much. Returns whether the interpreter is worth keeping.
+    /// Collects garbage if there is a lot. Returns whether the interpreter is still small enough to keep.
     fn clean_up(&mut self) -> mlua::Result<bool> {
         if self.lua.used_memory() > self.live + GARBAGE_MIN.max(self.live / 4) {
             for name in &self.names {

@@ -1,11 +1,11 @@
 //! Runs scripts in Lua 5.1, sandboxed as in Redis (`docs/scripts.md`).
 //!
-//! [`Engine::run`] gets a script with its keys and arguments, and what carries out its
-//! commands. Leaders, versions and replication are the caller's business.
+//! [`Engine::run`] takes a script with its keys and arguments, and an executor for its commands. Leaders, versions and
+//! replication are left to the caller.
 //!
-//! The interpreter belongs to the thread, for a node can be copied and sent to another thread, and an
-//! interpreter can't. It is only a cache: all that scripts share is read-only, and they see neither
-//! addresses nor the garbage collector. The one exception is the order in which `pairs` visits a
+//! The interpreter is thread-local, because a node can be cloned and sent to another thread, and an interpreter can't.
+//! The interpreter is only a cache and does not affect results: everything that scripts share is read-only, and they
+//! can observe neither addresses nor the garbage collector. The one exception is the order in which `pairs` visits a
 //! table that has tables or functions as keys.
 
 use std::hash::{Hash, Hasher};
@@ -41,21 +41,21 @@ pub use tally::FailedCall;
 use tally::Tally;
 use timed_out::TimedOut;
 
-/// Denials that are kept for ACL LOG in one turn.
+/// Maximum number of denials that are kept for ACL LOG in one turn.
 const DENIALS_MAX: usize = 16;
 
-/// What a node keeps between scripts.
+/// The state that a node keeps between scripts.
 #[derive(Clone, Debug)]
 pub struct Engine {
     budget: Budget,
     denials: Vec<Denial>,
     tally: Tally,
     timed_out: TimedOut,
-    /// The scripts and transactions that have needed several slots.
+    /// Counts the scripts and transactions that have needed keys of several slots.
     pub crossings: Crossings,
 }
 
-/// Between turns it has nothing that matters.
+/// Hashes nothing: between turns the engine holds no state that matters.
 impl Hash for Engine {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -72,29 +72,30 @@ impl Engine {
         }
     }
 
-    /// The scripts that follow share one budget, as those of a transaction do.
+    /// Starts a request. All scripts until the next request share one budget, as those of a transaction do.
     pub fn begin_request(&mut self, limits: RequestLimits, deadline: Deadline) {
         self.budget.begin_request(limits, deadline);
     }
 
-    /// Adds the commands that have failed in these scripts. Without a list none of their commands counts.
+    /// Ends a request, and appends the commands that failed in its scripts to `failures`. If `failures` is `None`, none
+    /// of the request's commands is counted in the statistics.
     #[inline]
     pub fn end_request(&mut self, failures: Option<&mut Vec<FailedCall>>) {
         self.tally.end_request(failures);
     }
 
-    /// The commands that scripts have called with success, since the last call.
+    /// Returns and forgets the commands that scripts have called successfully.
     pub fn take_calls(&mut self) -> impl Iterator<Item = &'static Spec> {
         self.tally.take_succeeded()
     }
 
-    /// Whether scripts have had their share of this turn.
+    /// Whether scripts have used up their share of this turn.
     #[must_use]
     pub const fn is_busy(&self) -> bool {
         self.budget.is_turn_spent()
     }
 
-    /// Returns what the scripts of the turn were not permitted to do.
+    /// Ends the turn. Returns the ACL denials of its scripts.
     pub fn end_turn(&mut self) -> Vec<Denial> {
         self.budget.end_turn();
         drop(self.take_calls());
@@ -104,7 +105,7 @@ impl Engine {
     /// Compiles a script, and returns its SHA-1.
     ///
     /// # Errors
-    /// If it is not Lua, or too large.
+    /// If the script is not valid Lua, or is too large.
     pub fn compile(&mut self, text: &[u8]) -> Result<script::Hash, String> {
         self.budget.begin_request(RequestLimits::DEFAULT, Deadline::NEVER);
         interpreter::with(&mut self.budget, |lua| Ok(lua.compile(text, None)?.hash))
@@ -116,10 +117,10 @@ impl Engine {
         self.budget.has_timed_out
     }
 
-    /// Runs a script as this user, or as one who may do everything.
+    /// Runs a script with the permissions of `user`, or unrestricted if that is `None`.
     ///
     /// # Errors
-    /// If it fails. The caller must discard what it has written.
+    /// If the script fails. The caller must then discard the script's writes.
     pub fn run(
         &mut self,
         call: &Call<'_>,

@@ -1,4 +1,4 @@
-//! Functions of Lua that are written in Rust: their arguments, and their errors.
+//! Support for Lua functions that are written in Rust: their arguments and their errors.
 
 use std::fmt::{self, Display};
 
@@ -8,21 +8,21 @@ use super::budget::{self, Exceeded};
 
 /// The name of `sandbox.lua` in error messages.
 pub(super) const SANDBOX: &str = "=sandbox";
-/// In the registry: Lua's own `pcall`.
+/// Registry key of Lua's original `pcall`.
 pub(super) const PCALL: &str = "pcall";
-/// In the registry: the value of a [`Raised::Value`].
+/// Registry key of the value that a [`Raised::Value`] stands for.
 const RAISED: &str = "raised";
-/// Steps for a call from Lua to Rust or back.
+/// Number of steps charged for a call from Lua to Rust, or from Rust to Lua.
 const CALL_STEPS: usize = 24;
-/// Steps for a value that passes between them.
+/// Number of steps charged for a value that is passed between Lua and Rust.
 pub(super) const VALUE_STEPS: usize = 8;
 
-/// An error that is more than a message.
+/// An error that is not a plain message.
 #[derive(Debug)]
 pub(super) enum Raised {
     /// An error reply, with its code.
     Reply(String),
-    /// Whatever a function raised that Rust had called.
+    /// A value raised by a Lua function that Rust called. The value itself is in the registry.
     Value,
 }
 
@@ -103,7 +103,7 @@ pub(super) const fn number(value: &Value) -> Option<f64> {
     }
 }
 
-/// The bytes before the first zero. Redis reads no more of a text that it takes as a string of C.
+/// Returns the bytes before the first zero byte. Redis reads no further where it treats a text as a C string.
 pub(super) fn until_zero(text: &[u8]) -> &[u8] {
     &text[..memchr::memchr(0, text).unwrap_or(text.len())]
 }
@@ -127,7 +127,7 @@ pub(super) struct Library<'a> {
 }
 
 impl<'a> Library<'a> {
-    /// The global table of that name. It is created if there is none.
+    /// Opens the global table `name`, and creates it if it does not exist.
     pub(super) fn open(lua: &'a Lua, name: &str) -> Result<Self> {
         let table: Option<Table> = lua.globals().raw_get(name)?;
         let table = table.map_or_else(|| lua.create_table(), Ok)?;
@@ -140,7 +140,7 @@ impl<'a> Library<'a> {
         name: &'static str,
         function: impl Fn(&Arguments<'_>) -> Result<R> + 'static,
     ) -> Result<()> {
-        // Boxed, so that the glue is compiled once.
+        // Boxed, so that the glue code is compiled only once.
         self.add_boxed(name, Box::new(move |args| function(args)?.into_lua_multi(args.lua)))
     }
 
@@ -157,7 +157,7 @@ impl<'a> Library<'a> {
 
 type Native = dyn Fn(&Arguments<'_>) -> Result<MultiValue>;
 
-/// Puts the caller's line before a message, as Lua does.
+/// Prefixes an error message with the caller's source name and line, as Lua does.
 fn located(lua: &Lua, error: Error) -> Error {
     let Error::RuntimeError(message) = error else { return error };
     let place = lua.inspect_stack(1, |frame| {
@@ -166,7 +166,7 @@ fn located(lua: &Lua, error: Error) -> Error {
     Error::RuntimeError(place.flatten().unwrap_or_default() + &message)
 }
 
-/// Calls a function of the script. What that raises passes through Rust unchanged.
+/// Calls a function of the script. An error that the function raises passes through Rust unchanged.
 pub(super) fn call_back(lua: &Lua, function: &Function, arguments: MultiValue) -> Result<Value> {
     budget::charge(lua, 2 * CALL_STEPS)?;
     let pcall: Function = lua.named_registry_value(PCALL)?;
@@ -178,7 +178,8 @@ pub(super) fn call_back(lua: &Lua, function: &Function, arguments: MultiValue) -
     Err(Error::external(Raised::Value))
 }
 
-/// What a script sees of an error: never an object of the binding. Lack of memory ends the script.
+/// Converts an error to the value that a script sees, which is never an `mlua` error object. An out-of-memory error
+/// ends the script instead.
 pub(super) fn error_value(lua: &Lua, raised: Value) -> Result<Value> {
     let mut error = match &raised {
         Value::Error(error) => &**error,
@@ -200,7 +201,8 @@ pub(super) fn error_value(lua: &Lua, raised: Value) -> Result<Value> {
     }
 }
 
-/// Lines of the sandbox mean nothing to the author of a script.
+/// Converts an error message to a Lua string. Strips a leading position in `sandbox.lua`, which would mean nothing to
+/// the author of a script.
 fn message_value(lua: &Lua, message: &[u8]) -> Result<Value> {
     if message == b"not enough memory" {
         return Err(budget::exceed(Exceeded::Memory));
@@ -215,12 +217,12 @@ pub(super) fn string(lua: &Lua, bytes: &[u8]) -> Result<Value> {
     lua.create_string(bytes).map(Value::String)
 }
 
-/// A table with one text, such as `{ok = 'OK'}`.
+/// Returns a table with one string field, such as `{ok = 'OK'}`.
 pub(super) fn wrapped(lua: &Lua, field: &str, text: &[u8]) -> Result<Value> {
     lua.create_table_from([(field, string(lua, text)?)]).map(Value::Table)
 }
 
-/// How many entries a table has, and its highest key if all are positive integers.
+/// Returns the number of entries of a table, and its highest key if all keys are positive integers.
 pub(super) fn shape(lua: &Lua, table: &Table) -> Result<(usize, Option<usize>)> {
     let (mut count, mut last) = (0, Some(0));
     table.for_each(|key: Value, _: bool| {

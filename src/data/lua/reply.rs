@@ -1,5 +1,5 @@
-//! From what a script returns to a reply, by the rules of Redis. Anything but a simple value is written
-//! in the client's style here, so that no other node has to parse what can nest deeply.
+//! Converts the return value of a script to a reply, by the rules of Redis. Anything but a simple value is serialized
+//! here, in the client's reply style, so that no other node has to parse deeply nested data.
 
 use std::fmt::Display;
 
@@ -18,12 +18,13 @@ use base::{
     },
 };
 
-/// How deep tables may nest in a reply. One that contains itself ends here.
+/// Maximum nesting depth of tables in a reply. This also stops a table that contains itself.
 const DEPTH_MAX: usize = 128;
 /// Up to this magnitude Redis writes a whole number with all its digits.
 pub(super) const WHOLE_MAX: u64 = 1 << 62;
 
-/// `booleans` says that the script has chosen RESP3, where false is not nil.
+/// Converts a script's return value to a reply. `booleans` is true if the script has chosen RESP3, in which false is
+/// not the same as nil.
 pub(super) fn of(
     lua: &Lua,
     value: &Value,
@@ -44,7 +45,7 @@ pub(super) fn of(
     })
 }
 
-/// A script may invent the code of its error.
+/// Converts a script's error to a reply. An error with an unknown code, which a script may invent, is serialized here.
 pub(super) fn error(error: String, style: Style) -> Answer<'static> {
     if starts_with_code(error.as_bytes()) {
         return Answer::Error(error.into());
@@ -56,7 +57,7 @@ pub(super) fn error(error: String, style: Style) -> Answer<'static> {
 
 fn write_error(out: &mut OutBuf, style: Style, error: &[u8]) {
     if style == Style::Plain {
-        // Only a known code tells a plain error from a value.
+        // In the plain style, only a known code distinguishes an error from a value.
         let code = if starts_with_code(error) { "" } else { "ERR " };
         let error = String::from_utf8_lossy(error);
         ReplyWriter::new(out, style).error(format_args!("{code}{error}"));
@@ -75,7 +76,7 @@ fn one_line(text: &[u8]) -> impl Iterator<Item = u8> {
     text.iter().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { *byte })
 }
 
-/// A number in the shortest form that reads back the same, with an exponent where Redis uses one.
+/// Formats a number in the shortest form that reads back the same, with an exponent where Redis uses one.
 pub(super) fn decimal(number: f64) -> String {
     let scientific = format!("{number:e}");
     let Some((mantissa, exponent)) = scientific.split_once('e') else {
@@ -132,7 +133,7 @@ impl Writer<'_> {
     }
 
     fn table(&mut self, table: &Table, depth: usize) -> Result<()> {
-        // Most tables are lists, and one pass shows that sooner than a look for each special field.
+        // Most tables are lists, and one pass over the keys shows that faster than a lookup of each special field.
         let (mut count, mut has_names) = (0, table.raw_len() == 0);
         if !has_names {
             table.for_each(|key: Value, _: bool| {
@@ -155,7 +156,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// Writes a table that stands for another type of reply, if it is one.
+    /// Writes a table that stands for another reply type, such as `{err = ...}` or `{map = ...}`. Returns false if the
+    /// table is not of that kind.
     fn special(&mut self, table: &Table, depth: usize) -> Result<bool> {
         if let Value::String(error) = table.raw_get("err")? {
             write_error(&mut self.out, self.style, until_zero(&error.as_bytes()));
@@ -198,7 +200,7 @@ impl Writer<'_> {
             if is_map { self.value(&value, depth) } else { Ok(()) }
         })?;
         self.end();
-        // A collection in between may have emptied a weak table.
+        // A garbage collection between the two passes may have emptied a weak table.
         if count == 0 { Ok(()) } else { Err(error_reply("ERR a table of the reply has changed")) }
     }
 
@@ -221,7 +223,7 @@ impl Writer<'_> {
         self.out.extend(b"\r\n");
     }
 
-    /// A plain list has an end instead of a beginning.
+    /// Writes the header of a list, map or set. The plain style has a terminator instead, which `end` writes.
     fn begin(&mut self, header: impl FnOnce(&mut ReplyWriter<'_>)) {
         if self.style != Style::Plain {
             header(&mut self.reply());

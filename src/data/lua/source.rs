@@ -1,11 +1,12 @@
-//! From the text of a script to a function: its first line with flags, and the limits of the compiler.
+//! Compiles the text of a script to a function: parses the flags in its shebang line, and enforces the compiler's
+//! limits.
 
 use mlua::{Error, Function, Lua, Table, chunk::ChunkMode};
 
 use super::{budget, call::Call};
 
-/// Words of a text that add to a list of jumps. The compiler can't be interrupted, and takes time with
-/// the square of such a list's length: about 20 seconds for this one.
+/// Maximum number of `and`, `or`, `elseif` and `break` words in a script. Each adds to a jump list in the compiler,
+/// which can't be interrupted and takes time quadratic in the length of such a list: about 20 seconds at this limit.
 const BRANCHES_MAX: usize = 131_072;
 
 /// What a first line such as `#!lua flags=no-writes` declares.
@@ -17,7 +18,8 @@ pub(super) struct Flags {
 }
 
 impl Flags {
-    /// Returns the code too. It keeps the end of the first line, so that line numbers are right.
+    /// Parses the shebang line, if there is one. Returns the flags and the code after the line. The code keeps that
+    /// line's newline, so that line numbers are right.
     pub(super) fn of(text: &[u8]) -> Result<(Self, &[u8]), String> {
         let mut flags = Self { declared: text.starts_with(b"#!"), ..Self::default() };
         if !flags.declared {
@@ -44,7 +46,8 @@ impl Flags {
         Ok((flags, &text[end..]))
     }
 
-    /// A script that declares that it writes is refused before it runs if it could not.
+    /// Applies the flags to a call. A script whose shebang line lacks `no-writes` is refused before it runs if it would
+    /// not be allowed to write.
     pub(super) fn applied_to(self, mut call: Call<'_>) -> Result<Call<'_>, &str> {
         call.shortage = call.shortage.filter(|error| !(self.allow_oom && error.starts_with("OOM")));
         if self.declared && !self.no_writes {
@@ -66,8 +69,8 @@ pub(super) fn check_size(text: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Compiles text only: the interpreter trusts bytecode. The parser is safe only while the garbage
-/// collector is stopped, as it always is here.
+/// Compiles source text only, never bytecode, which the interpreter would trust without checks. The parser is safe only
+/// while the garbage collector is stopped, as it always is here.
 pub(super) fn compile(
     lua: &Lua,
     (name, code): (&str, &[u8]),

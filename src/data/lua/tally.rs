@@ -1,7 +1,7 @@
-//! What the commands of scripts came to, for INFO.
+//! Counts the outcomes of the commands that scripts call, for INFO.
 //!
-//! Those that succeed count at the node that runs the script. Those that fail travel with the replies, and count at the
-//! client's node like its other errors.
+//! Successful commands are counted at the node that runs the script. Failed ones are sent back with the replies, and
+//! are counted at the client's node like its other errors.
 
 use crate::command::Spec;
 use base::{
@@ -9,25 +9,25 @@ use base::{
     record::fields::{Body, Fields},
 };
 
-/// Failures that are kept for the requests that a client has sent together.
+/// Maximum number of failures that are kept for the requests that a client has sent together.
 const FAILURES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
-    /// In this turn, whose budget bounds them.
+    /// The commands that succeeded in this turn. The turn's budget bounds their number.
     succeeded: Vec<&'static Spec>,
-    /// So many of them are of earlier requests.
+    /// Number of entries at the front of `succeeded` that belong to earlier requests.
     settled: usize,
-    /// Of the request in progress.
+    /// The commands that failed in the current request.
     failed: Vec<FailedCall>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FailedCall {
     name: &'static str,
-    /// None if it is unknown, or the script's own reply has it.
+    /// The error code. `None` if the code is unknown, or if the script's own reply carries it.
     pub code: Option<&'static str>,
-    /// It was not even begun.
+    /// Whether the command was rejected before it started.
     pub is_refused: bool,
 }
 
@@ -49,12 +49,14 @@ impl Tally {
         }
     }
 
-    /// The script answers an error, which is taken for that of its last failure.
+    /// Notes that the script replies with an error. That is assumed to be the error of its last failed command, whose
+    /// code is cleared so that it is not counted twice.
     pub(super) fn on_error_reply(&mut self) {
         self.failed.last_mut().into_iter().for_each(|last| last.code = None);
     }
 
-    /// Without a place for its failures the request does not count: it will be run again, or has been before.
+    /// Ends a request, and appends its failed commands to `failures`. If that is `None`, the request is not counted at
+    /// all, because it will be run again or has been run before.
     #[inline]
     pub(super) fn end_request(&mut self, failures: Option<&mut Vec<FailedCall>>) {
         match failures {
@@ -79,7 +81,7 @@ impl FailedCall {
         Spec::all().find(|spec| spec.name == self.name)
     }
 
-    /// Refused u8, the name of the command after its size, and the code.
+    /// Writes `is_refused` as one byte, the command's name with a length prefix, and the error code.
     pub fn encode(&self, out: Body<'_>) {
         out.flag(self.is_refused)
             .sized(self.name.as_bytes())

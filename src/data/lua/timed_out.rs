@@ -1,7 +1,7 @@
 //! Scripts that have recently reached the time limit.
 //!
-//! Such a script has held up its whole shard, and a client that gave up waiting has probably sent it again. So the same
-//! script is refused for the same keys for as long as it ran. Other requests then get at least half of the time.
+//! Such a script has blocked its whole shard, and a client that gave up waiting has probably sent it again. So the same
+//! script with the same keys is refused for as long as it ran. Other requests then get at least half of the time.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,8 @@ use base::time::Deadline;
 pub(super) const REFUSED: &str = "ERR this script has just exceeded script-timeout with these keys, and is refused \
     for as long as it ran; nothing written";
 
-/// Each entry has taken as long to make as it stays, so there are only a few.
+/// The refused calls, as (hash of script and keys, end of the refusal). Each entry took as long to produce as it is
+/// kept, so there are only a few.
 #[derive(Clone, Debug)]
 pub(super) struct TimedOut(VecDeque<(u64, Deadline)>);
 

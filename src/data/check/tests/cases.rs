@@ -1,4 +1,4 @@
-//! Histories written by hand, one for each way to go wrong, and for what looks wrong but is not.
+//! Fixed histories: one for each kind of violation, and some that look wrong but are linearizable.
 
 use super::{asked, bulk, set};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 
 type Cells = History<crate::check::cell::Cell>;
 
-/// A history from lines such as `2-3 SET b: OK`; `2-?` is pending, and what is told may be missing.
+/// Parses a history from items such as `2-3 SET b: OK`. The times `2-?` mean pending, and the reply may be left out.
 fn parse(text: &'static str) -> Cells {
     let mut history = History::new();
     for line in text.split("; ") {
@@ -54,12 +54,12 @@ fn what_one_copy_would_have_answered_is_linearizable() {
         "0-1 GET: nil; 2-3 SET a: OK; 4-5 GET: a; 6-7 SET b: OK; 8-9 GET: b",
         "0-1 SET a: OK; 2-3 SET b NX: no; 2-5 SET c IFEQ a: OK; 4-6 GET: a",
         "0-1 SET c: OK; 6-7 APPEND d: 2; 8-9 GETDEL: cd; 10-11 INCR: 1",
-        // What touches overlaps.
+        // Operations overlap if one ends exactly when the other starts.
         "0-1 SET a: OK; 2-4 SET b: OK; 4-5 GET: a",
         "0-1 SET a: OK; 2-9 SET b: OK; 3-5 GET: b; 5-6 GET: a",
         "0-2 GET: a; 2-3 SET a: OK",
         "0-2 SET a: OK; 2-3 GET: nil",
-        // What is in doubt takes effect late, or never.
+        // An operation with an unknown result may take effect late, or never.
         "0-? SET a; 1-2 SET b: OK; 3-4 GET: b; 50-60 GET: a",
         "0-? SET a; 1-2 SET b: OK; 3-4 GET: b; 50-60 GET: b",
         "0-? SET a; 5-6 GET: nil; 7-? GET",
@@ -71,7 +71,8 @@ fn what_one_copy_would_have_answered_is_linearizable() {
     }
 }
 
-/// Each is a promise broken in one way; the last number is the operation that can't be explained.
+/// Each history violates linearizability in one way. The last number is the index of the operation that can't be
+/// explained.
 #[test]
 fn planted_violations_are_found() {
     for (name, text, operation) in [
@@ -128,7 +129,7 @@ fn what_one_client_sends_without_waiting_takes_effect_in_that_order() {
         panic!("the read found what was written behind it")
     };
     assert_eq!(violation.operations, [0]);
-    // Of what nobody heard of nobody knows whose it was: a retry may have come late.
+    // An unanswered request is not bound to its client's order, because a retry may have arrived late.
     assert_eq!(seen(Some(1), Some(1), true), Verdict::Linearizable);
 }
 

@@ -1,6 +1,5 @@
-//! The search against the definition, on many small histories; and what a flaw in it would look
-//! like
-//! there.
+//! Compares the search with the brute-force definition on many small histories, and shows that the comparison would
+//! expose a flaw in the search.
 
 use std::time::Instant;
 
@@ -17,9 +16,8 @@ use base::rng::Rng;
 
 const HISTORIES: u64 = 10_000;
 
-/// Every condition of the search is left out once, too. Were the histories too tame to tell, then
-/// the
-/// agreement would prove nothing about that condition.
+/// Also runs the search with each of its rules switched off. If the histories were too simple to expose that, the
+/// agreement would prove nothing about the rule.
 #[test]
 fn the_search_agrees_with_the_definition_and_each_flaw_would_show() {
     let searches = [
@@ -50,7 +48,7 @@ fn the_search_agrees_with_the_definition_and_each_flaw_would_show() {
     }
 }
 
-/// Prints times, and asserts none.
+/// Prints how long the searches take, but asserts nothing about the times.
 #[test]
 fn long_histories() {
     let mut operations = honest(&mut Rng::new(1), 10_000, 8, 1_000_000);
@@ -58,8 +56,8 @@ fn long_histories() {
     assert_eq!(check(&history(operations.clone()), &Budget::default()), Verdict::Linearizable);
     println!("{} operations in {:?}", operations.len(), started.elapsed());
 
-    // A lost write at the very end, which a deletion could explain if one came late enough: the
-    // search has to go through all it can reach.
+    // Append a lost write at the very end. A deletion that came late enough could explain it, so the search has to
+    // explore everything that it can reach.
     let last = operations.iter().filter_map(|operation| operation.end).max().expect("some end");
     let write = (last + 1, set(b"last", Condition::Always), Answer::Ok);
     for (start, action, answer) in [write, (last + 3, Action::Get, bulk("other"))] {

@@ -1,5 +1,5 @@
-//! Replacements for the parts of Lua's library that show addresses, the garbage collector or the
-//! system's random numbers, and what `sandbox.lua` needs of the budget.
+//! Replacements for the parts of Lua's standard library that expose addresses, the garbage collector or the system's
+//! random numbers. Also gives `sandbox.lua` access to the budget.
 
 use std::cell::Cell;
 
@@ -12,11 +12,11 @@ use crate::lua::{
     source,
 };
 
-/// Steps for an error that is caught.
+/// Number of steps charged for catching an error.
 const ERROR_STEPS: usize = 200;
-/// Steps for a collection that a script asks for.
+/// Number of steps charged for a garbage collection that a script requests.
 const COLLECT_STEPS: usize = 10_000;
-/// In the registry: the numbers of the objects that `tostring` has named.
+/// Registry key of the table that maps objects to the numbers that `tostring` has given them.
 const NAMES: &str = "names";
 
 thread_local! {
@@ -69,7 +69,8 @@ fn load_string(args: &Arguments<'_>) -> Result<MultiValue> {
     }
 }
 
-/// Numbers objects in the order in which a script asks. Nil for one that has `__tostring`.
+/// Returns the name of an object for `tostring`. Instead of showing addresses, it numbers objects in the order in which
+/// the script asks. Returns nil for an object that has `__tostring`.
 fn name_of(args: &Arguments<'_>) -> Result<Option<String>> {
     let (lua, object) = (args.lua, args.get(1));
     if let Some(metatable) = object.as_table().and_then(Table::metatable)
@@ -89,7 +90,7 @@ fn name_of(args: &Arguments<'_>) -> Result<Option<String>> {
     Ok(Some(format!("{}: 0x{number:08x}", object.type_name())))
 }
 
-/// POSIX's `lrand48`, so that a seed gives the same numbers as in Redis.
+/// Implements `math.random` with POSIX's `lrand48`, so that a seed gives the same numbers as in Redis.
 fn random(args: &Arguments<'_>) -> Result<f64> {
     let state = RANDOM.get().unwrap_or_else(|| HOST.with(|host| host.random_bits()));
     let state = state.wrapping_mul(0x5_deec_e66d).wrapping_add(11) & ((1 << 48) - 1);

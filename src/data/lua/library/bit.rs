@@ -32,8 +32,8 @@ pub(super) fn install(bit: &Library<'_>) -> Result<()> {
     })
 }
 
-/// Adding 2^52 + 2^51 rounds a number and moves it into the lowest bits of the sum. LuaBitOp converts numbers that way,
-/// so those beyond 2^51 get the same bits as in Redis.
+/// Converts argument `at` to 32 bits. Adding 2^52 + 2^51 rounds a number and moves it into the lowest bits of the sum.
+/// LuaBitOp converts numbers that way, so those beyond 2^51 get the same bits as in Redis.
 fn bits(args: &Arguments<'_>, at: usize) -> Result<i32> {
     Ok((args.number(at)? + (3_u64 << 51) as f64).to_bits() as i32)
 }

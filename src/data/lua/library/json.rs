@@ -1,5 +1,5 @@
-//! `cjson`: its settings, which last for one script, and encoding. Scripts store what it writes and
-//! compare it, so the bytes are those of Lua CJSON, which a general JSON library does not write.
+//! `cjson`: its encoder, and its settings, which last for one script. Scripts store and compare the encoded text, so it
+//! must match Lua CJSON byte for byte, which a general JSON library does not.
 
 use std::{cell::Cell, ops::RangeInclusive};
 
@@ -20,9 +20,10 @@ struct Settings {
     depth_max: usize,
     precision: usize,
     invalid_numbers: bool,
-    /// Has no effect.
+    /// The setting `encode_keep_buffer`, which has no effect.
     keeps_buffer: bool,
-    /// An array is too sparse if it is longer than `sparse_safe`, and `sparse_ratio` times its values.
+    /// Whether an array that is too sparse is encoded as an object instead of refused. An array is too sparse if its
+    /// length exceeds both `sparse_safe` and `sparse_ratio` times its number of values.
     sparse_as_object: bool,
     sparse_ratio: usize,
     sparse_safe: usize,
@@ -42,7 +43,8 @@ const DEFAULT: Settings = Settings {
     sparse_ratio: 2,
     sparse_safe: 10,
 };
-/// Each such level takes room on the stack of C, and may have those below it written twice.
+/// Maximum nesting depth at which `plain_table` tries to encode a table in one pass. Each such level uses C stack
+/// space, and may cause the levels below it to be encoded twice.
 const ONE_PASS_DEPTH_MAX: usize = 4;
 const SETTING_MAX: usize = i32::MAX as usize;
 
@@ -96,7 +98,7 @@ fn check_one(args: &Arguments<'_>) -> Result<()> {
 
 type Field<T> = fn(&mut Settings) -> &mut T;
 
-/// Changes a setting if there is a new value, and returns it.
+/// Changes a setting if `new` is given, and returns its current value.
 fn setting<T: Copy>(field: Field<T>, new: Option<T>) -> T {
     let mut settings = SETTINGS.get();
     let place = field(&mut settings);
@@ -137,7 +139,7 @@ struct Encoder<'a> {
 }
 
 impl Encoder<'_> {
-    /// For bytes that are charged for with their value.
+    /// Appends bytes without charging for them, because the value that they belong to is charged for.
     #[inline]
     fn put(&mut self, bytes: &[u8]) -> Result<()> {
         self.out.extend_from_slice(bytes);
@@ -161,7 +163,7 @@ impl Encoder<'_> {
         }
     }
 
-    /// As C's `%.14g`.
+    /// Writes a number as C's `%.14g` does, with the configured precision in place of 14.
     fn number(&mut self, number: f64) -> Result<()> {
         let digits = self.settings.precision;
         if number.fract() == 0.0 && (1..10_u64.pow(digits as u32)).contains(&(number.abs() as u64))
@@ -228,7 +230,8 @@ impl Encoder<'_> {
         self.put(if length.is_some() { b"]" } else { b"}" })
     }
 
-    /// Writes a table in one pass if its keys are all texts, or come as 1, 2, 3. Returns whether they do.
+    /// Writes a table in one pass if its keys are all strings, or are 1, 2, 3 and so on in order. Otherwise, or if the
+    /// table is empty, writes nothing and returns false.
     fn plain_table(&mut self, table: &Table, depth: usize) -> Result<bool> {
         let (start, mut count, mut is_plain) = (self.out.len(), 0, true);
         let is_array = table.raw_len() > 0;
@@ -267,7 +270,7 @@ impl Encoder<'_> {
         self.put(b"\":")
     }
 
-    /// None if the table is an object.
+    /// Returns the length of a table that is encoded as an array, or `None` if it is encoded as an object.
     fn array_length(&self, table: &Table) -> Result<Option<usize>> {
         if let Some(metatable) = table.metatable()
             && metatable.raw_get(ARRAY_MARK)?

@@ -1,5 +1,5 @@
-//! `cjson.decode`. Unlike a strict parser it takes any bytes in strings, as `cjson.encode` writes
-//! them, and numbers as C reads them. Errors have the words of Lua CJSON.
+//! `cjson.decode`. Unlike a strict parser, it accepts any bytes in strings, as `cjson.encode` writes them, and parses
+//! numbers as C does. The error texts are those of Lua CJSON.
 
 use std::borrow::Cow;
 
@@ -12,9 +12,9 @@ use crate::lua::{
 };
 use base::proto::integer;
 
-/// In a metatable: the table is an array even if it is empty.
+/// A metatable field that marks a table as an array, even if it is empty.
 pub(super) const ARRAY_MARK: &str = "__is_cjson_array";
-/// Letters after a backslash, and what they stand for.
+/// The escape sequences, as (character after the backslash, byte that it stands for).
 #[rustfmt::skip]
 pub(super) const ESCAPES: [(u8, u8); 8] = [
     (b'"', b'"'), (b'/', b'/'), (b'\\', b'\\'), (b'b', 8), (b'f', 12), (b'n', b'\n'), (b'r', b'\r'), (b't', b'\t'),
@@ -23,7 +23,7 @@ pub(super) const ESCAPES: [(u8, u8); 8] = [
 #[derive(Clone, Copy)]
 pub(super) struct Options {
     pub(super) depth_max: usize,
-    /// Takes hexadecimal numbers, infinity and NaN.
+    /// Whether hexadecimal numbers, infinity and NaN are accepted.
     pub(super) invalid_numbers: bool,
     pub(super) marks_arrays: bool,
 }
@@ -43,7 +43,8 @@ struct Parser<'a> {
     options: Options,
     size: usize,
     rest: &'a [u8],
-    /// From the last token on, or from what is wrong in it.
+    /// The input from the start of the last token, or from the error inside that token. Gives the position for error
+    /// messages.
     last: &'a [u8],
 }
 
@@ -80,7 +81,7 @@ impl<'a> Parser<'a> {
                 first if end == b']' => table.raw_seti(index, self.value(first, depth + 1)?)?,
                 Token::Text(key) => {
                     self.sign(b":", "colon")?;
-                    // Only a `str` goes into a table without a handle of its own.
+                    // Only a `str` can be put into a table without an `mlua` handle of its own.
                     match (str::from_utf8(&key), self.token()?) {
                         (Ok(key), Token::Text(text)) => match str::from_utf8(&text) {
                             Ok(text) => table.raw_set(key, text)?,
@@ -101,7 +102,8 @@ impl<'a> Parser<'a> {
         Ok(Value::Table(table))
     }
 
-    /// Takes one of these signs.
+    /// Consumes the next character if it is one of `signs`, and returns it. Otherwise fails, saying that `what` was
+    /// expected.
     #[inline]
     fn sign(&mut self, signs: &[u8], what: &str) -> Result<u8> {
         match self.rest.trim_ascii_start() {
@@ -120,7 +122,7 @@ impl<'a> Parser<'a> {
                 "Found too many nested data structures ({depth}) at character {at}"
             ));
         }
-        // With more room an object would have its keys in another order than in Redis.
+        // With a larger initial capacity, an object's keys would be in a different order than in Redis.
         let (items, keys) = if is_array { (2, 0) } else { (0, 1) };
         let table = self.lua.create_table_with_capacity(items, keys)?;
         if is_array && self.options.marks_arrays {
@@ -214,7 +216,7 @@ fn code_unit(escape: &[u8]) -> Option<u16> {
         .try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))
 }
 
-/// The number at the start of a text, and its bytes.
+/// Parses the number at the start of `text`. Returns its value and its length in bytes.
 fn number(text: &[u8], lenient: bool) -> Option<(f64, usize)> {
     let is_part = |byte: &&u8| byte.is_ascii_alphanumeric() || matches!(byte, b'+' | b'-' | b'.');
     let word = &text[..text.iter().take_while(is_part).count()];
@@ -232,7 +234,8 @@ fn number(text: &[u8], lenient: bool) -> Option<(f64, usize)> {
     Some((number, word.len()))
 }
 
-/// What follows `0x` in a number of C: digits, perhaps with a point, and perhaps a power of two after a `p`.
+/// Parses what follows `0x` in a C number: hexadecimal digits with an optional point, and an optional binary exponent
+/// after `p`.
 fn hexadecimal(text: &str) -> Option<f64> {
     let (digits, power) = text.split_once(['p', 'P']).unwrap_or((text, "0"));
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));

@@ -1,4 +1,4 @@
-//! What scripts find in their globals. `sandbox.lua` has the list.
+//! The libraries that scripts find in their globals. `sandbox.lua` lists them.
 
 use mlua::{Function, Lua, Result, Table};
 use scoped_tls_hkt::scoped_thread_local;
@@ -19,14 +19,14 @@ mod resp3;
 mod strings;
 mod structs;
 
-/// How deep JSON and MessagePack may nest: as in cjson, and well within the stack of a thread.
+/// Maximum nesting depth of JSON and MessagePack. The same as in cjson, and well within the stack of a thread.
 const NESTING_MAX: usize = 1000;
-/// Values that a function may return: nearly all that Lua's stack holds.
+/// Maximum number of values that a function may return, which is nearly all that Lua's stack holds.
 const RESULTS_MAX: usize = 7900;
 
 scoped_thread_local!(static mut HOST: for<'a> &'a mut (dyn Host + 'a));
 
-/// Returns the globals, and their read-only view.
+/// Installs the libraries. Returns the globals, and their read-only view.
 pub(super) fn install(lua: &Lua) -> Result<(Table, Table)> {
     lua.set_named_registry_value(PCALL, lua.globals().raw_get::<Function>("pcall")?)?;
     let internal = Library::open(lua, "internal")?;
@@ -40,7 +40,8 @@ pub(super) fn install(lua: &Lua) -> Result<(Table, Table)> {
     lua.load(include_str!("sandbox.lua")).set_name(SANDBOX).call(())
 }
 
-/// Runs a script for a host. What an earlier one has set is forgotten.
+/// Runs `script` with `host` available to the libraries, after resetting the library state that an earlier script may
+/// have changed.
 pub(super) fn serve<T>(host: &mut dyn Host, script: impl FnOnce() -> T) -> T {
     base::reset();
     json::reset();

@@ -1,4 +1,4 @@
-//! `cmsgpack`: values of Lua in MessagePack.
+//! `cmsgpack`: converts Lua values to and from MessagePack.
 
 use mlua::{Error, Lua, MultiValue, Result, Table, Value};
 use rmp::{Marker, encode};
@@ -9,7 +9,7 @@ use crate::lua::{
     native::{self, Arguments, Library, VALUE_STEPS, fail},
 };
 
-/// Tables below so many others are packed as nil, as in Redis.
+/// A table that is nested inside this many others is packed as nil, as in Redis.
 const PACKED_DEPTH_MAX: usize = 16;
 
 pub(super) fn install(msgpack: &Library<'_>) -> Result<()> {
@@ -61,7 +61,8 @@ fn pack_table(lua: &Lua, table: &Table, depth: usize, out: &mut Vec<u8>) -> Resu
     })
 }
 
-/// With a limit or an offset the first result is the next offset, or -1 at the end.
+/// Unpacks up to `limit` values from `offset` on, or all values if both are 0. Unless both are 0, the first result is
+/// the next offset, or -1 at the end of the input.
 fn unpack(args: &Arguments<'_>, limit: i64, offset: i64) -> Result<MultiValue> {
     let bytes = args.string(1)?.as_bytes();
     let (size, wants_all) = (bytes.len(), limit == 0 && offset == 0);

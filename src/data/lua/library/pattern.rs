@@ -1,5 +1,5 @@
-//! Lua's patterns (reference manual, 5.4.1). Its own matcher can't be interrupted while it backtracks,
-//! and recurses without a limit.
+//! A matcher for Lua's patterns (reference manual, 5.4.1). It replaces Lua's own matcher, which can't be interrupted
+//! while it backtracks, and recurses without a limit.
 
 use std::ops::Range;
 
@@ -10,11 +10,11 @@ use crate::lua::{
     native::{fail, until_zero},
 };
 
-/// As in Lua.
+/// Maximum number of captures, as in Lua.
 const CAPTURES_MAX: usize = 32;
-/// Nested choices, as in Lua 5.2.
+/// Maximum depth of nested backtracking points, as in Lua 5.2.
 const DEPTH_MAX: usize = 200;
-/// Comparisons that are charged together, two for a step.
+/// Comparisons are charged in batches of this many. Two comparisons cost one step.
 const CHARGED_TOGETHER: usize = 1024;
 
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub(super) struct Matcher<'a> {
     pub(super) text: &'a [u8],
     pattern: &'a [u8],
     pub(super) is_anchored: bool,
-    /// Of the last match.
+    /// The captures of the last match.
     pub(super) captures: Vec<Capture>,
     comparisons: usize,
 }
@@ -43,7 +43,7 @@ impl<'a> Matcher<'a> {
         Self { lua, text, pattern, is_anchored, captures: Vec::new(), comparisons: 0 }
     }
 
-    /// The first match that begins at `from` or later.
+    /// Returns the first match that starts at `from` or later.
     pub(super) fn find(&mut self, from: usize) -> Result<Option<Range<usize>>> {
         let mut found = None;
         for start in from..=self.text.len() {
@@ -65,7 +65,7 @@ impl<'a> Matcher<'a> {
         budget::charge(self.lua, std::mem::take(&mut self.comparisons).div_ceil(2))
     }
 
-    /// Where a match of `pattern` ends that begins at `at`.
+    /// Matches `pattern` at position `at`, and returns where the match ends.
     fn end_of(&mut self, mut pattern: &[u8], mut at: usize, depth: usize) -> Result<Option<usize>> {
         if depth > DEPTH_MAX {
             return fail("pattern too complex");
@@ -110,7 +110,8 @@ impl<'a> Matcher<'a> {
         Ok(self.text.get(at).is_some_and(|byte| contains(class, *byte)))
     }
 
-    /// The class is known to match once.
+    /// Matches `class` with the quantifier `times` (`?`, `*`, `+` or `-`), followed by `rest`. The caller has checked
+    /// that `class` matches at `at`.
     fn repeated(
         &mut self,
         (class, times): (&[u8], u8),
@@ -171,7 +172,7 @@ impl<'a> Matcher<'a> {
         Ok(end)
     }
 
-    /// `%b`.
+    /// Matches `%b`, a balanced pair of `open` and `close`. Returns where the match ends.
     fn balanced(&mut self, open: u8, close: u8, at: usize) -> Result<Option<usize>> {
         let Some(inside) = self.text[at..].strip_prefix(&[open]) else { return Ok(None) };
         let mut depth = 1;
@@ -183,7 +184,7 @@ impl<'a> Matcher<'a> {
         Ok(size.map(|size| at + size + 2))
     }
 
-    /// `%1` to `%9`.
+    /// Matches a back reference, `%1` to `%9`. Returns where the match ends.
     fn again(&mut self, digit: u8, at: usize) -> Result<Option<usize>> {
         let captured = match self.captures.get(usize::from(digit.wrapping_sub(b'1'))) {
             Some(Capture::Text(range)) => &self.text[range.clone()],
@@ -195,7 +196,7 @@ impl<'a> Matcher<'a> {
     }
 }
 
-/// Splits off what matches one byte: a letter, `.`, `%a` or `[set]`.
+/// Splits off the leading character class, which matches one byte: a literal, `.`, `%a` or `[set]`.
 fn split_class(pattern: &[u8]) -> Result<(&[u8], &[u8])> {
     let mut end = match pattern {
         [b'%'] => return fail("malformed pattern (ends with '%')"),

@@ -1,4 +1,4 @@
-//! `redis`: commands, and replies as values of Lua.
+//! The `redis` library: calls commands, and converts their replies to Lua values.
 
 use std::cell::RefCell;
 
@@ -15,11 +15,11 @@ use crate::{
 };
 use base::proto::{Args, Workspace};
 
-/// Steps for a command, without its arguments and keys.
+/// Number of steps charged for a command, not counting its arguments and keys.
 const COMMAND_STEPS: usize = 32;
-/// Steps for a line in the log: a script can write a thousand.
+/// Number of steps charged for a line of `redis.log`, so that a script can write about a thousand.
 const LOG_STEPS: usize = 5000;
-/// Bytes of such a line.
+/// Lines of `redis.log` are truncated to this many bytes.
 const LOG_LINE_MAX: usize = 1024;
 const WRONG_ARGUMENTS: &[u8] = b"ERR wrong number or type of arguments";
 

@@ -1,4 +1,4 @@
-//! The replies to the commands of a script that has called `redis.setresp(3)`, as values of Lua.
+//! Converts command replies to Lua values for a script that has called `redis.setresp(3)`.
 
 use mlua::{Lua, Result, Value};
 
@@ -8,7 +8,7 @@ use crate::lua::{
 };
 use base::proto::integer;
 
-/// Takes a reply off the bytes that a command has written. A type that Lua lacks is a table with one field.
+/// Parses and consumes one RESP3 reply at the front of `bytes`. A type that Lua lacks becomes a table with one field.
 pub(super) fn take(lua: &Lua, bytes: &mut &[u8]) -> Result<Value> {
     budget::charge(lua, VALUE_STEPS)?;
     let unreadable = || error_reply("ERR a script can't read this reply");

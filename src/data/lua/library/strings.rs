@@ -1,5 +1,5 @@
-//! The functions on strings whose work or garbage is out of proportion to their arguments in Lua's
-//! own library. These count their steps.
+//! Replacements for those string functions of Lua whose work or garbage can be out of proportion to their arguments.
+//! The replacements charge for their steps.
 
 use std::ops::Range;
 
@@ -55,7 +55,7 @@ fn concat(args: &Arguments<'_>) -> Result<Value> {
     native::string(lua, &out)
 }
 
-/// `find`, which returns positions, and `match`.
+/// Implements `string.find` if `positions` is true, and otherwise `string.match`.
 fn search(args: &Arguments<'_>, positions: bool) -> Result<MultiValue> {
     let (lua, text, pattern) = (args.lua, args.string(1)?.as_bytes(), args.string(2)?.as_bytes());
     let (from, size) = (args.integer_or(3, 1)?, text.len() as i64);
@@ -83,7 +83,7 @@ fn search(args: &Arguments<'_>, positions: bool) -> Result<MultiValue> {
     }
 }
 
-/// For `gmatch`: where to go on, and the captures.
+/// One step of `string.gmatch`. Returns the position at which to continue, followed by the captures.
 fn next_match(args: &Arguments<'_>) -> Result<MultiValue> {
     let (lua, text, pattern) = (args.lua, args.string(1)?.as_bytes(), args.string(2)?.as_bytes());
     let mut matcher = Matcher::new(lua, &text, &pattern, false);
@@ -95,7 +95,7 @@ fn captures(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>) -> Result<Mu
     (0..matcher.captures.len().max(1)).map(|index| capture(lua, matcher, found, index)).collect()
 }
 
-/// A pattern without captures has the whole match as its first.
+/// Returns capture `index`. For a pattern without captures, the first capture is the whole match.
 fn capture(lua: &Lua, matcher: &Matcher<'_>, found: &Range<usize>, index: usize) -> Result<Value> {
     match matcher.captures.get(index) {
         Some(Capture::Open(_)) => fail("unfinished capture"),

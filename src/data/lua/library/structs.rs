@@ -1,5 +1,5 @@
-//! `struct`: binary records. Without a sign in the format they are those of a little-endian 64-bit
-//! machine, whichever node runs the script.
+//! `struct`: packs and unpacks binary records. Unless the format says otherwise, the layout is that of a little-endian
+//! 64-bit machine, whichever node runs the script.
 
 use mlua::{MultiValue, Result, Value};
 
@@ -9,24 +9,24 @@ use crate::lua::{
     native::{self, Arguments, Library, fail},
 };
 
-/// Bytes of an integer.
+/// Maximum size of an integer field, in bytes.
 const INTEGER_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
-    /// Of a fixed size, or with size 0 of any.
+    /// A string of fixed size, or of any size if the format gives size 0.
     Bytes,
     Float,
     Padding,
     Signed,
-    /// Ends with a zero.
+    /// A zero-terminated string.
     Text,
     Unsigned,
 }
 
 struct Field {
     kind: Kind,
-    /// After alignment.
+    /// The field's offset, after alignment.
     start: usize,
     size: usize,
 }
@@ -49,7 +49,7 @@ impl<'a> Format<'a> {
         Self { args, rest, is_big_endian: false, alignment: 1 }
     }
 
-    /// The next field, if the one before it ends at `at`.
+    /// Returns the next field of the format, given that the previous one ends at offset `at`.
     fn next(&mut self, at: usize) -> Result<Option<Field>> {
         while let Some(&letter) = self.rest.split_off_first() {
             budget::charge(self.args.lua, 2)?;
@@ -74,7 +74,7 @@ impl<'a> Format<'a> {
             if size > INTEGER_MAX {
                 return fail(format!("integral size {size} is larger than limit of {INTEGER_MAX}"));
             }
-            // Redis' formula, which pads an integer of 3 bytes oddly. Stored records depend on it.
+            // This is Redis' formula, which pads a 3-byte integer oddly. Stored records depend on it.
             let mask = size.clamp(1, self.alignment) - 1;
             let start = at + ((mask + 1 - (at & mask)) & mask);
             return Ok(Some(Field { kind, start, size }));
@@ -106,7 +106,7 @@ impl<'a> Format<'a> {
         }
     }
 
-    /// Between little-endian and the order of the format.
+    /// Converts between little-endian and the byte order of the format.
     fn reorder(&self, bytes: &mut [u8]) {
         if self.is_big_endian {
             bytes.reverse();
@@ -139,7 +139,8 @@ fn pack(mut format: Format<'_>) -> Result<Value> {
     native::string(args.lua, &out)
 }
 
-/// Numbers that no integer of 64 bits holds get the bits that Redis gives them on x86-64.
+/// Converts a number to the bits of an integer. Numbers outside the 64-bit range get the bits that Redis gives them on
+/// x86-64.
 fn integer_bits(number: f64) -> u64 {
     match number {
         ..0.0 => number as i64 as u64,
