@@ -9,10 +9,11 @@ use super::{
 };
 use base::proto::{Args, reply::ReplyWriter};
 
-/// The version of Redis whose commands these are.
+/// The Redis version that the server reports, and whose commands it implements.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// Answers HELLO. `mode` and `role` are in the words of Redis.
+/// Writes the reply to HELLO. `mode` and `role` use Redis' terms. `says_redis` is whether the server names itself
+/// `redis` instead of `quorate`.
 pub fn hello(
     version: i64,
     id: i64,
@@ -81,7 +82,7 @@ pub(super) fn list(wanted: impl Fn(&Spec) -> bool, reply: &mut ReplyWriter<'_>) 
     wanted.iter().for_each(|spec| reply.bulk(spec.name.as_bytes()));
 }
 
-/// The keys of a request that is not carried out.
+/// Answers COMMAND GETKEYS, or GETKEYSANDFLAGS if `flags` is set: lists the keys of `request` without executing it.
 fn keys(request: Args<'_>, flags: bool, reply: &mut ReplyWriter<'_>) {
     let spec = match Spec::of(request) {
         Ok(spec) if spec.keys.is_empty() => {
@@ -115,7 +116,7 @@ fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     let categories = CATEGORIES.into_iter().filter(|name| spec.is_of(name.as_bytes()));
     let categories: Vec<String> = categories.map(|name| format!("@{name}")).collect();
     words(&categories, reply);
-    // Tips.
+    // The command tips, which are always empty.
     reply.set(0);
     reply.set(spec.keys.len());
     spec.keys.iter().for_each(|keys| key_specification(keys, reply));
@@ -128,7 +129,7 @@ fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     }
 }
 
-/// Where keys are, in Redis' form.
+/// Writes one key specification in the format of Redis' COMMAND INFO.
 fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
     let typed = |kind: &str, numbers: &[(&str, i64)], reply: &mut ReplyWriter<'_>| {
         reply.map(2);
@@ -158,7 +159,7 @@ fn key_specification(keys: &Keys, reply: &mut ReplyWriter<'_>) {
     if keys.step == 0 {
         typed("keynum", &[("keynumidx", 0), ("firstkey", 1), ("keystep", 1)], reply);
     } else {
-        // Behind STREAMS the keys are the first half, and their ids the second.
+        // After STREAMS, the first half of the arguments are keys and the second half are their IDs.
         let limit = if !keys.keyword.is_empty() && keys.last < 0 { 2 } else { 0 };
         let numbers = [("lastkey", keys.last), ("keystep", keys.step as i64), ("limit", limit)];
         typed("range", &numbers, reply);
@@ -215,7 +216,7 @@ struct Argument {
     flag: Option<&'static str>,
 }
 
-/// The arguments in a usage line: single words, and what is in brackets.
+/// Splits a usage line into arguments. Each is a single word or a group in brackets.
 fn arguments(usage: &'static str) -> Vec<Argument> {
     let mut arguments: Vec<Argument> = Vec::new();
     let mut rest = usage.split_once(' ').map_or("", |(_, parameters)| parameters);

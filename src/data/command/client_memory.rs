@@ -1,5 +1,5 @@
-//! The values of `maxmemory-clients` and `client-output-buffer-limit`: the limits on the buffers of all clients, and
-//! on those of one.
+//! The settings `maxmemory-clients`, which limits the buffers of all clients together, and
+//! `client-output-buffer-limit`, which limits the output buffer of each client.
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use base::{
     proto::integer,
 };
 
-/// A lower limit counts as this one, as in Redis, so that a client can still connect and raise it.
+/// Lower limits are rounded up to this size, as in Redis, so that a client can still connect and raise the limit.
 const LIMIT_MIN: usize = 128 * 1024;
 const NOT_A_SHARE: &str = "argument must be a memory or percent value";
 const WRONG_COUNT: &str = "Wrong number of arguments in buffer limit configuration.";
@@ -17,11 +17,11 @@ const WRONG_CLASS: &str = "Invalid client class specified in buffer limit config
 const WRONG_LIMIT: &str =
     "Error in hard, soft or soft_seconds setting in buffer limit configuration.";
 
-/// Zero stands for the node's default limit. In Redis it stands for no limit.
+/// The value of `maxmemory-clients`. Zero selects the node's default limit, whereas in Redis it means no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientMemory {
     Bytes(u64),
-    /// A share of `maxmemory`.
+    /// A percentage of `maxmemory`.
     Percent(u64),
 }
 
@@ -35,7 +35,7 @@ impl ClientMemory {
         }
     }
 
-    /// The limit in bytes, unless the default applies. `memory_max` is the value of `maxmemory`.
+    /// Returns the limit in bytes, or `None` if the default applies. `memory_max` is the value of `maxmemory`.
     pub(super) fn limit(self, memory_max: u64) -> Option<usize> {
         let bytes = match self {
             Self::Bytes(bytes) => bytes,
@@ -54,12 +54,13 @@ impl fmt::Display for ClientMemory {
     }
 }
 
-/// The value of `client-output-buffer-limit`, by Redis' classes of clients.
+/// The value of `client-output-buffer-limit`: one limit for each of Redis' client classes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OutputLimits {
     pub(super) normal: OutputLimit,
     pub(super) pubsub: OutputLimit,
-    /// Only shown again, because members are no clients.
+    /// The limit of the `replica` class. It is stored and reported but has no effect, because cluster members are not
+    /// clients.
     replica: OutputLimit,
 }
 

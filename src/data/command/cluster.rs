@@ -1,5 +1,5 @@
-//! CLUSTER and ASKING. What they mean depends on the port that a client has come to, so the table only finds them, and
-//! their arguments are parsed here.
+//! CLUSTER and ASKING. Their meaning depends on the port that the client connected to, so the command table only
+//! recognizes them, and their arguments are parsed here.
 
 use super::{
     error::CommandError::{self, Fixed},
@@ -17,7 +17,8 @@ const OFF: &str = "ERR This instance has cluster support disabled";
 const NO_SLOT: &str = "ERR Invalid slot";
 const NO_SLOT_OR_COUNT: &str = "ERR Invalid slot or number of keys";
 
-/// The subcommands with which Redis Cluster is run, and what takes their place.
+/// The unsupported subcommands that administer Redis Cluster. Each entry has space-separated names and the end of an
+/// error message that names the alternative.
 const ADMINISTRATIVE: [(&str, &str); 4] = [
     (
         "forget meet replicate reset",
@@ -37,11 +38,11 @@ const ADMINISTRATIVE: [(&str, &str); 4] = [
 /// A request on the cluster port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClusterAsk<'a> {
-    /// It has no effect: no slot is ever served by two shards.
+    /// ASKING, which has no effect because no slot is ever served by two shards.
     Asking,
     CountKeysInSlot(Slot),
     Failover,
-    /// At most so many.
+    /// GETKEYSINSLOT, with the slot and the maximum number of keys to return.
     GetKeysInSlot(Slot, usize),
     Help,
     Info,
@@ -57,7 +58,7 @@ pub enum ClusterAsk<'a> {
 }
 
 impl<'a> ClusterAsk<'a> {
-    /// `args` are those of [`Ask::Cluster`], and `slots` is how many the cluster has.
+    /// Parses the `args` of an [`Ask::Cluster`]. `slots` is the number of slots in the cluster.
     ///
     /// # Errors
     /// If a slot or a count is out of range, or an option is unknown.
@@ -87,12 +88,13 @@ impl<'a> ClusterAsk<'a> {
     }
 }
 
-/// The parser of the table.
+/// The parser that the command table uses for CLUSTER and ASKING. It passes the arguments on unparsed.
 pub(super) const fn ask<'a>(_: &'static Spec, args: Args<'a>) -> Parsed<'a> {
     Ok(Command::Ask(Ask::Cluster(args)))
 }
 
-/// The reply to [`Ask::Cluster`] on any other port. Clients probe with the common subcommands, and the rest is unknown.
+/// Returns the error for an [`Ask::Cluster`] that did not arrive on the cluster port. The common subcommands, which
+/// clients probe with, report that cluster support is disabled. The rest are reported as unknown.
 #[must_use]
 pub fn off(args: Args<'_>) -> CommandError<'_> {
     match Spec::of(args).map(|spec| spec.name) {
@@ -104,7 +106,8 @@ pub fn off(args: Args<'_>) -> CommandError<'_> {
     }
 }
 
-/// An error on the cluster port. Whoever tries to run the cluster with Redis' commands is told what to do instead.
+/// Adjusts an error for the cluster port: for an administrative subcommand of Redis Cluster, the message says what to
+/// do instead. Other errors are returned unchanged.
 #[must_use]
 pub fn explained(error: CommandError<'_>) -> CommandError<'_> {
     let CommandError::UnknownSubcommand { command: "CLUSTER", subcommand } = error else {

@@ -1,5 +1,5 @@
-//! Why a request is not a command. Clients match the text of errors, so where Redis has an error for
-//! the same thing, its exact words are used. People who type plain lines are also told what to do.
+//! The errors with which a request is rejected. Clients match on error text, so where Redis has an equivalent error,
+//! its exact wording is used. People who type plain lines also get advice on what to do.
 
 use std::fmt;
 
@@ -10,23 +10,23 @@ use base::{
     record::{Db, KEY_SIZE_MAX},
 };
 
-/// Bytes of a client's own words that an error repeats, as in Redis.
+/// Maximum number of bytes of the client's input that an error message quotes, as in Redis.
 const QUOTED_SIZE_MAX: usize = 128;
 
-/// Nothing was done.
+/// An error that rejects a request. The request has had no effect.
 #[derive(Clone, Copy, Debug)]
 pub enum CommandError<'a> {
     /// The wrong number of arguments.
     Arity {
-        /// As in the command table.
+        /// The command's name as it appears in the command table.
         name: &'static str,
         usage: &'static str,
     },
-    /// The result of the command would be larger than the changes of a request may be.
+    /// The changes of the request would exceed the size limit for one request.
     ChangesSize {
         limit: usize,
     },
-    /// SELECT of a database that does not exist. The text is the error.
+    /// SELECT of a database that does not exist. Holds the error message.
     Database(&'static str),
     /// An expiry that is out of range, or not above zero where it must be.
     ExpireTime {
@@ -36,7 +36,7 @@ pub enum CommandError<'a> {
     KeySize {
         size: usize,
     },
-    /// A longitude and a latitude, of which one is out of range.
+    /// A longitude and a latitude, at least one of which is out of range.
     OffTheMap(f64, f64),
     /// The reply would be larger than the setting `max-reply-size` allows.
     ReplySize {
@@ -44,7 +44,7 @@ pub enum CommandError<'a> {
     },
     /// An unknown option of SET, or options that exclude each other.
     SetSyntax,
-    /// Too many arguments for a subcommand. Redis finds that out when it carries the request out.
+    /// Too many arguments for a subcommand. Redis detects this only when it executes the request.
     SubcommandForm {
         /// The command in capital letters.
         command: &'static str,
@@ -64,9 +64,9 @@ pub enum CommandError<'a> {
         size: usize,
         limit: usize,
     },
-    /// An error that repeats a word of the request between two texts.
+    /// An error message made of a prefix, an argument of the request and a suffix.
     Word(&'static str, &'a [u8], &'static str),
-    /// The same for two words between three texts.
+    /// An error message that quotes two arguments of the request between three fixed texts.
     Words(&'static [&'static str; 3], &'a [u8], &'a [u8]),
 }
 
@@ -80,7 +80,7 @@ impl<'a> CommandError<'a> {
         matches!(self, Self::Fixed(STRINGS_ONLY))
     }
 
-    /// Writes it as a reply, with advice in plain style.
+    /// Writes the error as a reply. In the plain-text style, advice is added.
     #[cold]
     pub fn write(self, reply: &mut ReplyWriter<'_>) {
         match reply.style() {
@@ -89,7 +89,7 @@ impl<'a> CommandError<'a> {
         }
     }
 
-    /// The error with advice.
+    /// Returns a wrapper that displays the error with advice.
     #[must_use]
     pub const fn for_people(self) -> ForPeople<'a> {
         ForPeople(self)
@@ -100,7 +100,7 @@ impl fmt::Display for CommandError<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Arity { name, .. } => {
-                // A wrong EXEC also ends the transaction.
+                // An EXEC with the wrong number of arguments also discards the transaction.
                 let exec = "EXECABORT Transaction discarded because of:";
                 let code = if name == "exec" { exec } else { "ERR" };
                 write!(f, "{code} wrong number of arguments for '{name}' command")
@@ -147,7 +147,8 @@ impl fmt::Display for CommandError<'_> {
 
 impl std::error::Error for CommandError<'_> {}
 
-/// A [`CommandError`] with advice. It begins with the same words, but for an unknown command.
+/// A [`CommandError`] with advice. The message starts with the text of the ordinary error, except for an unknown
+/// command.
 #[derive(Clone, Copy, Debug)]
 pub struct ForPeople<'a>(CommandError<'a>);
 
@@ -179,7 +180,7 @@ impl fmt::Display for ForPeople<'_> {
     }
 }
 
-/// Repeats the request as far as Redis does.
+/// Writes the error for an unknown command, quoting as much of the request as Redis does.
 fn write_unknown(f: &mut fmt::Formatter<'_>, args: Args<'_>) -> fmt::Result {
     let name = quoted(args.get(0).unwrap_or_default());
     write!(f, "ERR unknown command '{name}', with args beginning with: ")?;

@@ -7,23 +7,23 @@ use base::record::Db;
 /// Redis' `maxmemory-policy`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Policy {
-    /// None if nothing is evicted.
+    /// How keys are chosen for eviction, or `None` if nothing is evicted.
     pub order: Option<Order>,
-    /// Only keys with an expiry are evicted.
+    /// Whether only keys with an expiry are evicted.
     pub volatile: bool,
 }
 
-/// Which keys go first.
+/// Which keys are evicted first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Order {
     Lru,
     Lfu,
     Random,
-    /// Those that would expire first.
+    /// The keys that would expire soonest.
     Ttl,
 }
 
-/// In the order of Redis' error.
+/// The policies by name, in the order in which Redis' error message lists them.
 const POLICIES: [(&str, Policy); 8] = [
     ("volatile-lru", Policy { order: Some(Order::Lru), volatile: true }),
     ("volatile-lfu", Policy { order: Some(Order::Lfu), volatile: true }),
@@ -63,7 +63,7 @@ impl fmt::Display for Policy {
 pub struct Caches([bool; Db::COUNT]);
 
 impl Caches {
-    /// Locks and counters in database 0 must not vanish unless the operator says so.
+    /// Databases 1 and 2. Locks and counters in database 0 must not be evicted unless the operator allows it.
     pub const DEFAULT: Self = Self([false, true, true]);
 
     pub fn has(self, db: Db) -> bool {

@@ -61,7 +61,7 @@ const SAMPLES: [(&str, &[u8], &[u8]); 12] = [
     ("true", b":1\r\n", b"#t\r\n"),
     ("false", b":0\r\n", b"#f\r\n"),
 ];
-/// A push message is not a reply, so a reply follows it.
+/// The reply to DEBUG PROTOCOL PUSH. A push message does not count as a reply, so a real reply follows it.
 const PUSH: &[u8] = b">2\r\n$16\r\nserver-cpu-usage\r\n:42\r\n\
     $40\r\nSome real reply following the push reply\r\n";
 const NO_SAMPLE: &str = "ERR Wrong protocol type name. Please use one of the following: \

@@ -1,7 +1,7 @@
-//! The options of FAILOVER and CLUSTER FAILOVER, which move the leadership to another member.
+//! The options of FAILOVER and CLUSTER FAILOVER, which transfer leadership to another member.
 //!
-//! FORCE and TAKEOVER make Redis promote a replica that may lack writes. Here they are checked and have no effect: a
-//! member leads only with the whole log and the votes of a majority.
+//! FORCE and TAKEOVER make Redis promote a replica that may lack writes. Here they are validated but have no effect: a
+//! member becomes leader only with a complete log and the votes of a majority.
 
 use super::{
     error::CommandError::{self, Fixed},
@@ -59,7 +59,7 @@ impl<'a> Failover<'a> {
     }
 }
 
-/// Checks the words after CLUSTER FAILOVER.
+/// Validates the arguments after CLUSTER FAILOVER.
 pub(super) fn check_cluster_options(options: Args<'_>) -> Result<(), CommandError<'static>> {
     let is_known =
         |it: &[u8]| it.eq_ignore_ascii_case(b"force") || it.eq_ignore_ascii_case(b"takeover");

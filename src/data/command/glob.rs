@@ -11,13 +11,14 @@ pub fn matches(pattern: &[u8], text: &[u8]) -> bool {
     matches_while(pattern, text, |_| true) == Some(true)
 }
 
-/// The same in at most so many steps, which it counts down. None if they are not enough.
+/// Like `matches`, but takes at most `steps` steps and subtracts those that it uses. Returns `None` if they run out.
 #[inline]
 pub fn matches_within(pattern: &[u8], text: &[u8], steps: &mut usize) -> Option<bool> {
     matches_while(pattern, text, |cost| steps.checked_sub(cost).map(|left| *steps = left).is_some())
 }
 
-/// Asks `allows` before each step, with the cost of that step. Returns None if it refuses.
+/// Matches `text` against `pattern`, calling `allows` before each step with the cost of that step. Returns `None` as
+/// soon as `allows` returns false.
 #[inline(always)]
 pub(super) fn matches_while(
     pattern: &[u8],
@@ -27,7 +28,7 @@ pub(super) fn matches_while(
     let (mut pattern, mut text) = (pattern, text);
     // The pattern after the last star, and the text that the star does not cover yet.
     let mut star: Option<(&[u8], &[u8])> = None;
-    // A star tries the same set on many bytes, so the last set is kept.
+    // Backtracking to a star tries the same set on many bytes, so the last parsed set is cached.
     let mut last_set: Option<Set<'_>> = None;
     loop {
         let is_new_set =
@@ -55,7 +56,8 @@ pub(super) fn matches_while(
     }
 }
 
-/// Matches one byte, and returns the rest of the pattern. If the pattern begins with a set, that is `set`.
+/// Matches `byte` against the first element of `pattern`, and returns the rest of the pattern on success. If the
+/// pattern starts with a set, `set` must be its parsed form.
 #[inline]
 fn one<'a>(pattern: &'a [u8], set: Option<&Set<'a>>, byte: u8) -> Option<&'a [u8]> {
     match pattern {
@@ -69,7 +71,7 @@ fn one<'a>(pattern: &'a [u8], set: Option<&Set<'a>>, byte: u8) -> Option<&'a [u8
 /// A set in brackets.
 #[derive(Clone, Copy)]
 struct Set<'a> {
-    /// The length of the pattern from the opening bracket on.
+    /// The length of the pattern from the opening bracket to its end, which identifies the set's position.
     at: usize,
     /// One bit for each byte that matches.
     members: [u64; 4],
@@ -78,7 +80,7 @@ struct Set<'a> {
 }
 
 impl<'a> Set<'a> {
-    /// Reads the set at the start of a pattern. Without a closing bracket it ends with the pattern.
+    /// Parses the set at the start of `pattern`. Without a closing bracket, the set extends to the end of the pattern.
     fn parse(pattern: &'a [u8]) -> Self {
         let is_negated = pattern.get(1) == Some(&b'^');
         let (mut rest, mut members) = (&pattern[1 + usize::from(is_negated)..], [0; 4]);

@@ -1,14 +1,15 @@
-//! HELP: the command table for people.
+//! HELP: the command table as human-readable text.
 
 use super::{
     spec::{Group, Spec},
     table::{TABLE, lookup},
 };
 
-/// Columns for the usage, in front of the summary.
+/// Width of the usage column, which precedes the summary.
 const USAGE_WIDTH: usize = 42;
 
-/// The text about one command or one type, or the overview. `None` if there is no such topic.
+/// Returns the help for one command or one group, or the overview if there is no `topic`. Returns `None` for an unknown
+/// topic.
 #[must_use]
 pub fn text(topic: Option<&[u8]>) -> Option<String> {
     let lines = |group| TABLE.iter().filter(move |spec| spec.group == group).map(line);
@@ -16,7 +17,7 @@ pub fn text(topic: Option<&[u8]>) -> Option<String> {
         let is = |name: &str| {
             topic.strip_prefix(b"@").unwrap_or(topic).eq_ignore_ascii_case(name.as_bytes())
         };
-        // TYPE has its own names for two of them.
+        // Two groups can also be selected by the names that TYPE returns.
         let is_topic = |(group, name, _): &(_, &str, _)| {
             is(name)
                 || (*group == Group::SortedSet && is("zset"))
@@ -47,7 +48,7 @@ fn line(spec: &Spec) -> String {
     format!("{:USAGE_WIDTH$} {}\n", spec.usage, spec.summary)
 }
 
-/// The reply to CONFIG HELP and the like, which has Redis' form.
+/// Returns the lines of the reply to CONFIG HELP and similar subcommands, in Redis' format.
 pub(super) fn subcommands(command: &str) -> Vec<String> {
     let title = format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     let mut lines = vec![title];

@@ -6,8 +6,8 @@
 
 use base::proto::reply::ReplyWriter;
 
-/// Cells of the table: Redis' limit with its default settings. Here they use 16 MiB, and take some ten milliseconds,
-/// during which all other clients wait.
+/// Maximum number of cells in the table, which is Redis' limit with its default settings. Here that many cells use 16
+/// MiB and take some ten milliseconds, during which all other clients wait.
 pub const CELLS_MAX: usize = 128 * 1024 * 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -21,11 +21,11 @@ pub enum LcsAsk {
         /// WITHMATCHLEN.
         with_length: bool,
     },
-    /// The subsequence.
+    /// No option: the subsequence itself.
     Text,
 }
 
-/// A run that both values have: its first and last position in each.
+/// A contiguous match that both values contain, with its first and last position in each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Piece {
     first: (usize, usize),
@@ -67,11 +67,12 @@ pub fn write(ask: LcsAsk, first: &[u8], second: &[u8], reply: &mut ReplyWriter<'
     }
 }
 
-/// One bit for each pair of prefixes: whether the length is greater than in the column to the left.
+/// The table of LCS lengths, with one bit for each pair of prefixes that tells whether the length is greater than in
+/// the column to the left.
 struct Table {
-    /// All rows, if they are needed. A bit is 0 where the length is greater.
+    /// The bits of all rows, or empty if only the length is needed. A bit is 0 where the length increases.
     rows: Vec<u64>,
-    /// Words in a row, and rows in a word if several fit.
+    /// Number of 64-bit words per row. `shared` is the number of rows packed into one word if several fit.
     words: usize,
     shared: usize,
     /// The number of columns.
@@ -80,8 +81,9 @@ struct Table {
 }
 
 impl Table {
-    /// Computes 64 columns at once. The carry of an addition moves a step to the first column where the bytes are equal
-    /// (Hyyrö, "Bit-parallel LCS-length computation revisited").
+    /// Builds the table, or returns `None` if it would be too large. Computes 64 columns at once: the carry of an
+    /// addition moves an increase in length to the first column where the bytes are equal (Hyyrö, "Bit-parallel
+    /// LCS-length computation revisited").
     fn of(first: &[u8], second: &[u8], all_rows: bool) -> Option<Self> {
         let size = (first.len() + 1).checked_mul(second.len() + 1);
         size.filter(|size| *size <= CELLS_MAX)?;
@@ -112,7 +114,8 @@ impl Table {
         Some(Self { rows, words, shared, width, length })
     }
 
-    /// Whether the length for these prefixes is greater than with one byte less of the second value.
+    /// Whether the LCS of the prefixes with the lengths `first` and `second` is longer than it would be with one byte
+    /// less of the second value.
     fn steps(&self, first: usize, second: usize) -> bool {
         let (row, column) = (first - 1, second - 1);
         let (word, bit) = if self.words == 1 {
@@ -123,7 +126,7 @@ impl Table {
         self.rows.get(word).is_some_and(|columns| columns >> bit & 1 == 0)
     }
 
-    /// Walks back from the ends. Returns the subsequence, and its pieces from last to first.
+    /// Backtracks from the ends of both values. Returns the subsequence, and its contiguous matches from last to first.
     fn walk(&self, first: &[u8], second: &[u8]) -> (Vec<u8>, Vec<Piece>) {
         let (mut a, mut b) = (first.len(), second.len());
         let (mut text, mut pieces) = (Vec::new(), Vec::<Piece>::new());
@@ -154,7 +157,8 @@ impl Table {
     }
 }
 
-/// For each byte in the first value, its positions in the second as bits.
+/// Returns a bitmap for each byte that occurs in `first`, with the positions of that byte in `second`. The result is
+/// indexed by byte.
 fn places(first: &[u8], second: &[u8], words: usize) -> Vec<Vec<u64>> {
     let mut places = vec![Vec::new(); 256];
     for byte in first {
@@ -210,7 +214,7 @@ mod tests {
         assert!(refused.contains("the values have 1023 and 131072 bytes"), "{refused}");
     }
 
-    /// The same with a plain table.
+    /// Reference implementation that computes the LCS with an ordinary table of lengths.
     fn slow(first: &[u8], second: &[u8]) -> Vec<u8> {
         let mut table = vec![vec![0; second.len() + 1]; first.len() + 1];
         for (i, a) in first.iter().enumerate() {

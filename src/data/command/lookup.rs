@@ -2,14 +2,14 @@
 
 use super::spec::Spec;
 
-/// Most are empty, so that the first one tried is nearly always right.
+/// Number of buckets in the hash table. Most are empty, so the first probe nearly always hits.
 const PLACES: usize = 2048;
 const NONE: u16 = u16::MAX;
 
 pub(super) struct Index<const N: usize> {
-    /// Positions in the table of commands.
+    /// The buckets. Each holds a position in the command table, or `NONE`.
     places: [u16; PLACES],
-    /// The names of that table as numbers.
+    /// The name of each command in the command table, encoded by `packed`.
     names: [u64; N],
 }
 
@@ -30,8 +30,8 @@ impl<const N: usize> Index<N> {
         Self { places, names }
     }
 
-    /// The position of the only command that can have this name, in any case. It has if the name is shorter than 8
-    /// bytes.
+    /// Returns the position of the only command that can have this name, ignoring case. The match is certain for a name
+    /// shorter than 8 bytes. The caller must compare longer names.
     #[inline]
     pub(super) const fn find(&self, name: &[u8]) -> Option<usize> {
         let number = packed(name);
@@ -48,8 +48,8 @@ impl<const N: usize> Index<N> {
     }
 }
 
-/// A byte of 1 and then the name in lower case. Of a name of 8 bytes or more it is a hash, whose highest byte is not 0
-/// or 1.
+/// Encodes a name as a number: a byte of 1 followed by the name in lower case. For a name of 8 bytes or more, the
+/// result is a hash whose highest byte is neither 0 nor 1.
 #[inline]
 const fn packed(name: &[u8]) -> u64 {
     let (mut packed, mut rest) = (1_u64, name);
@@ -59,7 +59,7 @@ const fn packed(name: &[u8]) -> u64 {
     if name.len() < 8 { packed } else { packed | 1 << 63 }
 }
 
-/// Where the search for a name begins.
+/// Returns the first bucket to probe for an encoded name.
 const fn place(name: u64) -> usize {
     (name.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - PLACES.ilog2())) as usize
 }

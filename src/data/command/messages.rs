@@ -1,7 +1,7 @@
-//! The commands of publish and subscribe.
+//! The Pub/Sub commands.
 //!
-//! Those that publish or count go through the log, whichever database is selected. The client's node takes those that
-//! subscribe.
+//! Commands that publish or count subscribers go through the Raft log, whichever database is selected. Commands that
+//! subscribe are handled by the node that the client is connected to.
 
 use super::{
     error::CommandError::{self, Fixed},
@@ -73,7 +73,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
 };
 
 impl Spec {
-    /// The channels or patterns that a user needs the permission for.
+    /// Returns the channels or patterns in `request` for which the user needs ACL permission.
     #[must_use]
     pub fn topics_of<'a>(&self, request: Args<'a>) -> (Topic, Args<'a>) {
         let names = request.from(1);
@@ -87,7 +87,8 @@ impl Spec {
     }
 }
 
-/// Only a transaction in database 1 or 2 asks for it in another way.
+/// The parser of the commands that go through the Raft log. Only a transaction in database 1 or 2 calls it, so it
+/// always fails.
 const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Err(Fixed(
         "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI",

@@ -1,9 +1,9 @@
 //! Commands: from the arguments of a request ([`base::proto::Args`]) to a [`Command`].
 //!
-//! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and
-//! parsing allocates nothing on the common paths. In the strong databases a command is carried out by its
-//! function in `run`. In databases 1 and 2 it becomes operations ([`op`]), which are the node's business. `node::conn`
-//! answers what concerns a connection alone.
+//! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and parsing allocates
+//! nothing on the common paths. In the strong databases a command is executed by its function in `run`. In databases 1
+//! and 2 it is translated into operations ([`op`]), which the node executes. `node::conn` answers the commands that
+//! concern only the connection.
 
 pub mod about;
 pub mod client_memory;

@@ -1,8 +1,8 @@
 //! CONFIG: parameters by their Redis names.
 //!
-//! There are four kinds: those that can be set while a node runs ([`Settings`]); those that Redis could
-//! set and a node can't, which accept only the current value; those that Redis can't set either; and
-//! those without effect ([`tuning`]). Any other name is unknown.
+//! There are four kinds: those that can be set at runtime ([`Settings`]); those that are settable in Redis but not
+//! here, which accept only their current value; those that are immutable in Redis too; and those without effect
+//! ([`tuning`]). Any other name is unknown.
 
 use std::{fmt, net::SocketAddr};
 
@@ -20,55 +20,56 @@ use base::{
     time::Millis,
 };
 
-/// Why a value of `maxmemory` is refused.
+/// The error for an invalid value of `maxmemory`.
 pub const NOT_A_SIZE: &str =
     "argument must be a memory value: a whole number with a unit, like 2gb, or 1536mb for 1.5gb";
-/// The most slow requests that are kept. Each takes up to 600 bytes.
+/// Maximum number of entries in the slow log. Each takes up to 600 bytes.
 pub const SLOW_LOG_MAX: usize = 10_000;
-/// The lowest limit on the size of a value, a request or a reply, as in Redis.
+/// The lowest value allowed for the size limits of a value, a request and a reply, as in Redis.
 const SIZE_LIMIT_MIN: i64 = 1024 * 1024;
-/// What a request may write however low client-query-buffer-limit is. A short request can have a large result.
+/// Number of bytes that a request may always write, however low `client-query-buffer-limit` is. A short request can
+/// have a large result.
 const CHANGES_SIZE_MIN: usize = 64 * 1024 * 1024;
 /// The longest `script-timeout` in milliseconds: a day.
 const SCRIPT_TIMEOUT_MAX: i64 = 24 * 3_600_000;
 const IMMUTABLE: &str = "can't set immutable config";
 
-/// What CONFIG GET shows in place of a password. Set again, it changes nothing.
+/// The placeholder that CONFIG GET shows for a password. Setting the password to this text changes nothing.
 const HIDDEN: &str = "(hidden)";
 
-/// Redis' names.
+/// The log levels, by their Redis names.
 const LOG_LEVELS: [&str; 5] = ["debug", "verbose", "notice", "warning", "nothing"];
 
-/// What can be set while a node runs.
+/// The settings that can be changed while a node runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
-    /// In microseconds; nothing is logged if it is negative.
+    /// `slowlog-log-slower-than`, in microseconds. A negative value disables the slow log.
     pub slower_than_us: i64,
     pub slow_log_len: usize,
-    /// latency-monitor-threshold; zero turns it off.
+    /// `latency-monitor-threshold`. Zero disables the latency monitor.
     pub latency_threshold: Millis,
     pub clients_max: usize,
-    /// The highest maxclients: the node has memory for as many as it was started with.
+    /// The highest value allowed for `maxclients`. The node has memory for only as many clients as it was started with.
     pub clients_ceiling: usize,
     pub acl_log_len: usize,
-    /// Bytes of data; zero is no limit.
+    /// `maxmemory`: the limit on the size of the data in bytes. Zero means no limit.
     pub memory_max: u64,
     pub policy: Policy,
     pub caches: Caches,
-    /// The keyspace events of the whole cluster. The node keeps them in a record.
+    /// `notify-keyspace-events`, which applies to the whole cluster. The node stores it in a record.
     pub events: Events,
-    /// The most keys that CLIENT TRACKING remembers; zero leaves only the limit on their memory.
+    /// Maximum number of keys that CLIENT TRACKING remembers. With zero, only the limit on their memory applies.
     pub tracked_max: usize,
     pub requests: RequestLimits,
-    /// Bytes of a request or a transaction: client-query-buffer-limit.
+    /// `client-query-buffer-limit`: the maximum size of a request or a transaction in bytes.
     pub request_size_max: usize,
     pub client_memory: ClientMemory,
     pub output_limits: OutputLimits,
-    /// HELLO names the server `redis`.
+    /// Whether HELLO reports the server's name as `redis`.
     pub says_redis: bool,
-    /// By Redis' name. The driver applies it.
+    /// The log level, by its Redis name. The driver applies it.
     pub log_level: &'static str,
-    /// Whether the driver has a file for CONFIG REWRITE.
+    /// Whether the driver has a configuration file for CONFIG REWRITE.
     pub has_file: bool,
     /// Whether the default user needs a password.
     pub has_password: bool,
@@ -107,11 +108,12 @@ impl Settings {
         }
     }
 
-    /// The limits of connections, from those that the node was started with.
+    /// Returns the connection limits that result from applying these settings to `initial`, the limits that the node
+    /// was started with.
     #[must_use]
     pub fn applied_to(&self, initial: &Limits) -> Limits {
         let RequestLimits { value_size_max, reply_size_max, .. } = self.requests;
-        // The default must admit the largest reply.
+        // The default limit on all buffers must leave room for the largest reply.
         let usual = initial.buffers_total + reply_size_max.saturating_sub(initial.reply_size_max);
         Limits {
             bulk_size_max: value_size_max,
@@ -124,13 +126,15 @@ impl Settings {
         }
     }
 
-    /// The value of a parameter that can be set, by its name.
+    /// Returns the value of the settable parameter `name`.
     pub fn named(&self, name: &str) -> Option<String> {
         Some(self.value(Parameter::named(name)?, SocketAddr::from(([0; 4], 0))))
     }
 
+    /// Sets the parameter `name` to `value`.
+    ///
     /// # Errors
-    /// If CONFIG SET would not take the value.
+    /// If CONFIG SET would reject the value.
     pub fn set_named(&mut self, name: &str, value: &str) -> Result<(), Reason> {
         self.set(Parameter::named(name).ok_or(IMMUTABLE)?, value.as_bytes())
     }
@@ -150,7 +154,7 @@ impl Settings {
             Parameter::ReplySize => {
                 self.requests.reply_size_max = size(RequestLimits::REPLY_SIZE_CEILING)?;
             }
-            // Configurations for Redis have higher values, and earlier releases accept them.
+            // Larger values are clamped, because Redis configurations contain them and earlier releases accept them.
             Parameter::RequestSize => {
                 self.request_size_max = size(i64::MAX as usize)?.min(Limits::REQUEST_SIZE_CEILING);
                 self.requests.changes_size_max = (2 * self.request_size_max).max(CHANGES_SIZE_MIN);
@@ -170,7 +174,7 @@ impl Settings {
                 self.slow_log_len = number(0, SLOW_LOG_MAX as i64)? as usize;
             }
             Parameter::MaxMemory => {
-                // Redis' words, unless the value is nearly right.
+                // Use Redis' message, unless the value has a decimal separator and so is nearly right.
                 let is_decimal = value.iter().any(|byte| matches!(byte, b'.' | b','));
                 let why = if is_decimal { NOT_A_SIZE } else { tuning::NO_MEMORY_VALUE };
                 self.memory_max = tuning::bytes(value).ok_or(why)? as u64;
@@ -245,7 +249,7 @@ pub struct Parameters<'a> {
 impl Parameters<'_> {
     /// Answers CONFIG GET.
     pub fn show(&self, patterns: Args<'_>, reply: &mut ReplyWriter<'_>) {
-        // A full name is returned as the client wrote it.
+        // An exact name, unlike a pattern's match, is returned as the client wrote it.
         let wanted = |name: &'static str| {
             let is_name = |pattern: &&[u8]| pattern.eq_ignore_ascii_case(name.as_bytes());
             let matches =
@@ -265,11 +269,11 @@ impl Parameters<'_> {
         }
     }
 
-    /// CONFIG SET: sets all or nothing. As in Redis, all names are checked before any value. Returns
-    /// the new password of the default user, if there is one to set; the caller does that.
+    /// Executes CONFIG SET, which sets all parameters or none. As in Redis, all names are checked before any value.
+    /// Returns the new password of the default user if the request has one. The caller must set it.
     ///
     /// # Errors
-    /// If a name or a value is wrong.
+    /// If a name or a value is invalid.
     pub fn set<'a>(&mut self, pairs: Args<'a>) -> Result<Option<&'a [u8]>, Wrong<'a>> {
         let mut known: Vec<(&str, &[u8], &[u8], Entry)> = Vec::new();
         for (name, value) in pairs.pairs() {
@@ -322,10 +326,10 @@ enum Parameter {
     LogLevel,
     MaxClients,
     MaxMemory,
-    /// Redis can't change it at runtime either.
+    /// A parameter with this fixed value that is immutable in Redis too.
     Never(&'static str),
     OutputLimits,
-    /// Of the default user.
+    /// `requirepass`: the password of the default user.
     Password,
     Policy,
     Port,
@@ -333,7 +337,7 @@ enum Parameter {
     RequestSize,
     SaysRedis,
     ScriptTimeout,
-    /// Redis could change it at runtime, a node can't.
+    /// A parameter with this fixed value that Redis can change at runtime, but a node cannot.
     Set(&'static str),
     SlowLogLogSlowerThan,
     SlowLogMaxLen,
@@ -394,7 +398,7 @@ fn all() -> impl Iterator<Item = (&'static str, Entry)> {
     own.chain(tuning::knobs().map(|(name, knob)| (name, Entry::Knob(knob))))
 }
 
-/// The names of all parameters, and what CONFIG SET accepts for each.
+/// Returns the name of each parameter, with a description of what CONFIG SET accepts for it.
 pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
     all().map(|(name, entry)| {
         let settable = match entry {
@@ -429,12 +433,12 @@ pub fn parameters() -> impl Iterator<Item = (&'static str, &'static str)> {
     })
 }
 
-/// Why CONFIG SET has set nothing.
+/// The error of CONFIG SET. No parameter has been changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wrong<'a> {
     Unknown(&'a [u8]),
     Value {
-        /// As the client wrote it.
+        /// The parameter's name as the client wrote it.
         name: &'a [u8],
         why: Reason,
     },

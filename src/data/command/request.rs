@@ -1,4 +1,4 @@
-//! What a request asks for, with its arguments named and checked.
+//! The types of parsed requests, with named and validated arguments.
 
 use super::{lcs::LcsAsk, op::Op};
 use crate::messages::Topic;
@@ -11,7 +11,7 @@ use base::{
 /// A parsed request. All keys and values are within their size limits.
 #[derive(Clone, Copy, Debug)]
 pub enum Command<'a> {
-    /// About the node as a whole.
+    /// A request about the node as a whole.
     Ask(Ask<'a>),
     Auth {
         /// `None` if only a password was given.
@@ -22,7 +22,7 @@ pub enum Command<'a> {
     /// COMMAND.
     Command {
         ask: CommandAsk,
-        /// About these commands; about all if it is empty.
+        /// The commands to describe, or all commands if empty.
         names: Args<'a>,
     },
     DbSize,
@@ -45,7 +45,7 @@ pub enum Command<'a> {
     FlushAll,
     FlushDb,
     Hello {
-        /// 2 or 3; `None` keeps the version.
+        /// The RESP version, 2 or 3. `None` keeps the current one.
         version: Option<u8>,
         /// AUTH: a user and a password.
         login: Option<(&'a [u8], &'a [u8])>,
@@ -53,11 +53,11 @@ pub enum Command<'a> {
         name: Option<&'a [u8]>,
     },
     Help {
-        /// Explain this command; all if it is `None`.
+        /// The command to explain. `None` shows all commands.
         topic: Option<&'a [u8]>,
     },
     Info {
-        /// The default sections if it is empty.
+        /// The sections to show, or the default sections if empty.
         sections: Args<'a>,
     },
     Keys {
@@ -66,7 +66,7 @@ pub enum Command<'a> {
     },
     LastSave,
     Lcs {
-        /// Two.
+        /// Exactly two keys.
         keys: Args<'a>,
         ask: LcsAsk,
     },
@@ -74,11 +74,11 @@ pub enum Command<'a> {
         keys: Args<'a>,
     },
     MSet {
-        /// Keys and values in turn.
+        /// Alternating keys and values.
         pairs: Args<'a>,
     },
     Multi,
-    /// It reads before it writes, so databases 1 and 2 refuse it.
+    /// A command that reads before it writes, which databases 1 and 2 reject.
     NeedsStrong {
         /// The command in capital letters.
         name: &'static str,
@@ -90,7 +90,7 @@ pub enum Command<'a> {
     Ping {
         message: Option<&'a [u8]>,
     },
-    /// PROTO: fixes the protocol of the connection.
+    /// PROTO: sets the protocol of the connection instead of detecting it.
     Proto {
         dialect: Dialect,
     },
@@ -98,11 +98,11 @@ pub enum Command<'a> {
     RandomKey,
     /// READONLY, READWRITE.
     ReadOnly {
-        /// Whether this node's copy may answer the connection's reads.
+        /// Whether the connection's reads may be served from this node's local replica.
         on: bool,
     },
     Records {
-        /// The slot, and two numbers for the position in it.
+        /// The cursor: a slot, and two numbers for the position in that slot.
         at: [u64; 3],
     },
     Replicas {
@@ -111,16 +111,16 @@ pub enum Command<'a> {
     Reset,
     /// SAVE, BGSAVE.
     Save {
-        /// The reply does not wait for the checkpoint.
+        /// Whether the reply is sent without waiting for the checkpoint.
         background: bool,
     },
     Scan {
-        /// 0, or what the last reply said.
+        /// 0, or the cursor from the previous reply.
         cursor: u64,
         pattern: Option<&'a [u8]>,
-        /// About how many records to look at.
+        /// Approximate number of records to examine.
         count: u64,
-        /// Whether keys of a type are wanted that does not exist here.
+        /// Whether TYPE names a type other than string, so that no key in database 1 or 2 can match.
         nothing: bool,
     },
     Script(ScriptAsk<'a>),
@@ -128,7 +128,7 @@ pub enum Command<'a> {
         db: Db,
     },
     Snapshot {
-        /// The first and the last one.
+        /// The first and the last slot to include, or `None` for all.
         slots: Option<[u16; 2]>,
     },
     Status,
@@ -140,14 +140,14 @@ pub enum Command<'a> {
         keys: Args<'a>,
     },
     Wait {
-        /// How many other nodes must have what this connection has written.
+        /// Number of other nodes that must have this connection's writes.
         replicas: u64,
         /// `None` waits forever.
         timeout: Option<Millis>,
     },
 }
 
-/// CLIENT, as far as it concerns the connection alone.
+/// The subcommands of CLIENT that concern only the connection itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ClientAsk<'a> {
     /// CACHING YES or NO.
@@ -170,23 +170,23 @@ pub enum ClientAsk<'a> {
     WhoAmI,
 }
 
-/// ACL, as far as it concerns the users of the cluster.
+/// The subcommands of ACL that concern the users of the cluster.
 #[derive(Clone, Copy, Debug)]
 pub enum AclAsk<'a> {
     DelUser(Args<'a>),
-    /// Whether a user may make a request.
+    /// ACL DRYRUN: checks whether a user may make a request.
     DryRun {
         user: &'a [u8],
         request: Args<'a>,
     },
-    /// Makes a password of so many hexadecimal digits.
+    /// ACL GENPASS: generates a password with this many hexadecimal digits.
     GenPass(usize),
     GetUser(&'a [u8]),
     List,
-    /// The latest entries, at most so many.
+    /// ACL LOG: shows at most this many of the latest entries.
     Log(usize),
     LogReset,
-    /// LOAD and SAVE: users are always stored.
+    /// ACL LOAD and ACL SAVE, which have nothing to do because users are always stored.
     Stored,
     SetUser {
         user: &'a [u8],
@@ -206,7 +206,7 @@ pub struct Eval<'a> {
 }
 
 impl<'a> Eval<'a> {
-    /// KEYS and ARGV.
+    /// Returns KEYS and ARGV.
     #[must_use]
     pub fn operands(&self) -> (Args<'a>, Args<'a>) {
         (self.operands.first(self.key_count), self.operands.from(self.key_count))
@@ -216,7 +216,7 @@ impl<'a> Eval<'a> {
 /// The script of EVAL or EVALSHA.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Script<'a> {
-    /// In hexadecimal digits.
+    /// The script's SHA-1 in hexadecimal.
     Hash(&'a [u8]),
     Text(&'a [u8]),
 }
@@ -224,7 +224,7 @@ pub enum Script<'a> {
 #[derive(Clone, Copy, Debug)]
 pub enum ScriptAsk<'a> {
     Exists {
-        /// In hexadecimal digits.
+        /// The SHA-1 of each script, in hexadecimal.
         hashes: Args<'a>,
     },
     Flush,
@@ -246,7 +246,7 @@ pub enum CommandAsk {
     ListOfModule,
 }
 
-/// What is always the same, or follows from the command table.
+/// A reply that is constant, or that follows from the command table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fact<'a> {
     AclCat(Option<&'a [u8]>),
@@ -261,18 +261,18 @@ pub enum Fact<'a> {
     Role,
     /// DEBUG PROTOCOL.
     Sample(&'a [u8]),
-    /// HELP as the subcommand of this command.
+    /// The HELP subcommand of the named command.
     SubHelp(&'static str),
 }
 
-/// What the node answers about itself.
+/// A request that the node answers about itself.
 #[derive(Clone, Copy, Debug)]
 pub enum Ask<'a> {
     Acl(AclAsk<'a>),
     ClientInfo,
     ClientKill(Kill<&'a [u8]>),
     ClientList(List<'a>),
-    /// CLIENT TRACKING ON. None is OFF.
+    /// CLIENT TRACKING ON with its options, or `None` for OFF.
     ClientTracking(Option<Track<'a>>),
     ClientUnblock {
         id: i64,
@@ -283,20 +283,20 @@ pub enum Ask<'a> {
     ConfigGet(Args<'a>),
     ConfigResetStat,
     ConfigRewrite,
-    /// Names and values in turn.
+    /// Alternating parameter names and values.
     ConfigSet(Args<'a>),
     Failover(super::failover::Failover<'a>),
-    /// Whether the numbers 1 and 2 are to name strong databases.
+    /// STRONGDATABASES: whether the numbers 1 and 2 should select strong databases.
     StrongDatabases(bool),
     LatencyDoctor,
     LatencyHistory(&'a [u8]),
     LatencyLatest,
-    /// Of all events if it is empty.
+    /// The events to reset, or all events if empty.
     LatencyReset(Args<'a>),
     Members {
         json: bool,
     },
-    /// The words after MEMBERS.
+    /// The arguments after MEMBERS.
     MembersChange(Args<'a>),
     MemoryDoctor,
     MemoryStats,
@@ -314,14 +314,14 @@ pub enum Ask<'a> {
     Shutdown,
     /// DEBUG SLEEP.
     Sleep(Millis),
-    /// How many entries; `None` for all.
+    /// The number of entries to return, or `None` for all.
     SlowLogGet(Option<usize>),
     SlowLogLen,
     SlowLogReset,
     WaitAof {
         /// Whether this node must have the writes on its disk.
         local: bool,
-        /// How many other nodes must.
+        /// Number of other nodes that must have the writes on disk.
         replicas: u64,
         /// `None` waits forever.
         timeout: Option<Millis>,
@@ -336,14 +336,14 @@ pub struct Kill<B> {
     pub from: Option<B>,
     /// The node's address.
     pub to: Option<B>,
-    /// The name of its user.
+    /// The name of the connection's user.
     pub user: Option<B>,
-    /// The least age.
+    /// MAXAGE: the minimum age of a connection to close.
     pub age: Option<Millis>,
     pub kind: Option<ClientKind>,
-    /// SKIPME no: also the connection that asks.
+    /// SKIPME no: whether the connection that sends the command can be closed too.
     pub include_self: bool,
-    /// The old form with an address only, which answers OK or an error.
+    /// Whether the request has the old form with only an address, which replies with OK or an error.
     pub one: bool,
 }
 
@@ -368,25 +368,25 @@ impl Kill<&[u8]> {
 #[derive(Clone, Copy, Debug)]
 pub struct List<'a> {
     pub kind: Option<ClientKind>,
-    /// All if it is empty.
+    /// The IDs of the connections to show, or all connections if empty.
     pub ids: Args<'a>,
 }
 
-/// What TYPE names in CLIENT LIST and CLIENT KILL.
+/// The argument of the TYPE option in CLIENT LIST and CLIENT KILL.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum ClientKind {
-    /// A kind of Redis that does not exist here.
+    /// A Redis client type that does not exist here: master or replica.
     Absent,
     Normal,
     Subscriber,
 }
 
-/// SUBSCRIBE, UNSUBSCRIBE and their kin.
+/// SUBSCRIBE, UNSUBSCRIBE, and their variants for patterns and shard channels.
 #[derive(Clone, Copy, Debug)]
 pub struct Subscribe<'a> {
     pub topic: Topic,
     pub is_on: bool,
-    /// Without any, all subscriptions of the topic end.
+    /// The channels or patterns. Unsubscribing without any ends all subscriptions of this kind.
     pub names: Args<'a>,
 }
 
@@ -396,21 +396,21 @@ pub struct Track<'a> {
     pub mode: TrackingMode,
     /// The ID of the connection that gets the invalidations.
     pub redirect: Option<u64>,
-    /// The client is not told of its own changes.
+    /// NOLOOP: whether the client gets no invalidations for its own changes.
     pub no_loop: bool,
     pub(super) options: Args<'a>,
 }
 
-/// Of which keys a client is told that they have changed.
+/// The keys for which a client receives invalidations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TrackingMode {
-    /// All that begin with one of its prefixes.
+    /// All keys that start with one of the client's prefixes.
     Broadcast,
-    /// Those that it has read right after CLIENT CACHING YES.
+    /// Keys that the client has read right after CLIENT CACHING YES.
     OptIn,
-    /// Those that it has read, unless right after CLIENT CACHING NO.
+    /// Keys that the client has read, except right after CLIENT CACHING NO.
     OptOut,
-    /// Those that it has read.
+    /// All keys that the client has read.
     Reads,
 }
 

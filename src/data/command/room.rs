@@ -1,18 +1,18 @@
-//! Refuses a reply or a result that would pass its limit, before any memory is allocated for it.
+//! Rejects a reply or a result that would exceed its size limit, before any memory is allocated for it.
 //!
 //! A short request can ask for gigabytes: it can name one large value many times, or a collection that is larger than a
-//! reply may be. Such a command first takes the size of each value from a [`Room`]. The sizes need not be exact,
+//! reply may be. Such a command first subtracts the size of each value from a [`Room`]. The sizes need not be exact,
 //! because the reply and the changes of every request are measured again after it has run.
 
 use super::error::CommandError;
 use crate::tx::Tx;
 
-/// The fewest bytes that RESP writes around a string.
+/// The minimum number of bytes that RESP writes around a string.
 pub(super) const FRAMING_SIZE: usize = 6;
 
 type Checked = Result<(), CommandError<'static>>;
 
-/// The bytes that a command may still put into its reply, or into a result that it stores.
+/// A size budget: the bytes that a command may still add to its reply, or to a result that it stores.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Room {
     left: usize,
@@ -21,14 +21,14 @@ pub(super) struct Room {
 }
 
 impl Tx<'_> {
-    /// The room for the reply of one command.
+    /// Returns the size budget for the reply of one command.
     #[inline]
     pub(super) const fn reply_room(&self) -> Room {
         let limit = self.limits.reply_size_max;
         Room { left: limit, limit, is_reply: true }
     }
 
-    /// The room for the changes of one command.
+    /// Returns the size budget for the changes of one command.
     pub(super) const fn changes_room(&self) -> Room {
         let limit = self.limits.changes_size_max;
         Room { left: limit, limit, is_reply: false }
@@ -36,14 +36,14 @@ impl Tx<'_> {
 }
 
 impl Room {
-    /// Takes the room for one value of `size` bytes.
+    /// Subtracts one value of `size` bytes from the budget, or fails if it does not fit.
     #[inline]
     pub(super) fn take(&mut self, size: usize) -> Checked {
         self.left = self.left.checked_sub(size + FRAMING_SIZE).ok_or_else(|| self.error())?;
         Ok(())
     }
 
-    /// Takes the room for values of these sizes. It stops at the first value that does not fit.
+    /// Subtracts values of these sizes from the budget. Fails at the first value that does not fit.
     #[inline]
     pub(super) fn take_all(&mut self, mut sizes: impl Iterator<Item = usize>) -> Checked {
         sizes.try_for_each(|size| self.take(size))

@@ -3,7 +3,7 @@
 use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 
 pub const FULL: &str = "ERR too many scripts are loaded; SCRIPT FLUSH removes them";
-/// For an unknown hash. Clients send the script then.
+/// The error for an unknown hash. Clients react to it by sending the script's text.
 pub const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 
 pub const HASH_SIZE: usize = 20;
@@ -21,7 +21,7 @@ pub fn hex(hash: &Hash) -> String {
     hash.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Reads 40 hexadecimal digits, in any case.
+/// Parses 40 hexadecimal digits, in upper or lower case.
 #[must_use]
 pub fn hash_of_hex(digits: &[u8]) -> Option<Hash> {
     let mut hash = Hash::default();

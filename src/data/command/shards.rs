@@ -1,5 +1,6 @@
-//! SHARDS. The subcommands that change the plan run at the leader of the first shard, and go through its log. They can
-//! all be repeated. The client's node answers the others.
+//! SHARDS. The subcommands that change the plan (the list of shards and the target assignment of slots) run on the
+//! leader of the first shard and go through its log. They are all safe to repeat. The client's node answers the other
+//! subcommands.
 
 use super::{
     Ask, Command,
@@ -78,7 +79,8 @@ fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> D
     answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
 }
 
-/// Whether a request has its optional last word.
+/// Returns whether the request ends with the optional argument `option` at index `at`. Anything else there is a syntax
+/// error.
 fn ends_with<'a>(args: Args<'a>, at: usize, option: &str) -> Result<bool, CommandError<'a>> {
     match args.get(at) {
         None => Ok(false),
@@ -118,7 +120,7 @@ fn answer<'a>(outcome: Result<(), String>, reply: &mut ReplyWriter<'_>) -> Done<
     Ok(())
 }
 
-/// Logs the plan if `edit` changes it.
+/// Applies `edit` to the plan, and logs the result if it differs.
 fn change<T>(
     tx: &mut Tx<'_>,
     edit: impl FnOnce(&mut Plan) -> Result<T, &'static str>,

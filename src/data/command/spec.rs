@@ -1,4 +1,4 @@
-//! What the command table says of a command or subcommand.
+//! The entry of a command or subcommand in the command table.
 
 use super::{error::CommandError, request::Command};
 use crate::tx::Tx;
@@ -6,23 +6,25 @@ use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
-/// Parses the arguments of a request, whose number the table has checked.
+/// A function that parses the arguments of a request, after the arity check.
 pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
 
-/// Carries out a command in the strong databases. After an error it has changed and written nothing.
+/// A function that executes a command in the strong databases. If it returns an error, it has changed no data and
+/// written no reply.
 pub type Function =
     for<'a> fn(&mut Tx<'_>, Args<'a>, &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>>;
 
-/// The places of the keys in a request, and what it does with each, for a command whose options decide that.
+/// A function that returns the index and the access of each key in a request, for a command whose options determine
+/// them.
 pub(super) type FindKeys = fn(Args<'_>) -> Vec<(usize, Access)>;
 
 /// How a command runs in the strong databases.
 #[derive(Clone, Copy, Debug)]
 pub enum Run {
     Function(Function),
-    /// The same, but only in a transaction or a script. Alone it is answered by the client's node.
+    /// By this function, but only inside a transaction or a script. Otherwise the client's node answers the command.
     Inside(Function),
-    /// Not at all: it is about the connection or the node.
+    /// The command never runs there, because it concerns the connection or the node.
     Never,
     Script,
 }
@@ -30,51 +32,52 @@ pub enum Run {
 /// A command, or a subcommand such as CLIENT ID.
 #[derive(Clone, Copy, Debug)]
 pub struct Spec {
-    /// As Redis writes it: `get`, `client|id`.
+    /// The name as Redis writes it: `get`, `client|id`.
     pub name: &'static str,
-    /// Redis' convention: the number of words in a request, or minus the least number.
+    /// The number of arguments including the name. A negative value is the negated minimum, as in Redis.
     pub arity: i8,
-    /// Where HELP shows it.
+    /// The group in which HELP lists the command.
     pub group: Group,
-    /// Where its keys are.
+    /// The positions of the keys in a request.
     pub keys: &'static [Keys],
-    /// It takes the place of `keys` where the keys of a request are needed.
+    /// If set, this function is used instead of `keys` to find the keys of a request.
     find_keys: Option<FindKeys>,
-    /// Flags of Redis, with spaces between them.
+    /// The Redis command flags, separated by spaces.
     flags: &'static str,
-    /// Categories of Redis, without those that follow from the flags.
+    /// The Redis ACL categories, except those that follow from the flags.
     categories: &'static str,
-    /// How it is typed.
+    /// The command's syntax, as HELP shows it.
     pub usage: &'static str,
     pub summary: &'static str,
     pub(super) parse: Parse,
     pub run: Run,
-    /// It can change a key, or publish.
+    /// Whether the command can change a key, publish a message or change the plan of shards.
     pub may_write: bool,
-    /// Releases that have only strings don't know it.
+    /// Whether the command is unknown to releases that support only strings.
     pub needs_types: bool,
-    /// It belongs to publish and subscribe, which earlier releases don't know.
+    /// Whether this is a Pub/Sub command, which earlier releases don't know.
     pub is_about_messages: bool,
-    /// It may wait for a key.
+    /// Whether the command can block on a key.
     pub blocks: bool,
-    /// It is a function that names a key or a channel first, and the node has nothing to do with its reply.
+    /// Whether the command runs as a function, names a key or a channel first, and has a reply that the node passes on
+    /// without further handling.
     pub is_plain: bool,
-    /// It is EXEC, or a function that may be atomic over keys of several slots.
+    /// Whether the command is EXEC, or a function that may have to be atomic over keys in several slots.
     pub is_compound: bool,
     /// The first word of the usage.
     title: &'static str,
-    /// Among all commands and subcommands, from 0.
+    /// The index among all commands and subcommands, from 0.
     pub number: usize,
-    /// The index of its first subcommand, and how many it has.
+    /// The index of the command's first subcommand, and the number of its subcommands.
     pub(super) subcommands: (usize, usize),
 }
 
 /// Which keys a command touches besides those that it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// None.
+    /// No other keys.
     Named,
-    /// It shows names of keys, as far as the user may see them, or their number.
+    /// The command returns the names of keys that the user may see, or the number of keys.
     Visible,
     /// All keys of the selected database.
     Database,
@@ -100,7 +103,7 @@ pub enum Group {
 }
 
 impl Group {
-    /// In the order of HELP, each with its name in Redis and its title.
+    /// Each group with its Redis name and its title, in the order in which HELP lists them.
     pub const ALL: [(Self, &str, &str); 12] = [
         (Self::Data, "generic", "Strings and keys"),
         (Self::Hash, "hash", "Hashes"),
@@ -117,28 +120,28 @@ impl Group {
     ];
 }
 
-/// Keys of a request that follow each other.
+/// A range of keys in a request, like a key specification in Redis.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keys {
-    /// The index of the first one.
+    /// The index of the first key.
     pub first: usize,
-    /// The last one, counted from the first; from the end of the request if negative.
+    /// The position of the last key, relative to the first. A negative value counts from the end of the request.
     pub last: i64,
-    /// From one key to the next. 0 if the word at `first` is the number of keys that follow it.
+    /// The distance from one key to the next, or 0 if the argument at `first` is the number of keys that follow it.
     pub step: usize,
     pub access: Access,
-    /// If it is not empty, the keys follow this word, which is searched from `first` on.
+    /// If not empty, the keys follow this keyword, which is searched for from index `first`.
     pub keyword: &'static str,
 }
 
-/// What a command does with a key, by Redis' distinctions.
+/// What a command does with a key, following Redis' key specification flags.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
     /// Returns metadata only.
     Look,
     /// Returns the value.
     Read,
-    /// Sets a value whatever was there.
+    /// Sets a value, replacing any existing one.
     Overwrite,
     /// Sets a value if there was none.
     Insert,
@@ -156,13 +159,13 @@ pub enum Access {
 }
 
 impl Access {
-    /// Whether it returns the value.
+    /// Whether the command returns the value.
     #[must_use]
     pub const fn reads(self) -> bool {
         matches!(self, Self::Read | Self::Take | Self::Update)
     }
 
-    /// Whether it changes the value.
+    /// Whether the command changes the value.
     #[must_use]
     pub const fn writes(self) -> bool {
         !matches!(self, Self::Look | Self::Read)
@@ -186,7 +189,7 @@ impl Access {
     }
 }
 
-/// Categories in Redis' order.
+/// The ACL categories, in Redis' order.
 #[rustfmt::skip]
 pub const CATEGORIES: [&str; 21] = [
     "keyspace", "read", "write", "set", "sortedset", "list", "hash", "string", "bitmap", "hyperloglog", "geo", "stream",
@@ -202,12 +205,12 @@ const fn contains(text: &str, word: &str) -> bool {
     same == word.len()
 }
 
-/// What databases 1 and 2 make of a command of another type.
+/// The parser for commands on types other than strings. It always fails, because databases 1 and 2 store only strings.
 pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Err(CommandError::Fixed(super::error::STRINGS_ONLY))
 }
 
-/// The rows of several tables in one.
+/// Concatenates the rows of several tables.
 pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> [Spec; N] {
     let (mut all, mut at, mut table) = ([first[0]; N], 0, 0);
     while table <= more.len() {
@@ -218,7 +221,7 @@ pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> 
     all
 }
 
-/// How many rows they have.
+/// Returns the total number of rows in `tables`.
 pub(super) const fn count(tables: &[&[Spec]]) -> usize {
     if let [first, rest @ ..] = tables { first.len() + count(rest) } else { 0 }
 }
@@ -280,7 +283,7 @@ impl Spec {
         Self { run, may_write, is_plain: is_plain || publishes, is_compound, ..self }
     }
 
-    /// Whether it does the same to each of its keys, so that each shard can do its part.
+    /// Whether the command treats each of its keys independently, so that it can be split among shards.
     #[must_use]
     pub const fn is_split(&self) -> bool {
         matches!(
@@ -297,7 +300,7 @@ impl Spec {
         Self { find_keys: Some(find_keys), ..self }
     }
 
-    /// Whether it can be a part of a transaction in the strong databases.
+    /// Whether the command can be part of a transaction in the strong databases.
     #[must_use]
     pub fn is_nestable(&self) -> bool {
         !matches!(self.run, Run::Never)
@@ -305,13 +308,13 @@ impl Spec {
             && !self.changes_shards()
     }
 
-    /// Whether it changes the plan of shards.
+    /// Whether the command changes the plan of shards, which lists them and assigns slots to them.
     #[must_use]
     pub fn changes_shards(&self) -> bool {
         self.may_write && self.group == Group::Server
     }
 
-    /// The key of a request whose command has always exactly one.
+    /// Returns the key of `request` if the command always has exactly one key.
     #[inline]
     #[must_use]
     pub fn only_key<'a>(&self, request: Args<'a>) -> Option<&'a [u8]> {
@@ -334,7 +337,7 @@ impl Spec {
         self.subcommands.1 > 0
     }
 
-    /// Whether this is a subcommand of `command`, which has none itself.
+    /// Whether this subcommand belongs to `command`, which must be a top-level command.
     pub(super) const fn is_below(&self, command: &Self) -> bool {
         let (title, other) = (self.title.as_bytes(), command.title.as_bytes());
         let mut at = 0;
@@ -344,14 +347,14 @@ impl Spec {
         at == title.len() && at == other.len()
     }
 
-    /// Whether this is the subcommand of that name, in any case.
+    /// Whether this is the subcommand with the given name, ignoring case.
     #[must_use]
     pub fn is_called(&self, subcommand: &[u8]) -> bool {
         let own = self.name.split_once('|').map_or("", |(_, word)| word);
         subcommand.eq_ignore_ascii_case(own.as_bytes())
     }
 
-    /// Whether a request of `count` words has the right length.
+    /// Whether the arity allows a request of `count` arguments, including the name.
     #[must_use]
     pub const fn takes(&self, count: usize) -> bool {
         let arity = self.arity.unsigned_abs() as usize;
@@ -362,13 +365,13 @@ impl Spec {
         self.flags.split_ascii_whitespace()
     }
 
-    /// Whether it has a flag of Redis.
+    /// Whether the command has this Redis flag.
     #[must_use]
     pub fn is(&self, flag: &str) -> bool {
         self.flags().any(|own| own == flag)
     }
 
-    /// Whether it has a category of Redis, in any case and without the sign in front.
+    /// Whether the command is in this ACL category, which is given in upper or lower case and without the leading `@`.
     #[must_use]
     pub fn is_of(&self, category: &[u8]) -> bool {
         let is = |name: &str| category.eq_ignore_ascii_case(name.as_bytes());
@@ -380,8 +383,8 @@ impl Spec {
             || is(if self.is("fast") { "fast" } else { "slow" })
     }
 
-    /// Where its keys are in the form of old clients: the first, the last (from the end if negative)
-    /// and the step; all zero if it has none, or their number varies.
+    /// Returns the key positions in the legacy form of COMMAND: the first key, the last key (from the end if negative)
+    /// and the step. All are zero if the command has no keys at fixed positions.
     #[must_use]
     pub fn key_range(&self) -> [i64; 3] {
         let mut fixed =
@@ -395,7 +398,7 @@ impl Spec {
         }
     }
 
-    /// The keys of a request, and what it does with each; none if their number is wrong.
+    /// Returns the keys of a request and the access to each. Keys that follow an invalid key count are left out.
     #[must_use]
     pub fn keys_of<'a>(&self, request: Args<'a>) -> Vec<(&'a [u8], Access)> {
         if let Some(find) = self.find_keys {
@@ -433,14 +436,14 @@ impl Spec {
         }
     }
 
-    /// Whether it carries out commands that its own name does not tell.
+    /// Whether the command runs a script or a function, and so executes other commands.
     #[must_use]
     pub fn runs_script(&self) -> bool {
         self.name.starts_with("eval") || self.name.starts_with("fcall")
     }
 
-    /// The index of the first word that must not be shown to others: a password or a user may
-    /// follow.
+    /// Returns the index of the first argument that must be hidden from others, because a password or a user name may
+    /// follow. Returns `usize::MAX` if there is none.
     #[must_use]
     #[inline]
     pub fn secret_from(&self, request: Args<'_>) -> usize {
@@ -456,8 +459,8 @@ impl Spec {
         request.iter().position(is_before).map_or(usize::MAX, |at| at + 1)
     }
 
-    /// SET and DELEX read the value only if they return or compare it. A comparison tells whether a guess is
-    /// right.
+    /// Refines `access` by the options of the request. SET and DELEX read the value only if they return or compare it.
+    /// A comparison counts as a read because it reveals whether a guess is right.
     fn access_of(&self, request: Args<'_>, access: Access) -> Access {
         let options = ["get", "ifeq", "ifne", "ifdeq", "ifdne"].map(str::as_bytes);
         let reads = |word: &[u8]| options.iter().any(|option| word.eq_ignore_ascii_case(option));
@@ -496,8 +499,9 @@ macro_rules! specs {
 }
 pub(super) use specs;
 
-/// The same for commands that only the strong databases have, all of one group. Keys may have a keyword behind their
-/// access. The last line is the function, and perhaps a [`FindKeys`]; a command with subcommands has none.
+/// Like `specs`, but for commands of one group that only the strong databases support. A key's access may be followed
+/// by a keyword. The last line has the function and optionally a [`FindKeys`]. A command with subcommands has no
+/// function.
 macro_rules! rows {
     ($group:ident $(
         $name:literal $arity:literal

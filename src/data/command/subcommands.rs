@@ -19,7 +19,7 @@ pub(super) const NO_FUNCTIONS: CommandError<'static> =
     CommandError::Fixed("ERR functions are not supported; send the code with EVAL or SCRIPT LOAD");
 const NOT_BUSY: &str = "NOTBUSY No scripts in execution right now.";
 
-/// Sorted by command.
+/// The subcommands, sorted by command.
 pub(super) const ROWS: &[Spec] = &specs! {
     "acl|cat" -2 Server [] "noscript loading stale" ""
         "ACL CAT [category]" "List the categories of commands, or the commands in one"

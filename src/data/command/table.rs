@@ -40,11 +40,11 @@ const MORE_SUBCOMMANDS: &[&[Spec]] =
 /// All commands, without subcommands.
 pub static TABLE: [Spec; COMMANDS] =
     with_subcommands(numbered(joined(&FIRST_ROWS, types::ROWS), 0));
-/// Those of one command are in a row.
+/// All subcommands. Those of one command are adjacent.
 static SUBCOMMANDS: [Spec; subcommands::ROWS.len() + count(MORE_SUBCOMMANDS)] =
     numbered(joined(subcommands::ROWS, MORE_SUBCOMMANDS), COMMANDS);
 
-/// The commands that all databases know, or refuse by their own words.
+/// The commands that all databases either support or reject with a command-specific error.
 const ROWS: &[Spec] = &specs! {
     "get" 2 Data [1 0 1 Read] "readonly fast" "string"
         "GET key" "Get the value of a key"
@@ -379,7 +379,7 @@ const ROWS: &[Spec] = &specs! {
 
 static INDEX: Index<COMMANDS> = Index::of(&TABLE);
 
-/// The command of that name, in any case.
+/// Returns the command with this name, ignoring case.
 #[inline]
 #[must_use]
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
@@ -387,12 +387,12 @@ pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     (name.len() < 8 || name.eq_ignore_ascii_case(spec.name.as_bytes())).then_some(spec)
 }
 
-/// The place of a command in the table.
+/// Returns the index of a command in the table.
 const fn number_of(name: &str) -> usize {
     INDEX.find(name.as_bytes()).expect("a command")
 }
 
-/// Numbers rows from `first` on.
+/// Numbers the rows consecutively, starting at `first`.
 const fn numbered<const N: usize>(mut specs: [Spec; N], first: usize) -> [Spec; N] {
     let mut at = 0;
     while at < N {
@@ -402,7 +402,7 @@ const fn numbered<const N: usize>(mut specs: [Spec; N], first: usize) -> [Spec; 
     specs
 }
 
-/// Finds the subcommands of each command.
+/// Fills in the range of subcommands of each command.
 const fn with_subcommands(mut specs: [Spec; COMMANDS]) -> [Spec; COMMANDS] {
     let mut at = 0;
     while at < specs.len() {
@@ -423,10 +423,10 @@ impl Spec {
     /// How many commands and subcommands there are.
     pub const COUNT: usize = TABLE.len() + SUBCOMMANDS.len();
 
-    /// The command or subcommand that a request calls.
+    /// Returns the command or subcommand that a request calls.
     ///
     /// # Errors
-    /// If it does not exist, or the request has the wrong number of arguments.
+    /// If the command does not exist, or the request has the wrong number of arguments.
     #[inline(always)]
     pub fn of(args: Args<'_>) -> Result<&'static Self, CommandError<'_>> {
         match args.get(0).and_then(lookup) {
@@ -446,7 +446,7 @@ impl Spec {
         if spec.takes(args.len()) { Ok(spec) } else { Err(arity(spec)) }
     }
 
-    /// The command or subcommand of that name, in any case.
+    /// Returns the command or subcommand with this name, such as `client|id`, ignoring case.
     #[must_use]
     pub fn named(name: &[u8]) -> Option<&'static Self> {
         let command = lookup(name.split(|byte| *byte == b'|').next()?)?;
@@ -454,12 +454,11 @@ impl Spec {
         all.find(|spec| name.eq_ignore_ascii_case(spec.name.as_bytes()))
     }
 
-    /// Each command, followed by its subcommands.
+    /// Iterates over all commands, each followed by its subcommands.
     pub fn all() -> impl Iterator<Item = &'static Self> {
         TABLE.iter().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands()))
     }
 
-    /// The subcommands of a command.
     #[must_use]
     pub fn subcommands(&self) -> &'static [Self] {
         let (first, count) = self.subcommands;
@@ -468,7 +467,7 @@ impl Spec {
 }
 
 impl CommandError<'_> {
-    /// The command that got the wrong number of arguments, if that is the error.
+    /// For an arity error, returns the command that received the wrong number of arguments.
     #[must_use]
     pub fn spec(&self) -> Option<&'static Spec> {
         if let Self::Arity { name, .. } = self { Spec::named(name.as_bytes()) } else { None }
@@ -476,14 +475,16 @@ impl CommandError<'_> {
 }
 
 impl<'a> Command<'a> {
+    /// Parses a request.
+    ///
     /// # Errors
-    /// If the request is not a command, or the command does not take such arguments.
+    /// If the request is not a command, or its arguments are invalid.
     pub fn parse(args: Args<'a>) -> Parsed<'a> {
         Self::of(Spec::of(args)?, args)
     }
 
-    /// The same, and what the request calls if [`Spec::of`] finds that. The most common requests need neither a
-    /// search nor a parser.
+    /// Like `parse`, but also returns the command's table entry if [`Spec::of`] finds one. Plain GET and SET skip both
+    /// the lookup and the parser.
     #[inline(always)]
     pub fn called(args: Args<'a>) -> (Option<&'static Spec>, Parsed<'a>) {
         let plain = |at: usize, op: Op<'a>| {
@@ -506,12 +507,12 @@ impl<'a> Command<'a> {
     /// Parses the arguments of a command that [`Spec::of`] found.
     ///
     /// # Errors
-    /// If it does not take such arguments.
+    /// If the arguments are invalid.
     pub fn of(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
         (spec.parse)(spec, args)
     }
 
-    /// Whether the strong databases take the arguments of a command that is split among shards. Unlike
+    /// Whether the strong databases accept the arguments of a command that is split among shards. Unlike
     /// [`Command::of`], this allows values that are too long for databases 1 and 2.
     pub(crate) fn is_fit_to_split(spec: &'static Spec, args: Args<'a>) -> bool {
         match spec.name {

@@ -1,4 +1,4 @@
-//! What requests parse to, and the errors of those that are not commands.
+//! Tests of the commands that requests parse to, and of the errors for invalid requests.
 
 use super::{
     op::{Action, Expiry, Op, Refusal},
@@ -10,7 +10,7 @@ use base::{
     record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
 };
 
-/// Parses a line: the command, or the error for clients and the one for people.
+/// Parses a line. Returns the command's debug text, or the error in its wordings for clients and for people.
 fn parse(line: &str) -> Result<String, (String, String)> {
     let line = format!("{line}\n");
     let (mut workspace, mut progress) = (Workspace::new(), Progress::default());

@@ -1,20 +1,21 @@
-//! Ends work at the deadline of its request, if the time of that work does not follow from the size of the data.
+//! Stops work at the deadline of its request, for work whose duration is not proportional to the size of the data.
 //!
-//! Matching a pattern is such work, and so is combining a key with itself many times. All other commands take time in
-//! proportion to the data that they read, and run to their end.
+//! Examples are matching a pattern and combining a key with itself many times. All other commands take time in
+//! proportion to the data that they read, and run to completion.
 
 use super::{error::CommandError, glob};
 use crate::tx::Tx;
 use base::time::Deadline;
 
-/// The steps between two readings of the clock: less than a millisecond of work.
+/// Number of steps between two readings of the clock, which is less than a millisecond of work.
 const STEPS_PER_READING: usize = 64 * 1024;
 
-/// The error of a command that was stopped. A request that has a [`Tx`] is undone, and gets its error from there.
+/// The error of a command that was stopped. A request that has a [`Tx`] is rolled back, and gets its error from the
+/// `Tx`.
 pub(crate) const OVERDUE: CommandError<'static> =
     CommandError::Fixed("ERR the command ran for longer than script-timeout; nothing written");
 
-/// A deadline that is cheap to ask. A step is about the work of comparing one byte.
+/// A deadline that is cheap to check. One step is about the work of comparing one byte.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TimeLimit {
     deadline: Deadline,
@@ -27,7 +28,7 @@ impl TimeLimit {
         Self { deadline, steps_left: STEPS_PER_READING, has_passed: false }
     }
 
-    /// The limit of the running request if `applies` is true, and otherwise one that never passes.
+    /// Returns the limit of the running request if `applies` is true, and otherwise a limit that never expires.
     pub(super) fn of(tx: &mut Tx<'_>, applies: bool) -> Self {
         Self::new(if applies { tx.deadline() } else { Deadline::NEVER })
     }

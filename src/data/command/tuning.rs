@@ -1,27 +1,27 @@
-//! Parameters of Redis that have no effect here: they tune types that do not exist, another kind of
-//! replication, or work that a node schedules by itself.
+//! Redis parameters that have no effect here: they tune types that do not exist, another kind of replication, or work
+//! that a node schedules by itself.
 //!
-//! Tools read and set them, and some stop if they can't. So a node accepts what Redis accepts, and
-//! returns it.
+//! Tools read and set them, and some give up if they can't. So a node accepts the values that Redis accepts, and
+//! returns them in CONFIG GET.
 
 use std::{borrow::Cow, collections::BTreeMap};
 
 use base::proto::integer;
 
-/// Why a parameter does not take a value, in Redis' words.
+/// Why a parameter rejects a value, in Redis' wording.
 pub type Reason = Cow<'static, str>;
 
-/// Redis' words for a value that is no size.
+/// Redis' error for a value that is not a memory size.
 pub const NO_MEMORY_VALUE: &str = "argument must be a memory value";
 pub(super) const NOT_AN_INTEGER: &str = "argument couldn't be parsed into an integer";
 
-/// Values that were set, by the first name of the parameter.
+/// The values that have been set, keyed by the current name of each parameter.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tuning(BTreeMap<&'static str, Box<str>>);
 
 #[derive(Clone, Copy, Debug)]
 pub struct Knob {
-    /// The name, and an old name or nothing.
+    /// The current name, and the legacy alias or an empty string.
     names: [&'static str; 2],
     takes: Takes,
     /// Redis' default.
@@ -30,11 +30,11 @@ pub struct Knob {
 
 #[derive(Clone, Copy, Debug)]
 enum Takes {
-    /// At least so many bytes, with a unit such as `64mb`.
+    /// A size of at least this many bytes, with an optional unit as in `64mb`.
     Bytes(i64),
-    /// An integer from the first to the second.
+    /// An integer in this inclusive range.
     Number(i64, i64),
-    /// An integer, which is raised or lowered to this range.
+    /// An integer, which is clamped to this range.
     Rate(i64, i64),
     /// Pairs of seconds and changes after which Redis writes a snapshot.
     Schedule,
@@ -109,7 +109,7 @@ static KNOBS: [Knob; 54] = knobs! {
     "zset-max-listpack-value" / "zset-max-ziplist-value" Takes::Bytes(0), "64"
 };
 
-/// All parameters; one with an old name is there twice.
+/// Iterates over all parameters by name. A parameter with a legacy alias appears twice.
 pub fn knobs() -> impl Iterator<Item = (&'static str, &'static Knob)> {
     let named = |knob: &'static Knob| knob.names.into_iter().map(move |name| (name, knob));
     KNOBS.iter().flat_map(named).filter(|(name, _)| !name.is_empty())
@@ -122,8 +122,10 @@ impl Tuning {
         self.0.get(knob.names[0]).map_or(knob.usual, |value| value)
     }
 
+    /// Validates and stores the value of a parameter.
+    ///
     /// # Errors
-    /// If Redis would not take the value.
+    /// If Redis would reject the value.
     pub fn set(&mut self, knob: &Knob, value: &[u8]) -> Result<(), Reason> {
         let number = |least, most| {
             let number = integer(value).ok_or(NOT_AN_INTEGER)?;
@@ -152,13 +154,13 @@ pub(super) fn within(number: i64, least: i64, most: i64) -> Result<(), Reason> {
     Err(format!("argument must be between {least} and {most} inclusive").into())
 }
 
-/// The bytes that a value names, if they are within these bounds.
+/// Parses a size in bytes, which must be between `least` and `most`.
 pub(super) fn size(value: &[u8], least: i64, most: i64) -> Result<i64, Reason> {
     let bytes = bytes(value).ok_or(NO_MEMORY_VALUE)?;
     within(bytes, least, most).map(|()| bytes)
 }
 
-/// A number of bytes with a unit of Redis, or a binary one.
+/// Parses a number of bytes with an optional Redis unit, such as `mb`, or binary unit, such as `mib`.
 #[must_use]
 pub fn bytes(text: &[u8]) -> Option<i64> {
     let text = text.to_ascii_lowercase();
@@ -177,7 +179,7 @@ pub fn bytes(text: &[u8]) -> Option<i64> {
     integer(number)?.checked_mul(unit)
 }
 
-/// Pairs of numbers, with one space between all.
+/// Validates the value of `save`, which is pairs of numbers, and returns it with single spaces between them.
 fn schedule(text: &[u8]) -> Option<String> {
     let text = str::from_utf8(text).ok()?;
     let numbers: Vec<&str> = text.split_ascii_whitespace().collect();

@@ -1,4 +1,4 @@
-//! What a client wants of a key in database 1 or 2. The strong databases share the reads.
+//! Operations on a key in database 1 or 2. The strong databases reuse the read operations.
 
 use super::options::{Expiry, Refusal, TimeForm, Unit};
 use base::buffer::ShortBytes;
@@ -13,11 +13,12 @@ pub struct Op<'a> {
     pub action: Action,
 }
 
-/// Each answers what Redis answers to the command. What it writes never depends on the held value.
+/// What an operation does. Each action replies as the corresponding Redis command does. What it writes never depends on
+/// the current value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Action {
     BitCount {
-        /// The first and the last position, from the end if negative; `None` for all.
+        /// The first and the last position, counted from the end if negative. `None` means the whole value.
         range: Option<(i64, i64)>,
         unit: Unit,
     },
@@ -29,26 +30,27 @@ pub enum Action {
     Exists,
     Get,
     GetBit {
-        /// Beyond the value all bits are 0.
+        /// The bit offset. All bits past the end of the value are 0.
         offset: u32,
     },
     GetRange {
-        /// From the end if negative.
+        /// The first position, counted from the end if negative.
         start: i64,
-        /// Included; from the end if negative.
+        /// The last position (inclusive), counted from the end if negative.
         end: i64,
     },
     /// OBJECT REFCOUNT.
     RefCount,
-    /// An error if the key exists, else nil: Redis checks some arguments only after the key.
+    /// Replies with an error if the key exists and with nil otherwise, because Redis validates some arguments only
+    /// after it has looked up the key.
     Refused(Refusal),
     /// SET without a condition, SETEX, PSETEX.
     Set {
-        /// Not [`Expiry::Keep`]. A time in the past deletes the key.
+        /// Never [`Expiry::Keep`]. A time in the past deletes the key.
         expiry: Expiry,
     },
     Strlen,
-    /// TTL and its relatives.
+    /// TTL, PTTL, EXPIRETIME and PEXPIRETIME.
     Ttl {
         form: TimeForm,
     },
@@ -57,7 +59,7 @@ pub enum Action {
     Version,
 }
 
-/// An operation with a copy of its bytes, while it waits for other members.
+/// An operation that owns a copy of its key and value, so that it can be kept while it waits for other members.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeptOp {
     /// The key, and then the value.
@@ -67,32 +69,32 @@ pub struct KeptOp {
 }
 
 impl Action {
-    /// Whether it goes through the whole value, whatever it answers.
+    /// Whether the action reads the whole value, regardless of the size of its reply.
     pub(in crate::command) const fn scans_value(self) -> bool {
         matches!(self, Self::BitCount { .. } | Self::Digest)
     }
 }
 
 impl<'a> Op<'a> {
-    /// An operation that needs no value.
+    /// Creates an operation that needs no value.
     #[must_use]
     pub const fn new(key: &'a [u8], action: Action) -> Self {
         Self { key, value: &[], action }
     }
 
-    /// SET without options.
+    /// Creates a SET without options.
     #[must_use]
     pub const fn set(key: &'a [u8], value: &'a [u8]) -> Self {
         Self { key, value, action: Action::Set { expiry: Expiry::Never } }
     }
 
-    /// Whether it never writes.
+    /// Whether the operation is read-only.
     #[must_use]
     pub const fn is_read(&self) -> bool {
         !matches!(self.action, Action::Delete | Action::Set { .. })
     }
 
-    /// Whether its answer may be the held value, or a part of it.
+    /// Whether the reply may contain the key's value, or a part of it.
     #[must_use]
     pub const fn shows_value(&self) -> bool {
         matches!(self.action, Action::Get | Action::GetRange { .. })
@@ -116,7 +118,7 @@ impl KeptOp {
         Op { key, value, action: self.action }
     }
 
-    /// Bytes of its key and its value.
+    /// Returns the combined size of the key and the value in bytes.
     #[inline]
     #[must_use]
     pub fn size(&self) -> usize {

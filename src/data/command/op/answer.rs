@@ -7,7 +7,7 @@ use base::proto::reply::ReplyWriter;
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Answer<'a> {
     Bulk(Cow<'a, [u8]>),
-    /// Begins with an error code, such as `ERR`.
+    /// An error message, which starts with an error code such as `ERR`.
     Error(Cow<'a, str>),
     Integer(i64),
     List(Vec<Self>),
@@ -15,9 +15,9 @@ pub enum Answer<'a> {
     /// A condition was not met, so nothing was written.
     NotSet,
     Ok,
-    /// A word that is not data, such as a type.
+    /// A status reply (simple string), such as the name of a type.
     Status(Cow<'a, str>),
-    /// The reply of a script, in the style of its client.
+    /// The reply of a script, already encoded in its client's protocol.
     Written(Cow<'a, [u8]>),
 }
 
@@ -26,7 +26,7 @@ impl Answer<'_> {
         Self::Error(Cow::Borrowed(text))
     }
 
-    /// To TIME.
+    /// Returns the answer to TIME.
     #[must_use]
     pub fn time(wall_ms: u64) -> Self {
         let text = |number: u64| Self::Bulk(number.to_string().into_bytes().into());
@@ -35,7 +35,7 @@ impl Answer<'_> {
 
     #[inline(always)]
     pub fn write(&self, reply: &mut ReplyWriter<'_>) {
-        // The most common answers need no call.
+        // The most common answers are written inline, to avoid a function call.
         match self {
             Self::Bulk(value) => reply.bulk(value),
             Self::Integer(number) => reply.integer(*number),
@@ -61,7 +61,7 @@ impl Answer<'_> {
         }
     }
 
-    /// Bytes that it holds.
+    /// Returns the total size in bytes of the strings in the answer.
     #[must_use]
     #[inline]
     pub fn size(&self) -> usize {

@@ -1,4 +1,4 @@
-//! What operations answer.
+//! Computes the answer to an operation from the current value of its key.
 
 use std::borrow::Cow;
 
@@ -18,11 +18,12 @@ use base::proto::integer;
 const NO_FREQUENCY: &str = "ERR An LFU maxmemory policy is not selected, access frequency not \
     tracked. Please note that \
     when switching between policies at runtime LRU and LFU data will take some time to adjust.";
-/// Redis has an error for this too, but it blames an eviction policy that does not exist here.
+/// The error of OBJECT IDLETIME. Redis has one too, but its text blames an LFU eviction policy, which is not the cause
+/// here.
 const NO_IDLE_TIME: &str = "ERR idle time not tracked: keys are never evicted";
-/// The longest value that Redis stores together with its key.
+/// The longest value that Redis stores in the `embstr` encoding.
 const EMBEDDED_SIZE_MAX: usize = 44;
-/// Redis shares one object for each number below.
+/// Redis shares one object for each non-negative integer below this limit.
 const SHARED_NUMBERS: i64 = 10_000;
 
 impl Refusal {
@@ -37,11 +38,11 @@ impl Refusal {
 }
 
 impl Op<'_> {
-    /// What the operation answers at `wall_ms`. `held` is `None` if the key does not exist.
+    /// Returns the answer to the operation at `wall_ms`. `held` is `None` if the key does not exist.
     #[inline(always)]
     #[must_use]
     pub fn answer<'h>(&self, held: Option<Held<'h>>, wall_ms: u64) -> Answer<'h> {
-        // The most common action needs no call.
+        // The most common action is handled inline, to avoid a function call.
         match self.action {
             Action::Get => shown(held),
             _ => self.answer_any(held, wall_ms),
@@ -70,12 +71,12 @@ impl Op<'_> {
     }
 }
 
-/// A text, or nil if the key does not exist.
+/// Returns `text` as a bulk string, or nil for `None`, which stands for a missing key.
 fn bulk<'h>(text: Option<String>) -> Answer<'h> {
     text.map_or(Answer::Nil, |text| Answer::Bulk(text.into_bytes().into()))
 }
 
-/// Redis reports the largest number for the objects that it shares.
+/// Returns the reply to OBJECT REFCOUNT. Redis reports `i32::MAX` for its shared integers.
 pub(super) fn references_to(value: &[u8]) -> i64 {
     if matches!(integer(value), Some(0..SHARED_NUMBERS)) { i64::from(i32::MAX) } else { 1 }
 }

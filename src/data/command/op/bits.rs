@@ -1,8 +1,8 @@
-//! Parts of values: ranges of bytes, and bits. Bit 0 is the highest bit of the first byte.
+//! Byte ranges and single bits of string values. Bit 0 is the highest bit of the first byte.
 
 use super::options::Unit;
 
-/// The bytes from `start` up to and including `end`. Negative positions count from the end.
+/// Returns the bytes from `start` up to and including `end`. Negative positions count from the end.
 pub(super) fn part(value: &[u8], start: i64, end: i64) -> &[u8] {
     span(start, end, value.len())
         .and_then(|(first, last)| value.get(first..=last))
@@ -44,7 +44,8 @@ pub(in crate::command) const fn mask(offset: u64) -> u8 {
     0x80 >> (offset % 8)
 }
 
-/// The first and the last position of a range, in a value with `places` positions. `None` if it is empty.
+/// Resolves a range to its first and last position in a value that has `places` positions. Returns `None` if the range
+/// is empty.
 fn span(start: i64, end: i64, places: usize) -> Option<(usize, usize)> {
     let places = places as i64;
     if start < 0 && end < 0 && start > end {

@@ -1,9 +1,9 @@
-//! Decimal numbers in units of 10^-17, in which INCRBYFLOAT is exact.
+//! Fixed-point decimal numbers in units of 10^-17, which make INCRBYFLOAT exact.
 
 /// Decimal places that are kept.
 pub(super) const SCALE: u32 = 17;
 
-/// A number in these units, if that is exact and fits.
+/// Parses a number into units of 10^-17. Returns `None` if it is invalid, cannot be represented exactly or overflows.
 pub(super) fn parse(text: &[u8]) -> Option<i128> {
     let text = str::from_utf8(text).ok()?;
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
@@ -33,7 +33,7 @@ pub(super) fn parse(text: &[u8]) -> Option<i128> {
     Some(if negative { -number } else { number })
 }
 
-/// The digits of a number in these units, without trailing zeros.
+/// Formats a number in units of 10^-17 as decimal text without trailing zeros.
 pub(super) fn show(number: i128) -> String {
     let unit = 10_u128.pow(SCALE);
     let (whole, part) = (number.unsigned_abs() / unit, number.unsigned_abs() % unit);

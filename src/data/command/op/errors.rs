@@ -1,4 +1,4 @@
-//! Errors that several commands share, in Redis' words.
+//! Error messages that several commands share, with Redis' wording.
 
 pub(in crate::command) const NOT_A_FLOAT: &str = "ERR value is not a valid float";
 pub(in crate::command) const NOT_AN_INTEGER: &str = "ERR value is not an integer or out of range";

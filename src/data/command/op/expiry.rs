@@ -1,7 +1,7 @@
-//! EXPIRE, TTL and their relatives. Times are Unix milliseconds.
+//! EXPIRE, TTL and related commands. Times are Unix milliseconds.
 //!
-//! A time to live counts from when the operation is carried out, by the clock of the node that assigns
-//! the version. The same clock later finds the value expired.
+//! A time to live counts from when the operation is executed, by the clock of the node that assigns the version. The
+//! same clock later decides that the value has expired.
 
 use super::{
     held::Held,
@@ -11,14 +11,14 @@ use super::{
 /// The new expiry of a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::command) enum End {
-    /// In the past: the key is deleted.
+    /// The expiry is in the past, so the key is deleted.
     Over,
-    /// In the future, or never.
+    /// The expiry is in the future, or `None` if the key never expires.
     Open(Option<u64>),
 }
 
 impl Expiry {
-    /// The new expiry if the operation is carried out at `wall_ms`.
+    /// Returns the new expiry if the operation is executed at `wall_ms`.
     #[inline]
     pub(in crate::command) fn end(self, held: Option<Held<'_>>, wall_ms: u64) -> End {
         let at = match self {
@@ -33,7 +33,8 @@ impl Expiry {
         }
     }
 
-    /// The expiry of a new value that does not depend on the held one. `None` if it is in the past.
+    /// Returns the expiry of a new value, without regard to the key's current value. `None` means that it is in the
+    /// past, and `Some(None)` that the value never expires.
     #[must_use]
     #[inline]
     pub fn unheld(self, wall_ms: u64) -> Option<Option<u64>> {

@@ -6,13 +6,13 @@ use base::record::{Record, Version};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Held<'a> {
     pub value: &'a [u8],
-    /// In Unix milliseconds.
+    /// When the value expires, in Unix milliseconds.
     pub expires_at_ms: Option<u64>,
     pub version: Version,
 }
 
 impl<'a> Held<'a> {
-    /// What a reader sees of a record at `wall_ms`.
+    /// Returns the value of `record` as a reader sees it at `wall_ms`, or `None` if it is deleted or expired.
     #[must_use]
     pub fn of(record: &Record<'a>, wall_ms: u64) -> Option<Self> {
         let value = record.visible(wall_ms)?;

@@ -1,26 +1,26 @@
-//! 80-bit floating point, in which Redis computes INCRBYFLOAT on x86. 64 bits are the significand.
-//! Numbers are read and shown like by C's `strtold` and `%.17Lf`.
+//! 80-bit floating point with a 64-bit significand, in which Redis computes INCRBYFLOAT on x86. Numbers are parsed as
+//! by C's `strtold` and formatted as by `%.17Lf`.
 
 use rustc_apfloat::{Float as _, Round, Status, StatusAnd, ieee::X87DoubleExtended};
 
 use super::decimal::{SCALE, show};
 
-/// The longest text that Redis reads as a number.
+/// The length of the longest text that Redis parses as a number.
 const TEXT_SIZE_MAX: usize = 5 * 1024 - 1;
-/// The exponent field of a number whose significand has no fractional bits.
+/// The value of the exponent field at which the number equals its significand, read as an integer.
 const BIAS: u32 = 16_383 + 63;
-/// A large number is a list of parts with this many decimal digits. Parts are shifted by at most
-/// [`STEP`] bits at once, so that the carry fits a part.
+/// A large number is stored as a list of parts with this many decimal digits each. Parts are shifted by at most
+/// [`STEP`] bits at once, so that the carry fits in one part.
 const PART_DIGITS: usize = 18;
 const PART: u128 = 10_u128.pow(PART_DIGITS as u32);
 const STEP: u32 = 59;
 
-/// A number or infinity, not NaN when it was parsed.
+/// A C `long double`. A parsed value is finite or infinite, but never NaN.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Long(X87DoubleExtended);
 
 impl Long {
-    /// Reads a decimal or hexadecimal number. `None` if it overflows, or underflows to zero.
+    /// Parses a decimal or hexadecimal number. Returns `None` if it is invalid, overflows, or underflows to zero.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
         let text = str::from_utf8(Some(text).filter(|text| text.len() <= TEXT_SIZE_MAX)?).ok()?;
         let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
@@ -28,12 +28,12 @@ impl Long {
             let infinity = X87DoubleExtended::INFINITY;
             return Some(Self(if text.starts_with('-') { -infinity } else { infinity }));
         }
-        // The library also accepts other words, such as NaN.
+        // `rustc_apfloat` also accepts other words, such as NaN, so reject them here.
         if !digits.starts_with(|first: char| first.is_ascii_digit() || first == '.') {
             return None;
         }
         let is_hexadecimal = digits.starts_with("0x") || digits.starts_with("0X");
-        // The library accepts an exponent without digits.
+        // `rustc_apfloat` accepts an exponent without digits, so reject that here.
         let is_end = |last: char| {
             last.is_ascii_digit() || last == '.' || is_hexadecimal && last.is_ascii_hexdigit()
         };
@@ -43,7 +43,7 @@ impl Long {
         let read = |text| X87DoubleExtended::from_str_r(text, Round::NearestTiesToEven).ok();
         let StatusAnd { status, value: number } = if is_hexadecimal && !digits.contains(['p', 'P'])
         {
-            // The library requires an exponent here.
+            // `rustc_apfloat` requires an exponent in a hexadecimal number.
             read(&format!("{text}p0"))?
         } else {
             read(text)?
@@ -56,7 +56,7 @@ impl Long {
         Self((self.0 + other.0).value)
     }
 
-    /// In decimal digits; `None` for infinity and NaN.
+    /// Formats the number in decimal. Returns `None` for infinity and NaN.
     pub(super) fn show(self) -> Option<String> {
         if !self.0.is_finite() {
             return None;
@@ -64,7 +64,7 @@ impl Long {
         let bits = self.0.to_bits();
         let significand = bits as u64;
         let exponent = (bits >> 64) as u32 & 0x7fff;
-        // Subnormal numbers have exponent field 0, but the scale of 1.
+        // Subnormal numbers have 0 in the exponent field, but are scaled as if it were 1.
         let exponent = exponent.max(1);
         let Some(shift) = exponent.checked_sub(BIAS) else {
             let units = u128::from(significand) * 10_u128.pow(SCALE);
@@ -86,7 +86,7 @@ const fn rounded(number: u128, by: u32) -> u128 {
     whole + (rest > half || rest == half && whole & 1 == 1) as u128
 }
 
-/// Shifts left; the result in decimal digits.
+/// Shifts `number` left by `by` bits and returns the result in decimal digits.
 fn shifted(number: u64, mut by: u32) -> String {
     let mut parts = vec![number % PART as u64, number / PART as u64];
     while by > 0 {

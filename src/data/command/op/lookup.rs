@@ -1,17 +1,19 @@
-//! Whether a lookup found its key, read from the answer: INFO counts hits and misses, and a node that
-//! asked another node sees only the answer.
+//! Infers from the answer to a read whether its key was found. INFO counts hits and misses, and a node that has asked
+//! another node sees only the answer.
 
 use super::{
     action::{Action, Op},
     answer::Answer,
 };
 
-/// A read, which is known by its answer for a key that does not exist. Some answer the same for an empty value.
+/// A read action, used to recognize the answer that it gives for a missing key. Some reads give the same answer for an
+/// empty value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Absence(Action);
 
 impl Op<'_> {
-    /// How its answer says that the key does not exist. `None` for a write: Redis counts only reads as lookups.
+    /// Returns what is needed to recognize a miss in this operation's answer, or `None` for a write, because Redis
+    /// counts only reads as lookups.
     #[must_use]
     pub const fn absence(&self) -> Option<Absence> {
         if self.is_read() { Some(Absence(self.action)) } else { None }
@@ -19,7 +21,7 @@ impl Op<'_> {
 }
 
 impl Absence {
-    /// Whether an answer says that the key exists; `None` if it is an error.
+    /// Returns whether `answer` shows that the key exists, or `None` if the answer is an error.
     #[must_use]
     pub fn is_refuted(self, answer: &Answer<'_>) -> Option<bool> {
         let absent = Op::new(&[], self.0).answer(None, 0);

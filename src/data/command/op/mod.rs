@@ -1,7 +1,7 @@
-//! Operations on one key of database 1 or 2: what a client wants ([`Op`]), and what it is told ([`Answer`]).
-//! They read, set or delete. Versions, databases and waiting are the caller's business.
+//! Operations on one key of database 1 or 2: the request ([`Op`]) and its result ([`Answer`]). An operation reads, sets
+//! or deletes. The caller handles versions, databases and waiting.
 //!
-//! The commands of the strong databases share the reads, the options, and the arithmetic on times, numbers and bits.
+//! The commands of the strong databases reuse the reads, the options, and the arithmetic on times, numbers and bits.
 
 #![deny(clippy::indexing_slicing)]
 

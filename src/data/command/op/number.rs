@@ -1,8 +1,8 @@
-//! The sums of INCRBYFLOAT.
+//! The addition of INCRBYFLOAT.
 //!
-//! INCRBYFLOAT is exact as long as both numbers have at most 17 decimal places and the sum at most 20
-//! digits before the point. Beyond that it does what Redis always does ([`Long`]): it adds in 80-bit
-//! floating point and shows 17 decimal places.
+//! INCRBYFLOAT is exact as long as both numbers have at most 17 decimal places and the sum has at most 20 digits before
+//! the point. Beyond that it does what Redis always does ([`Long`]): it adds in 80-bit floating point and prints 17
+//! decimal places.
 
 use super::{decimal, errors::NOT_A_FLOAT, long::Long};
 
@@ -17,7 +17,7 @@ pub(in crate::command) fn float_sum(before: &[u8], by: &[u8]) -> Result<String, 
     value.plus(step).show().ok_or(NAN_OR_INFINITY)
 }
 
-/// Whether INCRBYFLOAT takes this text as a number. Infinity is one, though no sum may be.
+/// Whether INCRBYFLOAT accepts `text` as a number. Infinity is accepted, although an infinite sum is an error.
 pub(in crate::command) fn is_float(text: &[u8]) -> bool {
     decimal::parse(text).is_some() || Long::parse(text).is_some()
 }

@@ -1,10 +1,10 @@
-//! What the options of commands on one key mean, in any database.
+//! The options of single-key commands, shared by all databases.
 
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::held::Held;
 
-/// Why there is no answer about a key that exists.
+/// An error that is returned only if the key exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Refusal {
     /// GETEX with a time that is out of range.
@@ -23,9 +23,9 @@ pub enum Condition<'a> {
     /// NX.
     Absent,
     Always,
-    /// IFNE: also if the key does not exist.
+    /// IFNE, which is also met if the key does not exist.
     Different(&'a [u8]),
-    /// IFDNE: also if the key does not exist.
+    /// IFDNE, which is also met if the key does not exist.
     DigestDifferent(u64),
     /// IFDEQ.
     DigestEqual(u64),
@@ -35,14 +35,14 @@ pub enum Condition<'a> {
     Present,
 }
 
-/// What SET answers.
+/// The kind of reply that SET or one of its variants gives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SetReply {
-    /// SETNX: 1 if it wrote, else 0.
+    /// SETNX: 1 if the key was set, else 0.
     Flag,
-    /// GET: the old value, whether or not it wrote.
+    /// The GET option: the old value, whether or not the key was set.
     Held,
-    /// OK if it wrote, else nil.
+    /// OK if the key was set, else nil.
     Outcome,
 }
 
@@ -51,32 +51,32 @@ pub enum SetReply {
 pub enum Expiry {
     /// At this Unix time.
     At(i64),
-    /// After this time, by the clock of the node that assigns the version.
+    /// After this duration, by the clock of the node that assigns the version.
     In(i64),
-    /// When it would have expired before.
+    /// KEEPTTL: the key keeps its current expiry.
     Keep,
     Never,
 }
 
-/// Under which conditions EXPIRE sets a new time; always if no flag is set.
+/// The conditions under which EXPIRE sets a new expiry. With no flag set, it always does.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::command) struct When {
-    /// NX: the key never expires.
+    /// NX: only if the key has no expiry.
     pub(in crate::command) never: bool,
-    /// XX: the key expires.
+    /// XX: only if the key has an expiry.
     pub(in crate::command) ends: bool,
-    /// GT: the new time is later. Never is the latest.
+    /// GT: only if the new expiry is later. No expiry counts as later than any time.
     pub(in crate::command) later: bool,
-    /// LT: the new time is earlier.
+    /// LT: only if the new expiry is earlier.
     pub(in crate::command) earlier: bool,
 }
 
-/// Which time TTL and its relatives answer.
+/// The form in which TTL, PTTL, EXPIRETIME and PEXPIRETIME return an expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct TimeForm {
-    /// In milliseconds, not in seconds.
+    /// Whether the time is in milliseconds instead of seconds.
     pub millis: bool,
-    /// As a Unix time, not as time to live.
+    /// Whether the time is a Unix time instead of a time to live.
     pub absolute: bool,
 }
 
@@ -88,7 +88,7 @@ pub enum Unit {
 }
 
 impl Condition<'_> {
-    /// Whether it looks at the value.
+    /// Whether the condition depends on the key's value, and not only on its existence.
     pub(in crate::command) const fn compares(self) -> bool {
         !matches!(self, Self::Absent | Self::Always | Self::Present)
     }

@@ -1,4 +1,4 @@
-//! What operations answer, what options mean, and the arithmetic that all databases share.
+//! Tests of the answers of operations, of options, and of the arithmetic that all databases share.
 
 use std::borrow::Cow;
 
@@ -153,7 +153,7 @@ fn expire_checks_its_conditions() {
     let always = When::default();
     let (nx, xx) = (When { never: true, ..always }, When { ends: true, ..always });
     let (gt, lt) = (When { later: true, ..always }, When { earlier: true, ..always });
-    // For a key that expires at 70, and one that never does.
+    // The expected results are for a key that expires at 70 and for one that never expires.
     for (at, when, expected) in [
         (60, always, [true, true]),
         (40, always, [true, true]),
@@ -200,7 +200,7 @@ fn decimal_numbers_are_exact() {
         ("-1.5", "0.25", "-1.25"),
         ("1e-17", "0", "0.00000000000000001"),
         ("1e20", "0.5", "100000000000000000000.5"),
-        // Beyond that as Redis has them, which computes in 80 bits.
+        // Numbers beyond the exact range give the same results as in Redis, which computes in 80 bits.
         ("1e40", "1", "9999999999999999999783686092270256259072"),
         ("123456789012345678901234567890", "1", "123456789012345678899921813504"),
         ("1.7e308", "-1.7e308", "0"),
@@ -237,7 +237,7 @@ fn decimal_numbers_are_exact() {
     assert_eq!(sum(&[b'1'; 5120], b"1"), NOT_A_FLOAT);
 }
 
-/// The positions of a range, one by one, after Redis' documentation.
+/// Reference implementation that lists every position in a range, following Redis' documentation.
 fn slow_range(size: usize, start: i64, end: i64) -> Vec<usize> {
     let size = size as i64;
     let from_end = |place: i64| if place < 0 { (size + place).max(0) } else { place };

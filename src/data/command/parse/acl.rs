@@ -1,4 +1,4 @@
-//! ACL.
+//! Parsers for the subcommands of ACL.
 
 use super::{number, of_subcommand, word};
 use crate::command::{
@@ -9,7 +9,7 @@ use crate::command::{
 };
 use base::proto::{Args, integer};
 
-/// Bits of a password that ACL GENPASS makes if no number is given, and the most.
+/// The default and the maximum number of bits in a password from ACL GENPASS.
 const PASSWORD_BITS: i64 = 256;
 const PASSWORD_BITS_MAX: i64 = 4096;
 /// How many entries ACL LOG shows if no number is given, as in Redis.

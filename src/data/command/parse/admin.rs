@@ -1,4 +1,4 @@
-//! Subcommands of COMMAND, CONFIG, DEBUG, FUNCTION, MEMORY, SCRIPT and SLOWLOG.
+//! Parsers for the subcommands of COMMAND, CONFIG, DEBUG, FUNCTION, MEMORY, SCRIPT and SLOWLOG.
 
 use super::{Checked, checked_key, is_flush_mode, of_subcommand, word};
 use crate::command::{
@@ -12,7 +12,7 @@ use base::{
     time::Millis,
 };
 
-/// The longest delay of DEBUG SLEEP, which keeps a place among the connection's replies.
+/// The longest delay of DEBUG SLEEP, which holds a position in the connection's reply queue while it waits.
 const SLEEP_MAX: Millis = Millis(60_000);
 /// How many entries SLOWLOG GET shows if no number is given, as in Redis.
 const SLOW_LOG_COUNT: usize = 10;
@@ -36,7 +36,7 @@ pub(in crate::command) fn config_set(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Ask(Ask::ConfigSet(args.from(2))))
 }
 
-/// DEBUG SLEEP.
+/// Parses DEBUG SLEEP.
 pub(in crate::command) fn sleep(args: Args<'_>) -> Parsed<'_> {
     let number = str::from_utf8(word(args, 2)).ok().and_then(|text| text.parse::<f64>().ok());
     let number = number.filter(|number| *number >= 0.0);
@@ -48,7 +48,7 @@ pub(in crate::command) fn sleep(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Ask(Ask::Sleep(millis)))
 }
 
-/// FUNCTION FLUSH: test suites and tools send it before they begin.
+/// Parses FUNCTION FLUSH, which is accepted because test suites and tools send it before they start.
 pub(in crate::command) fn function_flush<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
     if is_flush_mode(of_subcommand(spec, args)?) {
         return Ok(Command::Fact(Fact::Ok));

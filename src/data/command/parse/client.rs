@@ -1,4 +1,4 @@
-//! CLIENT.
+//! Parsers for the subcommands of CLIENT.
 
 use super::{Checked, form, word};
 use crate::command::{
@@ -12,7 +12,7 @@ use base::{
     time::Millis,
 };
 
-/// Bytes of a connection's name: room for a host's full name and more.
+/// Maximum size of a connection's name in bytes, which is more than enough for a fully qualified host name.
 const NAME_SIZE_MAX: usize = 512;
 
 pub(in crate::command) fn checked_name(name: &[u8]) -> Checked<'_, &[u8]> {
@@ -41,7 +41,7 @@ pub(in crate::command) fn set_info(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Client(ask))
 }
 
-/// NO-EVICT, NO-TOUCH.
+/// Parses CLIENT NO-EVICT and CLIENT NO-TOUCH.
 pub(in crate::command) fn on_or_off(args: Args<'_>) -> Parsed<'_> {
     match &word(args, 2).to_ascii_lowercase()[..] {
         b"off" | b"on" => Ok(Command::Client(ClientAsk::Noted)),

@@ -48,7 +48,7 @@ pub(in crate::command) fn hello(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Hello { version, login, name })
 }
 
-/// SELECT by name or number.
+/// Parses SELECT, which takes the name or the number of a database.
 pub(in crate::command) fn select(args: Args<'_>) -> Parsed<'_> {
     let name = word(args, 1);
     let named = |db: &Db| name.eq_ignore_ascii_case(db.name().as_bytes());
@@ -69,7 +69,7 @@ pub(in crate::command) fn proto(args: Args<'_>) -> Parsed<'_> {
 }
 
 pub(in crate::command) fn wait(args: Args<'_>) -> Parsed<'_> {
-    // As in Redis, a negative number is reached at once.
+    // As in Redis, a negative number of replicas is satisfied at once.
     let replicas = u64::try_from(number(args, 1)?).unwrap_or(0);
     Ok(Command::Wait { replicas, timeout: timeout(args, 2)? })
 }
@@ -87,7 +87,7 @@ pub(in crate::command) fn wait_aof(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Ask(Ask::WaitAof { local: local == 1, replicas, timeout }))
 }
 
-/// Milliseconds; 0 waits forever.
+/// Parses the argument at `index` as a timeout in milliseconds. Returns `None` for 0, which waits forever.
 fn timeout<'a>(args: Args<'_>, index: usize) -> Checked<'a, Option<Millis>> {
     let timeout = integer(word(args, index));
     let timeout =

@@ -1,4 +1,4 @@
-//! Times as arguments: the options of SET and GETEX, and EXPIRE and its relatives.
+//! Parsers for expiry times: the options of SET and GETEX, and the arguments of EXPIRE and related commands.
 
 use super::{Checked, key, strong, word};
 use crate::command::{
@@ -8,11 +8,12 @@ use crate::command::{
 };
 use base::proto::{Args, integer};
 
-/// The longest time to live in milliseconds: added to any clock of the next ten thousand years it
-/// fits 64 bits.
+/// The longest time to live in milliseconds. Added to any time in the next ten thousand years, it still fits in 64
+/// bits.
 const SPAN_MAX: i64 = i64::MAX - 315_569_520_000_000;
 
-/// An option of SET or GETEX about time. Redis checks the syntax of all options before any number.
+/// An expiry option of SET or GETEX whose number is not parsed yet, because Redis checks the syntax of all options
+/// before any number.
 #[derive(Clone, Copy)]
 pub(in crate::command) enum Timed<'a> {
     Fixed(Expiry),
@@ -20,7 +21,8 @@ pub(in crate::command) enum Timed<'a> {
 }
 
 impl<'a> Timed<'a> {
-    /// Replaces an earlier option, which must be of the same kind, as in Redis.
+    /// Stores this option in `earlier`. As in Redis, fails with `error` if that already holds an option of a different
+    /// kind.
     pub(in crate::command) fn replace(
         self,
         earlier: &mut Option<Self>,
@@ -47,7 +49,7 @@ impl<'a> Timed<'a> {
     }
 }
 
-/// EX, PX, EXAT or PXAT, if the option is one of them.
+/// Parses `option` as EX, PX, EXAT or PXAT, taking its argument from `operand`. Returns `None` for any other option.
 pub(in crate::command) fn timed<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
@@ -67,7 +69,7 @@ pub(in crate::command) fn timed<'a>(
     Ok(Some(Timed::Number { text: operand()?, scale, absolute }))
 }
 
-/// A time that must be above zero.
+/// Parses an expiry time that must be above zero. `scale` is the number of milliseconds per unit.
 pub(in crate::command) fn positive<'a>(
     name: &'static str,
     text: &[u8],
@@ -87,7 +89,7 @@ fn any<'a>(name: &'static str, text: &[u8], scale: i64, absolute: bool) -> Check
     Ok(if absolute { Expiry::At(time) } else { Expiry::In(time) })
 }
 
-/// EXPIRE, PEXPIRE, EXPIREAT, PEXPIREAT. `scale` is the milliseconds of a unit.
+/// Parses EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT. `scale` is the number of milliseconds per unit.
 pub(in crate::command) fn expire<'a>(
     spec: &'static Spec,
     args: Args<'a>,
@@ -146,7 +148,7 @@ pub(in crate::command) fn get_ex_option(args: Args<'_>) -> Checked<'_, Option<Ti
 }
 
 pub(in crate::command) fn get_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    // Redis looks for the key before it looks at the time.
+    // Redis looks up the key before it validates the time.
     let action = match get_ex_option(args)?.map(|timed| timed.expiry(spec.name)) {
         None => Action::Get,
         Some(Ok(expiry)) => return strong(spec, args, expiry),
@@ -156,7 +158,7 @@ pub(in crate::command) fn get_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Par
     key(spec, args, action)
 }
 
-/// TTL, PTTL, EXPIRETIME, PEXPIRETIME.
+/// Returns the action of TTL, PTTL, EXPIRETIME or PEXPIRETIME.
 pub(in crate::command) const fn ttl(millis: bool, absolute: bool) -> Action {
     Action::Ttl { form: TimeForm { millis, absolute } }
 }

@@ -1,4 +1,4 @@
-//! From the arguments of a request to a [`Command`]. Unknown options are errors.
+//! Parses the arguments of a request into a [`Command`]. Unknown options are errors.
 
 use super::{
     error::CommandError,
@@ -22,7 +22,8 @@ pub(super) mod strings;
 
 pub(in crate::command) type Checked<'a, T> = Result<T, CommandError<'a>>;
 
-/// The word at `index`. The table's arity has checked that it is there if the command needs it.
+/// Returns the argument at `index`, or an empty string. The arity check has ensured that required arguments are
+/// present.
 #[inline]
 pub(super) fn word(args: Args<'_>, index: usize) -> &[u8] {
     args.get(index).unwrap_or_default()
@@ -32,26 +33,27 @@ pub(super) fn number<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
     integer(word(args, index)).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
-/// An operation on the command's one key.
+/// Builds the command that applies `action` to the request's only key.
 pub(super) fn key<'a>(spec: &'static Spec, args: Args<'a>, action: Action) -> Parsed<'a> {
     let at = spec.keys.first().map_or(1, |keys| keys.first);
     Ok(Command::Op { op: Op::new(checked_key(word(args, at))?, action) })
 }
 
-/// A command that reads its key before it writes. `_options` were checked, so that their errors come first.
+/// Builds the result for a command that reads its key before it writes, and so needs a strong database. The caller
+/// passes the parsed `_options` only so that their errors are reported first.
 pub(super) fn strong<'a>(spec: &'static Spec, args: Args<'a>, _options: impl Sized) -> Parsed<'a> {
     checked_key(word(args, 1))?;
     Ok(Command::NeedsStrong { name: spec.title() })
 }
 
-/// All arguments as keys.
+/// Returns all arguments after the command's name, validated as keys.
 pub(super) fn keys(args: Args<'_>) -> Checked<'_, Args<'_>> {
     let keys = args.from(1);
     keys.iter().try_for_each(|key| checked_key(key).map(drop))?;
     Ok(keys)
 }
 
-/// The word at `index`, as a value of database 1 or 2. The strong databases have a limit of their own.
+/// Returns the argument at `index`, validated as a value of database 1 or 2. The strong databases have their own limit.
 #[inline]
 pub(super) fn value(args: Args<'_>, index: usize) -> Checked<'_, &[u8]> {
     checked_value(word(args, index), VALUE_SIZE_MAX)
@@ -75,13 +77,14 @@ pub(super) const fn arity<'a>(spec: &'static Spec) -> CommandError<'a> {
     CommandError::Arity { name: spec.name, usage: spec.usage }
 }
 
-/// The error for a number of arguments that the table can't rule out.
+/// Returns the error for a wrong number of arguments that the arity in the command table cannot detect.
 #[cold]
 pub(super) fn wrong_count(args: Args<'_>) -> CommandError<'_> {
     Spec::of(args).map_or_else(|error| error, arity)
 }
 
-/// The only argument, if there is one. Redis checks the most that PING takes like this.
+/// Returns the optional single argument of a command, or an arity error if there are more. Redis checks PING in the
+/// same way.
 pub(super) fn at_most_one<'a>(
     spec: &'static Spec,
     args: Args<'a>,
@@ -89,7 +92,7 @@ pub(super) fn at_most_one<'a>(
     if args.len() > 2 { Err(arity(spec)) } else { Ok(args.get(1)) }
 }
 
-/// The only argument of a subcommand, if there is one.
+/// Returns the optional single argument of a subcommand, or an error if there are more.
 pub(super) fn of_subcommand<'a>(
     spec: &'static Spec,
     args: Args<'a>,
@@ -97,12 +100,12 @@ pub(super) fn of_subcommand<'a>(
     if args.len() > 3 { Err(form(spec, args)) } else { Ok(args.get(2)) }
 }
 
-/// The error if a subcommand with optional arguments gets too many.
+/// Returns the error for a subcommand with optional arguments that has received too many.
 pub(super) fn form<'a>(spec: &'static Spec, args: Args<'a>) -> CommandError<'a> {
     CommandError::SubcommandForm { command: spec.title(), subcommand: word(args, 1) }
 }
 
-/// Whether a word is `ASYNC` or `SYNC`, or absent. Either way a flush is complete when it is answered.
+/// Whether `word` is `ASYNC`, `SYNC` or absent. In either mode a flush is complete before its reply is sent.
 pub(super) fn is_flush_mode(word: Option<&[u8]>) -> bool {
     word.is_none_or(|word| {
         word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync")

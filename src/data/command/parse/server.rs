@@ -9,7 +9,7 @@ use crate::command::{
 };
 use base::proto::{Args, integer};
 
-/// COUNT of SCAN if it is not given, as in Redis.
+/// The default COUNT of SCAN, as in Redis.
 const SCAN_COUNT: u64 = 10;
 const INVALID_CURSOR: CommandError<'_> = CommandError::Fixed("ERR invalid cursor");
 
@@ -18,7 +18,7 @@ pub(in crate::command) struct ScanOptions<'a> {
     pub(in crate::command) cursor: u64,
     pub(in crate::command) pattern: Option<&'a [u8]>,
     pub(in crate::command) count: u64,
-    /// The name of the only type that is wanted.
+    /// The TYPE option: the name of the only type to return.
     pub(in crate::command) kind: Option<&'a [u8]>,
 }
 
@@ -50,7 +50,7 @@ pub(in crate::command) fn scan_options(
     Ok(ScanOptions { cursor, pattern, count, kind })
 }
 
-/// Redis reads an empty cursor as 0, and scripts begin with it.
+/// Parses a scan cursor. As in Redis, an empty cursor means 0. Scripts start with one.
 pub(in crate::command) fn cursor<'a>(text: &[u8]) -> Result<u64, CommandError<'a>> {
     if text.is_empty() { Ok(0) } else { unsigned(text).ok_or(INVALID_CURSOR) }
 }
@@ -76,7 +76,7 @@ fn unsigned(text: &[u8]) -> Option<u64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// FLUSHALL, FLUSHDB.
+/// Validates the arguments of FLUSHALL or FLUSHDB, and returns `command`.
 pub(in crate::command) fn flush<'a>(args: Args<'a>, command: Command<'a>) -> Parsed<'a> {
     check_flush(args).map(|()| command)
 }
@@ -86,15 +86,16 @@ pub(in crate::command) fn check_flush(args: Args<'_>) -> Result<(), CommandError
     if fits { Ok(()) } else { Err(CommandError::Syntax) }
 }
 
-/// BGSAVE. With SCHEDULE Redis may wait for a rewrite of its log; here there is none to wait for.
+/// Parses BGSAVE. SCHEDULE, with which Redis may wait for an AOF rewrite, has no effect because there is no rewrite to
+/// wait for.
 pub(in crate::command) fn bg_save(args: Args<'_>) -> Parsed<'_> {
     let known = args.get(1).is_none_or(|option| option.eq_ignore_ascii_case(b"schedule"));
     let fits = known && args.len() <= 2;
     if fits { Ok(Command::Save { background: true }) } else { Err(CommandError::Syntax) }
 }
 
-/// SHUTDOWN. The options make no difference: the log has all acknowledged writes, and peers and
-/// clients get what is still due to them.
+/// Parses SHUTDOWN. The options have no effect: the log contains all acknowledged writes, and peers and clients still
+/// receive their pending output.
 pub(in crate::command) fn shutdown(args: Args<'_>) -> Parsed<'_> {
     let (mut save, mut no_save, mut others, mut abort) = (false, false, false, false);
     for option in args.from(1).iter() {
@@ -109,7 +110,7 @@ pub(in crate::command) fn shutdown(args: Args<'_>) -> Parsed<'_> {
     if (save && no_save) || (abort && (save || no_save || others)) {
         return Err(CommandError::Syntax);
     }
-    // Nobody can send ABORT while a shutdown is in progress.
+    // No client can send ABORT while a shutdown is in progress, so there is never one to abort.
     let no_shutdown = Command::Fact(Fact::Error("ERR No shutdown in progress."));
     Ok(if abort { no_shutdown } else { Command::Ask(Ask::Shutdown) })
 }

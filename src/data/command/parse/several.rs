@@ -1,4 +1,4 @@
-//! Commands on several keys, and scripts.
+//! Parsers for multi-key commands and for scripts.
 
 use super::{Checked, checked_key, number, strong, word};
 use crate::command::{
@@ -14,7 +14,7 @@ use base::{
     record::Db,
 };
 
-/// COPY as databases 1 and 2 see it.
+/// Parses COPY for databases 1 and 2.
 pub(in crate::command) fn copy<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
     let mut db = Db::STRONG;
     let mut options = args.from(3).iter();
@@ -36,20 +36,20 @@ pub(in crate::command) fn copy<'a>(spec: &'static Spec, args: Args<'a>) -> Parse
     rename(spec, args)
 }
 
-/// RENAME, RENAMENX.
+/// Parses RENAME and RENAMENX.
 pub(in crate::command) fn rename<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
     checked_key(word(args, 1))?;
     strong(spec, args, checked_key(word(args, 2))?)
 }
 
-/// The level of a database.
+/// Returns the consistency level of the database with this number.
 pub(in crate::command) fn database<'a>(number: i64) -> Checked<'a, Db> {
     let db = u8::try_from(number).ok().and_then(StrongDb::new);
     db.map(|db| Db::new(db.number()).unwrap_or(Db::STRONG))
         .ok_or(CommandError::Database("ERR DB index is out of range"))
 }
 
-/// The number after an option.
+/// Parses the integer argument of an option.
 fn operand_number<'a>(operand: Option<&[u8]>) -> Checked<'a, i64> {
     let operand = operand.ok_or(CommandError::Syntax)?;
     integer(operand).ok_or(CommandError::Fixed(NOT_AN_INTEGER))

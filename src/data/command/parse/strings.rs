@@ -1,6 +1,6 @@
-//! Commands on one string: SET with its options, DELEX, and those on parts of a value.
+//! Parsers for commands on one string: SET with its options, DELEX, and the commands on parts of a value.
 //!
-//! A parameter `size_max` is the size of the longest value in the database that the command is for.
+//! A `size_max` parameter is the maximum size of a value in the database that the command is for.
 
 use super::{
     Checked, checked_key, checked_value,
@@ -22,7 +22,7 @@ use base::{
     record::VALUE_SIZE_MAX,
 };
 
-/// SETEX, PSETEX. `scale` is the milliseconds of a unit.
+/// Parses SETEX and PSETEX. `scale` is the number of milliseconds per unit.
 pub(in crate::command) fn set_for<'a>(
     spec: &'static Spec,
     args: Args<'a>,
@@ -38,8 +38,8 @@ fn plain_set<'a>(args: Args<'a>, value: &'a [u8], expiry: Expiry) -> Parsed<'a> 
     })
 }
 
-/// SET with its options in any order: at most one condition, and at most one expiry. The same option
-/// twice counts once.
+/// Parses the options of SET, in any order: at most one condition and at most one expiry. A repeated option counts
+/// once.
 pub(in crate::command) fn set_options(
     args: Args<'_>,
     size_max: usize,
@@ -83,7 +83,8 @@ pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed
     }
 }
 
-/// A condition on the held value, if the option is one.
+/// Parses `option` as IFEQ, IFNE, IFDEQ or IFDNE, taking its argument from `operand`. Returns `None` for any other
+/// option.
 fn compared<'a>(
     option: &[u8],
     mut operand: impl FnMut() -> Checked<'a, &'a [u8]>,
@@ -103,7 +104,7 @@ fn compared<'a>(
     }))
 }
 
-/// 16 hexadecimal digits, as DIGEST returns them.
+/// Parses 16 hexadecimal digits, as DIGEST returns them.
 fn digest<'a>(text: &[u8]) -> Checked<'a, u64> {
     let digits = str::from_utf8(text)
         .ok()
@@ -130,7 +131,7 @@ pub(in crate::command) fn del_ex_condition(
     }
 }
 
-/// The keys and values of MSET and MSETNX.
+/// Validates and returns the keys and values of MSET and MSETNX.
 pub(in crate::command) fn pairs(args: Args<'_>, size_max: usize) -> Checked<'_, Args<'_>> {
     let pairs = args.from(1);
     if !pairs.len().is_multiple_of(2) {
@@ -143,22 +144,23 @@ pub(in crate::command) fn pairs(args: Args<'_>, size_max: usize) -> Checked<'_, 
     Ok(pairs)
 }
 
-/// GETRANGE, SUBSTR.
+/// Parses GETRANGE and SUBSTR.
 pub(in crate::command) fn range(args: Args<'_>) -> Checked<'_, Action> {
     Ok(Action::GetRange { start: number(args, 2)?, end: number(args, 3)? })
 }
 
-/// What DECRBY adds.
+/// Returns the amount that DECRBY adds, which is its negated argument.
 pub(in crate::command) fn decrement(args: Args<'_>) -> Checked<'_, i64> {
     number(args, 2)?.checked_neg().ok_or(CommandError::Fixed("ERR decrement would overflow"))
 }
 
-/// What INCRBYFLOAT adds.
+/// Validates and returns the increment of INCRBYFLOAT.
 pub(in crate::command) fn float(args: Args<'_>) -> Checked<'_, &[u8]> {
     Some(word(args, 2)).filter(|by| is_float(by)).ok_or(CommandError::Fixed(NOT_A_FLOAT))
 }
 
-/// The offset and the bytes of SETRANGE. Without bytes nothing is written, whatever the offset.
+/// Returns the offset and the bytes of SETRANGE. If the bytes are empty, nothing is written, so the offset may exceed
+/// `size_max`.
 pub(in crate::command) fn overwritten(
     args: Args<'_>,
     size_max: usize,
@@ -179,7 +181,7 @@ pub(in crate::command) fn set_range<'a>(spec: &'static Spec, args: Args<'a>) -> 
     }
 }
 
-/// The offset of a bit in a value of at most 512 MiB.
+/// Parses the offset of a bit in a value of at most 512 MiB.
 fn bit_offset<'a>(args: Args<'_>) -> Checked<'a, u32> {
     let offset = integer(word(args, 2)).and_then(|offset| u32::try_from(offset).ok());
     offset.ok_or(CommandError::Fixed("ERR bit offset is not an integer or out of range"))

@@ -14,7 +14,7 @@ pub(crate) fn setbit<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWrite
     let (held, size) = (value.get(at).copied(), value.len());
     let byte = held.unwrap_or(0);
     let new = if on { byte | mask } else { byte & !mask };
-    // As in Redis, a bit that stays as it is disturbs no WATCH.
+    // As in Redis, a bit that does not change does not trigger WATCH.
     if held != Some(new) {
         tx.splice((key, size), at, &[new]);
     }

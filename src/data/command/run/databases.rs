@@ -1,4 +1,4 @@
-//! Commands on whole databases, and what their numbers and names mean.
+//! Commands on whole databases, and the resolution of database numbers and names.
 
 use super::words::{Done, count};
 use crate::{
@@ -23,7 +23,7 @@ const NOT_STRONG: &str = "ERR databases 1 and 2 have other consistency levels, a
 use 0 or 3 to 15, or start all nodes with --strong-databases all";
 const NOT_PERMITTED: &str = "NOPERM No permissions to access database";
 
-/// What SELECT chooses.
+/// The database that SELECT chooses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Selected {
     /// [`Db::QUORUM`] or [`Db::EVENTUAL`].
@@ -32,7 +32,8 @@ pub enum Selected {
 }
 
 impl Selected {
-    /// By a number or the name of a level. If `all_are_strong`, only names choose the other levels.
+    /// Resolves a database number or the name of a consistency level. If `all_are_strong` is set, the quorum and
+    /// eventual levels can be selected only by name.
     ///
     /// # Errors
     /// If there is no such database.
@@ -60,7 +61,7 @@ impl Selected {
     }
 }
 
-/// The strong database with this number, if the user may use it.
+/// Returns the strong database with this number, if the user may use it.
 pub(super) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandError<'static>> {
     Selected::numbered(number, tx.all_are_strong)?.usable(tx)
 }
@@ -89,7 +90,7 @@ pub(crate) fn flushdb<'a>(
     Ok(())
 }
 
-/// The strong databases. The client's node flushes the others afterwards.
+/// Flushes the strong databases. The client's node flushes databases 1 and 2 afterwards.
 pub(crate) fn flushall<'a>(
     tx: &mut Tx<'_>,
     args: Args<'a>,

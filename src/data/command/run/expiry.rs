@@ -1,4 +1,4 @@
-//! EXPIRE and its relatives. A time to live counts from when the leader carries the command out.
+//! EXPIRE and related commands. A time to live counts from when the leader executes the command.
 
 use super::words::{Done, count, key};
 use crate::{
@@ -8,7 +8,7 @@ use crate::{
 };
 use base::proto::{Args, reply::ReplyWriter};
 
-/// EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT. `SCALE` is the milliseconds of a unit.
+/// EXPIRE, PEXPIRE, EXPIREAT and PEXPIREAT. `SCALE` is the number of milliseconds per unit.
 pub(crate) fn expire<'a, const SCALE: i64, const ABSOLUTE: bool>(
     tx: &mut Tx<'_>,
     args: Args<'a>,
@@ -37,7 +37,7 @@ pub(crate) fn persist<'a>(
     count(expires, reply)
 }
 
-/// Gives a key that exists another end.
+/// Sets the expiry of an existing key, or deletes the key if the expiry is in the past.
 pub(super) fn apply_end(tx: &mut Tx<'_>, key: Key<'_>, end: End) {
     match end {
         End::Open(at_ms) => tx.set_expiry(key, at_ms),

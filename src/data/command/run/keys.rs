@@ -1,4 +1,4 @@
-//! Commands on keys, whatever they hold.
+//! Commands on keys of any type.
 
 use super::{
     databases::numbered,
@@ -27,9 +27,9 @@ use base::{
 type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
 const SAME: &str = "ERR source and destination objects are the same";
-/// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
+/// Maximum number of records that one SCAN examines, regardless of COUNT. That many take one or two milliseconds.
 const SCANNED_MAX: u64 = 2048;
-/// Records that RANDOMKEY looks at for one that is not over and that its user may see.
+/// Maximum number of records that RANDOMKEY examines to find one that has not expired and that its user may see.
 const TRIED_MAX: usize = 1 << 20;
 
 pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -40,7 +40,7 @@ pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     count(parse::keys(args)?.iter().filter(|key| tx.read_any(tx.key(key)).is_some()).count(), reply)
 }
 
-/// Answers a read of the key in the word at 1. Databases 1 and 2 answer it by the same [`Action`].
+/// Executes a read of the key in argument 1. Databases 1 and 2 use the same [`Action`] for it.
 #[inline]
 pub(crate) fn read<'a>(
     tx: &mut Tx<'_>,
@@ -116,7 +116,8 @@ pub(crate) fn move_key<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>
     count(copy_to(tx, key, (db, key), false) && tx.delete(key), reply)
 }
 
-/// Returns whether it has copied.
+/// Copies `from` to the key `to` in `db`. An existing key is overwritten only if `replaces` is set. Returns whether the
+/// copy was made.
 fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replaces: bool) -> bool {
     if tx.meet(from).is_none() {
         return false;
@@ -141,7 +142,7 @@ pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_,
     Ok(())
 }
 
-/// Answers what the connection must remember of each key. Its client is told OK.
+/// Replies with the state that the connection must remember for each watched key. The client itself receives OK.
 pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let keys = parse::keys(args)?;
     reply.array(keys.len());
@@ -152,13 +153,14 @@ pub(crate) fn watch<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     Ok(())
 }
 
-/// Whether a command on all keys is about those of a slot.
+/// Returns a predicate for the slots that a command on the whole keyspace covers.
 fn shown_slots(tx: &Tx<'_>) -> impl Fn(u32) -> bool + use<> {
     let shown = tx.shown_slots();
     move |slot| shown.as_ref().is_none_or(|shown| shown.contains(slot))
 }
 
-/// Whether the name of a record is shown to the user of a request.
+/// Returns a predicate for the records whose keys the request's user is shown: those that have not expired and that the
+/// user may see.
 fn viewer<'t>(tx: &Tx<'t>) -> impl Fn(&Record<'_>) -> bool + use<'t> {
     let (rights, db, wall_ms) = (tx.rights, tx.db, tx.wall_ms);
     move |record| {
@@ -192,7 +194,8 @@ pub(crate) fn keys<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let server::ScanOptions { cursor, pattern, count, kind } = server::scan_options(args)?;
     let (is_shown, db, most) = (viewer(tx), tx.db, count.min(SCANNED_MAX));
-    // If the cursor has brought the request here, it brings the next one to the shard that has the next slot.
+    // If the request was routed here by its cursor, the scan stops at the first slot of another shard, so that the next
+    // cursor leads to that shard.
     let (has_slot, follows_cursor) = (shown_slots(tx), tx.scope.slot.is_some());
     let mut limit = TimeLimit::of(tx, pattern.is_some());
     let (tables, mut found, mut seen, mut slots) = (tx.tables(), Vec::new(), 0, 0);
@@ -227,7 +230,7 @@ pub(crate) fn scan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     Ok(())
 }
 
-/// A random key of the first slot that has any, from a random one on.
+/// Replies with a random key of the first slot that has any, searching from a random slot.
 pub(crate) fn randomkey<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (is_shown, db, first, place) =
         (viewer(tx), tx.db, tx.rng.bits() as u32, tx.rng.bits() as usize);

@@ -1,6 +1,7 @@
 //! The commands of the strong databases: one function each, with the replies and errors of Redis.
 //!
-//! A function checks its arguments before it changes or writes anything. The table has checked their number.
+//! A function validates its arguments before it changes data or writes a reply. The command table has already checked
+//! their number.
 
 pub(super) mod bits;
 pub(crate) mod databases;

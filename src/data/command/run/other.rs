@@ -1,4 +1,5 @@
-//! Commands that need no key, as a transaction or a script runs them. Alone they are answered by the client's node.
+//! Commands without keys, as they run inside a transaction or a script. Outside of those, the client's node answers
+//! them.
 
 use super::words::Done;
 use crate::{
@@ -29,7 +30,7 @@ pub(crate) fn time<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>
     Ok(())
 }
 
-/// The watched keys were checked before the transaction began.
+/// Only replies with OK, because the watched keys were checked before the transaction started.
 pub(crate) fn unwatch<'a>(_: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     reply.ok();
     Ok(())

@@ -57,7 +57,7 @@ pub(crate) fn getset<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     set_if(tx, (args, 2), (Condition::Always, SetReply::Held, Expiry::Never), reply)
 }
 
-/// The value is the word at `at`.
+/// Implements SET and its variants. `at` is the index of the value in `args`.
 fn set_if<'a>(
     tx: &mut Tx<'_>,
     (args, at): (Args<'a>, usize),
@@ -100,7 +100,7 @@ pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         reply.null();
         return Ok(());
     };
-    // Redis looks for the key before it looks at the time.
+    // Redis looks up the key before it validates the time.
     let end =
         timed.map_or(Ok(Expiry::Keep), |timed| timed.expiry("getex"))?.end(Some(held), wall_ms);
     reply.bulk(held.value);
@@ -241,7 +241,7 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     }
     let [first, second] = keys.map(|key| tx.peek_string(key).unwrap_or_default());
     lcs::write(ask, first, second, reply);
-    // About the time of a lookup for each thousand cells.
+    // A thousand cells take about as long as one key lookup.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
     tx.charge(cells / 1000, 0);
     Ok(())

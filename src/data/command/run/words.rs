@@ -1,4 +1,4 @@
-//! What the functions of all commands share.
+//! Helpers for arguments and replies that the functions of all commands share.
 
 use crate::{
     command::{
@@ -12,7 +12,7 @@ use base::proto::{Args, reply::ReplyWriter};
 
 pub(in crate::command) type Done<'a> = Result<(), CommandError<'a>>;
 
-/// The word at `index`, as a key.
+/// Returns the argument at `index`, validated as a key.
 #[inline(always)]
 pub(in crate::command) fn key<'a>(
     tx: &Tx<'_>,
@@ -22,7 +22,7 @@ pub(in crate::command) fn key<'a>(
     checked_key(word(args, index)).map(|key| tx.key(key))
 }
 
-/// The word at `index`, as a string or an element of the strong databases.
+/// Returns the argument at `index`, validated as a string or collection element of the strong databases.
 #[inline(always)]
 pub(in crate::command) fn value<'a>(
     tx: &Tx<'_>,
@@ -40,7 +40,7 @@ pub(in crate::command) fn value_or_null(value: Option<&[u8]>, reply: &mut ReplyW
     }
 }
 
-/// A count, a size, or 1 for yes.
+/// Writes an integer reply: a count, a size, or 1 for true and 0 for false.
 #[inline]
 pub(in crate::command) fn count<'a>(
     number: impl Into<usize>,

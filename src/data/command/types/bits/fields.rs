@@ -19,7 +19,8 @@ use base::proto::{Args, integer};
 
 const BAD_TYPE: &str = "ERR Invalid bitfield type. Use something like i16 u8. Note that u64 is not supported but i64 \
     is.";
-/// So many bytes that stay as they are take less room in the log than a change of its own behind them.
+/// The longest gap of unchanged bytes that is logged as part of a change. Such a gap takes less space in the log than
+/// starting a separate change after it.
 const GAP_MAX: usize = 24;
 
 #[derive(Clone, Copy, Debug)]
@@ -80,7 +81,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
             None => reply.null(),
         }
     }
-    // From the end, so that the string grows once.
+    // Apply the parts from last to first, so that the string grows only once.
     for (at, bytes) in draft.parts().into_iter().rev() {
         tx.splice((key, size), at, &bytes);
         size = size.max(at + bytes.len());
@@ -88,7 +89,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
     Ok(())
 }
 
-/// A request that only gets needs only the right to read.
+/// Finds the key of BITFIELD. A request with only GET operations needs only read permission.
 pub(super) fn find_keys(args: Args<'_>) -> Vec<(usize, Access)> {
     let only_reads = parse(args).is_ok_and(|operations| written_end(&operations).is_none());
     vec![(1, if only_reads { Access::Read } else { Access::Update })]
@@ -134,7 +135,7 @@ impl Overflow {
 }
 
 impl Field {
-    /// `operation` begins with its name, a type and an offset.
+    /// Parses the field of `operation`, whose arguments start with its name, a type and an offset.
     fn parse<'a>(operation: Args<'_>) -> Checked<'a, Self> {
         let (sign, bits) = word(operation, 1).split_first().ok_or(Fixed(BAD_TYPE))?;
         let (is_signed, bits) = match (sign, integer(bits)) {
@@ -151,13 +152,13 @@ impl Field {
         Ok(Self { is_signed, bits, offset })
     }
 
-    /// Those that it touches: at most nine.
+    /// Returns the range of bytes that the field touches, which are at most nine.
     const fn bytes(self) -> Range<usize> {
         let first = self.offset as usize / 8;
         first..first + (self.offset % 8 + self.bits).div_ceil(8) as usize
     }
 
-    /// How many bits of its last byte are behind it.
+    /// Returns the number of bits that follow the field in its last byte.
     const fn shift(self) -> u32 {
         (8 - (self.offset % 8 + self.bits) % 8) % 8
     }
@@ -170,7 +171,7 @@ impl Field {
         if self.is_signed { -(1 << (self.bits - 1)) } else { 0 }
     }
 
-    /// The value that has the same lowest bits as a number.
+    /// Wraps `number` into the field's range by keeping its lowest bits.
     const fn wrap(self, number: i128) -> i128 {
         ((number - self.least()) & self.mask()) + self.least()
     }
@@ -186,7 +187,7 @@ impl Field {
 }
 
 impl Draft<'_> {
-    /// Returns the answer; none if the operation overflows and fails.
+    /// Applies one operation and returns its result, or `None` if it overflows under OVERFLOW FAIL.
     fn run(&mut self, field: Field, operation: Operation) -> Option<i128> {
         let around = field.bytes().fold(0, |bits, at| bits << 8 | i128::from(self.byte(at)));
         let old = field.wrap(around >> field.shift());
@@ -194,7 +195,7 @@ impl Draft<'_> {
             Operation::Add(step, overflow) => field.fit(old + i128::from(step), overflow)?,
             Operation::Get => return Some(old),
             Operation::Set(new, overflow) if field.is_signed => field.fit(new.into(), overflow)?,
-            // Redis takes a negative number for a very large one here.
+            // For an unsigned field, Redis treats a negative number as a very large one.
             Operation::Set(new, overflow) => field.fit(new.cast_unsigned().into(), overflow)?,
         };
         let changed = around ^ (((old ^ new) & field.mask()) << field.shift());
@@ -210,7 +211,7 @@ impl Draft<'_> {
         self.new.get(&at).or_else(|| self.old.get(at)).copied().unwrap_or(0)
     }
 
-    /// The parts that were written, and where each begins.
+    /// Returns the changed ranges of the string, each as its offset and its bytes.
     fn parts(&self) -> Vec<(usize, Vec<u8>)> {
         let mut parts: Vec<(usize, Vec<u8>)> = Vec::new();
         for (&at, &byte) in &self.new {

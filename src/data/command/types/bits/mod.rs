@@ -1,10 +1,10 @@
-//! More commands on the bits of a string; SETBIT, GETBIT and BITCOUNT are with those of strings.
+//! BITFIELD, BITOP and BITPOS. SETBIT, GETBIT and BITCOUNT are defined with the string commands.
 //!
 //! ```text
 //!   byte   0                 1
 //!   bit    0 1 2 3 4 5 6 7   8 9 ...     bit 0 is the highest of its byte
 //! ```
-//! A field has its highest bit first. A string reads as zeros beyond its end.
+//! A field is stored with its highest bit first. All bits past the end of a string read as zero.
 
 mod fields;
 mod whole;
