@@ -1,4 +1,5 @@
-//! Which member a starting node is: its directory says so, or the cluster that it joins, or its flags.
+//! Determines which member a starting node is: from its data directory, from the cluster that it joins, or from its
+//! flags.
 
 use std::{
     path::Path,
@@ -16,16 +17,17 @@ use os::{
 
 use super::{failure::Failure, output::say};
 
-/// How long a new node waits for a cluster that may be starting too.
+/// How long a joining node waits for the cluster, which may be starting too.
 const PATIENCE: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
-/// How long a node without data waits for its peers to say that they run already.
+/// How long a node without data waits for its peers to report that their cluster is already running.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The cluster that lists this node, if it has no data and its peers run already under other founders: it
-/// has then lost its disk, and `--peers` names the members of today.
+/// Returns the members as the peers list them, if this node has no data and their running cluster includes it but was
+/// founded by other members than the flags name. In that case the node has lost its disk, and `--peers` names the
+/// current members.
 ///
-/// To be called before the node listens, or founders that start together would wait for each other.
+/// Call this before the node listens, or founding members that start together would wait for each other.
 pub(super) fn listed_by_peers(
     flagged: &Members,
     data: &Path,
@@ -48,7 +50,7 @@ pub(super) fn listed_by_peers(
             }
             JoinAnswer::Map { .. } | JoinAnswer::Refused(_) => None,
         });
-        // Nobody listens any more if this has taken too long.
+        // The receiver is gone if this took too long.
         let _ = sender.send(members);
     };
     thread::Builder::new().name("peers".to_owned()).spawn(ask).ok()?;
@@ -59,12 +61,12 @@ fn is_data(file: &str) -> bool {
     file.starts_with("checkpoint-") || file.starts_with("log-")
 }
 
-/// What the flags say.
+/// The flags that determine which member this node is.
 pub(super) struct Place<'a> {
     /// This node and its `--peers`.
     pub(super) flagged: Members,
     pub(super) join: &'a [MemberAddress],
-    /// Its address is given by `--advertise`, so it may be a new one.
+    /// Whether `--advertise` is given, so that the node's address may differ from the stored one.
     pub(super) advertises: bool,
     pub(super) data: &'a DataOptions,
     pub(super) tls: Option<&'a TlsOptions>,
@@ -84,7 +86,7 @@ impl Place<'_> {
                 self.resume(&home)
             }
             None if !self.join.is_empty() && !is_of_other_release() => self.join(),
-            // Opening the directory finds out if it is another node's, or another release's.
+            // Opening the directory later detects whether it belongs to another node or another release.
             Some(_) | None => Ok(self.flagged.clone()),
         }
     }
@@ -93,7 +95,8 @@ impl Place<'_> {
         &self.flagged.own().address
     }
 
-    /// Whether the flags are those of the directory's node, but for its own address.
+    /// Returns whether the flags describe the node that owns the directory, except perhaps for its own advertised
+    /// address.
     fn has_moved(&self, home: &Home) -> bool {
         let peers = self
             .flagged
@@ -140,7 +143,7 @@ impl Place<'_> {
                     "it has the data of another cluster than {member}; keep it, and join with another, empty directory"
                 )));
             }
-            // The node must learn a later map from its peers, but it may need these addresses to find them.
+            // The node must learn a later configuration from its peers, but may need these addresses to reach them.
             let later = map.members.iter().filter(|_| map.epoch > members.map().epoch);
             let known: Vec<_> =
                 later.map(|member| (member.id, member.address.clone())).chain([from]).collect();
@@ -160,7 +163,7 @@ impl Place<'_> {
     }
 
     fn join(&self) -> Result<Members, Failure> {
-        // Also shows that the directory can be used, before the cluster counts on this node.
+        // This also checks that the directory is usable, before the cluster depends on this node.
         let names = Directory::own(&self.data.path).and_then(|mut directory| directory.names());
         let path = self.data.path.clone();
         let names =

@@ -1,4 +1,4 @@
-//! One line on stderr that shows how far long work is, if stderr is a terminal.
+//! A progress line on stderr for long operations, shown only if stderr is a terminal.
 
 use std::{
     io::{self, IsTerminal as _, Write as _},
@@ -10,12 +10,12 @@ use rustix::termios::tcgetwinsize;
 use super::output::{duration, size};
 
 const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
-/// Before this, the speed says too little about the time left.
+/// The remaining time is shown only after this long, because an earlier estimate is unreliable.
 const ESTIMATE_AFTER: Duration = Duration::from_millis(500);
-/// Of a terminal that does not tell its size.
+/// The assumed width of a terminal that does not report its size.
 const COLUMNS: usize = 80;
 
-/// Dropping it clears the line.
+/// A progress line. Dropping it clears the line.
 pub(super) struct Progress {
     label: String,
     on_terminal: bool,
@@ -29,7 +29,8 @@ impl Progress {
         Self { label: label.to_owned(), on_terminal, begun: Instant::now(), drawn: None }
     }
 
-    /// `done` and `total` are in any unit. A total of 0 is unknown.
+    /// Redraws the line, at most once per `REDRAW_INTERVAL`. `done` and `total` are in any unit. A `total` of 0 means
+    /// that it is unknown.
     pub(super) fn show(&mut self, done: u64, total: u64, detail: impl FnOnce() -> String) {
         if !self.on_terminal || self.drawn.is_some_and(|at| at.elapsed() < REDRAW_INTERVAL) {
             return;
@@ -37,7 +38,7 @@ impl Progress {
         self.drawn = Some(Instant::now());
         let line =
             format!("{}: {}", self.label, line(done, total, &detail(), self.begun.elapsed()));
-        // A line that wraps can't be drawn again.
+        // Truncate the line, because one that wraps can't be redrawn.
         let columns = tcgetwinsize(io::stderr()).ok().filter(|size| size.ws_col > 0);
         let width = columns.map_or(COLUMNS, |size| size.ws_col.into()) - 1;
         draw(&format!("{line:.width$}"));
@@ -57,7 +58,7 @@ impl Drop for Progress {
 }
 
 fn draw(line: &str) {
-    // A closed stderr does not end the work.
+    // A closed stderr must not stop the work.
     let _ = io::stderr().write_all(format!("\r\x1b[K{line}").as_bytes());
 }
 

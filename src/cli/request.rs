@@ -1,4 +1,4 @@
-//! One request of an operator to one node, on a connection of its own.
+//! Sends one administrative request to one node, on a connection of its own.
 
 use std::time::Duration;
 
@@ -10,7 +10,8 @@ use super::{
 /// How long a node may take to answer.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns the reply as text. An error that begins with ERR is a refusal; any other one may pass.
+/// Sends a request, and returns the reply as text. An error that begins with ERR is a refusal; any other error may be
+/// temporary.
 pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<String, Failure> {
     let reply =
         Connection::enter(node, access, TIMEOUT).and_then(|mut connection| connection.ask(request));
@@ -31,7 +32,7 @@ pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<St
     })
 }
 
-/// The same for a reply in JSON.
+/// Like `ask`, but parses the reply as JSON.
 pub(super) fn ask_json(
     node: &Target,
     access: &Access,

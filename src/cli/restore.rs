@@ -1,10 +1,10 @@
 //! `quorate restore FILE`: restores a backup.
 //!
 //! `--data DIR` creates the data directory of a node in a new cluster. Keys keep their versions and tombstones. The
-//! other nodes may start empty or from a backup too: a new cluster takes the newest image of the strong databases, and
-//! merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
+//! other nodes may start empty or from a backup too: a new cluster takes the newest snapshot of the strong databases,
+//! and merges all other records. `--to` writes each key to a running cluster as a client does, with a new version.
 //!
-//! The whole backup is checked before anything is written, so that a damaged one is never restored in part.
+//! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
 use std::{
     path::{Path, PathBuf},
@@ -33,10 +33,10 @@ use super::{
     shard_part::ShardPart,
 };
 
-/// The name of the copy until it is complete. A node removes such a file at its start.
+/// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 const UNFINISHED: &str = "checkpoint.tmp";
 
-/// What file systems and storage appliances keep at the top of an empty volume, besides hidden names.
+/// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
 const OF_VOLUMES: [&str; 5] =
     ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
 
@@ -106,7 +106,7 @@ pub(crate) struct Restore {
     login: Login,
 }
 
-/// [`Db`] as a flag. 0 stands for all strong databases.
+/// [`Db`] as the value of a flag. 0 stands for all strong databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum DbFlag {
     #[value(name = "0", alias = "strong")]
@@ -118,7 +118,7 @@ pub(super) enum DbFlag {
 }
 
 impl DbFlag {
-    /// The databases of these flags; all if there are none.
+    /// Returns the databases that these flags name, or all if there are none.
     pub(super) fn wanted(flags: &[Self]) -> Vec<Db> {
         let named = |db: &Db| flags.is_empty() || flags.iter().any(|flag| flag.db() == *db);
         Db::ALL.into_iter().filter(named).collect()
@@ -203,7 +203,7 @@ impl Restore {
         Ok(())
     }
 
-    /// The databases that are to be restored. No two of them go into the same one.
+    /// Returns the databases to restore, each with its destination. No two of them have the same destination.
     fn routes(
         &self,
         contents: &Contents,
@@ -320,7 +320,8 @@ impl Restore {
     }
 }
 
-/// The databases of a backup that have these levels, each with itself as its destination.
+/// Returns a route for each database of the backup whose level is in `wanted`, with that same database as the
+/// destination.
 fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
     let by_name = contents.are_all_strong();
     let is_strong = |number| by_name || Db::new(number).is_none_or(|db| db == Db::STRONG);
@@ -346,7 +347,7 @@ fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static st
     }
 }
 
-/// Shows the record of each key with its database, and the value of a collection.
+/// Calls `visit` with the database and the record of each key and, for a collection, its value.
 fn walk_keys(
     backup: &BackupFile,
     visit: &mut impl FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure>,
@@ -373,7 +374,7 @@ fn walk_keys(
     image.end_large(visit)
 }
 
-/// Whether a directory with this entry is not empty.
+/// Returns whether an entry with this name makes a directory count as not empty.
 fn is_content(name: &str) -> bool {
     name != UNFINISHED && !name.starts_with('.') && !OF_VOLUMES.contains(&name)
 }

@@ -1,6 +1,6 @@
 //! `quorate secret`, `quorate ca` and `quorate certificate`: what nodes and clients need for TLS.
 //!
-//! Secrets and keys go to stdout. If that is a file, it is made private before it has them.
+//! Secrets and keys go to stdout. If stdout is a file, it is made private before they are written.
 
 use std::{io, path::PathBuf};
 
@@ -13,7 +13,7 @@ use super::{
     output::{print, say},
 };
 
-/// Characters of a common name, as certificates allow.
+/// Maximum number of characters in a user name, which is the limit for the common name of a certificate.
 const USER_LEN_MAX: usize = 64;
 
 #[derive(Debug, Args)]
@@ -60,7 +60,7 @@ pub(crate) struct Certificate {
     #[arg(long, value_name = "FILE")]
     secret_file: PathBuf,
 
-    /// The user that the client will be, on nodes with --tls-clients
+    /// The user that the client authenticates as, on nodes with --tls-clients
     #[arg(long, value_name = "NAME")]
     user: String,
 
@@ -77,7 +77,7 @@ impl Certificate {
             )));
         }
         let secrets = Secret::read(&self.secret_file).map_err(Failure::refused)?;
-        // The first one is the one that stays.
+        // If the file has several secrets, the first is the one that remains after a rotation.
         let secret = secrets.first().ok_or_else(|| io::Error::other("there is no secret"))?;
         let (certificate, key) =
             client_certificate(secret, &self.user, self.days).map_err(Failure::refused)?;
@@ -87,7 +87,7 @@ impl Certificate {
     }
 }
 
-/// Prints a secret. A file to which stdout leads is readable for its owner only from then on.
+/// Prints a secret. If stdout is a file, it is first made readable by its owner only.
 fn print_private(text: &str) -> Result<(), Failure> {
     let out = io::stdout();
     let status = fstat(&out).map_err(io::Error::from)?;

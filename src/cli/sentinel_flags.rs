@@ -1,4 +1,4 @@
-//! The flags of the port at which a node answers as Redis Sentinel does.
+//! The flags for the sentinel port, at which a node behaves like Redis Sentinel.
 
 use base::members::MemberAddress;
 use clap::Args;
@@ -7,7 +7,7 @@ use node::SentinelOptions;
 use super::{failure::Failure, network::with_port};
 
 pub(super) const DEFAULT_NAME: &str = "mymaster";
-/// Bytes of the name.
+/// Maximum length of the master name, in bytes.
 const NAME_SIZE_MAX: usize = 128;
 
 #[derive(Debug, Args)]
@@ -38,7 +38,8 @@ pub(super) struct SentinelFlags {
 }
 
 impl SentinelFlags {
-    /// None without the port. `port` is that of the node, and `taken` are all that it has besides this one.
+    /// Returns the options for the sentinel port, or `None` without `--sentinel-port`. `port` is the node's main port,
+    /// and `taken` lists all its ports except the sentinel port.
     pub(super) fn options(
         &self,
         port: u16,
@@ -64,7 +65,8 @@ impl SentinelFlags {
     }
 }
 
-/// Events separate their words by spaces, and INFO its fields by commas.
+/// Validates the master name. It may not contain spaces, which separate the words of events, or commas, which separate
+/// the fields of INFO.
 fn name(text: &str) -> Result<String, String> {
     let fits = |byte: u8| byte.is_ascii_graphic() && byte != b',';
     if (1..=NAME_SIZE_MAX).contains(&text.len()) && text.bytes().all(fits) {

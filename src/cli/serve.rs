@@ -83,7 +83,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     Ok(reactor.run()?)
 }
 
-/// Listens where `config` says.
+/// Binds the addresses in `config`.
 pub(super) fn listen(config: &Config) -> Result<Listeners, Failure> {
     Ok(Listeners::bind(config.port(), config.listen())?)
 }
@@ -95,7 +95,8 @@ fn say_progress(Recovering { progress, took }: Recovering) {
     say(format_args!("recovering {percent} %: {records} entries, {rate:.0} entries/s\n"));
 }
 
-/// The third line: the directory, what was recovered from it, and when a write is acknowledged.
+/// Returns the third line of the startup output: the directory, what was recovered from it, and when a write is
+/// acknowledged.
 fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> String {
     let Recovered { report, took } = recovered;
     let found = if report.fresh {
@@ -116,7 +117,7 @@ fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> S
     format!("data       {}: {found}; {durable}\n", path.display())
 }
 
-/// The last line: how to connect.
+/// Returns the last line of the startup output: how to connect.
 fn try_line(port: u16, access: &AccessOptions) -> String {
     let tls = access.tls.as_ref().filter(|tls| tls.refuses_plain());
     let Some(tls) = tls else {
@@ -133,7 +134,7 @@ fn try_line(port: u16, access: &AccessOptions) -> String {
     format!("try        {make}redis-cli -p {port} --tls --cacert {authorities}{own}\n")
 }
 
-/// The first two lines: the addresses, and the members of the cluster.
+/// Returns the first two lines of the startup output: the addresses, and the members of the cluster.
 fn cluster_lines(listeners: &Listeners, members: &Members) -> String {
     let listening: Vec<String> = listeners.addresses().map(|at| at.to_string()).collect();
     let listening = listening.join(" and ");

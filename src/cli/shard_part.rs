@@ -1,6 +1,7 @@
-//! What the directory of one of several shards, or its backup, has of the whole cluster.
+//! The part of a sharded cluster that one shard's data directory, or its backup, covers.
 //!
-//! Its log also has keys of slots that have left, or that never arrived in full. These are not its own.
+//! The shard's log also contains keys of slots that have moved away, or that never arrived in full. Those keys don't
+//! belong to the shard.
 
 use std::{fmt, sync::Arc};
 
@@ -11,12 +12,13 @@ use base::{
 };
 use serde_json::{Value as Json, json};
 
-/// By the last layout that the directory knows to be committed.
+/// The slots of one shard, according to the last shard state that its directory knows to be committed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct ShardPart<'a>(pub(super) &'a Layout);
 
 impl ShardPart<'_> {
-    /// Slots that are changing hands count, for this may be their only whole copy.
+    /// Returns whether a key belongs to this shard. Slots that are being moved count, because this may be their only
+    /// complete copy.
     pub(super) fn has(self, db: Db, key: &[u8]) -> bool {
         let Layout { me, holding: Holding { owners, levels, .. }, .. } = self.0;
         let slot = Slot::of(key, owners.slots()).0;
@@ -27,7 +29,7 @@ impl ShardPart<'_> {
         }
     }
 
-    /// For the header of a backup, which has no users.
+    /// Encodes the shard state for the header of a backup. The users are left out, because a backup has none.
     pub(super) fn encode(self) -> Vec<u8> {
         let mut layout = self.0.clone();
         layout.plan.roster = Arc::default();

@@ -1,4 +1,4 @@
-//! How to connect to servers: a login, TLS, and how long to wait.
+//! The settings for connecting to servers: credentials, TLS and timeouts.
 
 use std::time::Duration;
 
@@ -8,17 +8,18 @@ use super::{
 };
 use crate::cli::failure::Failure;
 
-/// The same for all nodes of a cluster.
+/// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
 pub(in crate::cli) struct Access {
     login: Option<Credentials>,
     flags: TlsFlags,
-    /// Without a URL, use TLS.
+    /// Whether to use TLS for an address that is not a URL.
     by_default: bool,
     tls: Option<Tls>,
-    /// From `--timeout`. It replaces the default of each command.
+    /// The value of `--timeout`, which overrides each subcommand's default.
     timeout: Option<Duration>,
-    /// No other server can take this one's place. If it accepts the connection and is silent, it is taken to be busy.
+    /// Whether no other server can replace this one. If it accepts the connection but does not reply, it is assumed to
+    /// be busy.
     is_needed: bool,
 }
 
@@ -29,12 +30,12 @@ impl Access {
         access
     }
 
-    /// The same with these flags.
+    /// Sets the TLS flags. If any of them is given, TLS is used by default.
     pub(in crate::cli) fn with_tls(self, flags: TlsFlags) -> Self {
         Self { by_default: flags.are_set(), flags, ..self }
     }
 
-    /// The same where only URLs that begin with `rediss://` ask for TLS.
+    /// Sets the TLS flags, but uses TLS only for URLs that begin with `rediss://`.
     pub(in crate::cli) fn with_tls_in_urls(self, mut flags: TlsFlags) -> Self {
         flags.tls = false;
         Self { flags, ..self }
@@ -44,7 +45,7 @@ impl Access {
         Self { timeout, ..self }
     }
 
-    /// The same for a server that the command can't do without, or for one that it can.
+    /// Returns a copy that records whether the subcommand depends on this particular server.
     pub(in crate::cli) fn needed(&self, is_needed: bool) -> Self {
         Self { is_needed, ..self.clone() }
     }
@@ -53,7 +54,8 @@ impl Access {
         self.is_needed
     }
 
-    /// What it takes to connect with the nodes of a cluster: what one URL says counts for those without a URL.
+    /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
+    /// not URLs.
     pub(in crate::cli) fn to_all<'t>(
         &self,
         targets: impl IntoIterator<Item = &'t Target>,
@@ -61,7 +63,7 @@ impl Access {
         targets.into_iter().try_fold(self.clone(), |access, target| access.to(target))
     }
 
-    /// What it takes to connect with a server. The URL of its address may say more than the flags.
+    /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
     pub(in crate::cli) fn to(&self, target: &Target) -> Result<Self, Failure> {
         let login = target.login.clone().or_else(|| self.login.clone());
         let wanted = self.flags.tls || target.tls.unwrap_or(self.by_default);
@@ -80,12 +82,12 @@ impl Access {
         })
     }
 
-    /// From now on, logs in like this.
+    /// Sets the credentials for later logins.
     pub(in crate::cli) fn log_in_as(&mut self, user: Option<String>, password: String) {
         self.login = Some(Credentials { user, password });
     }
 
-    /// The AUTH request, if there is a password.
+    /// Returns the AUTH request, if there is a password.
     pub(in crate::cli) fn login(&self) -> Option<Vec<&str>> {
         let Credentials { user, password } = self.login.as_ref()?;
         Some(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect())

@@ -1,6 +1,6 @@
-//! A blocking connection to a node, or to another server that speaks RESP. It uses RESP3 if the server does, and
-//! logs in before the first request. No request is sent twice: after a lost connection nobody knows whether the
-//! first one took effect. Every wait has a timeout.
+//! A blocking connection to a node, or to another server that speaks RESP. It uses RESP3 if the server does, and logs
+//! in before the first request. No request is sent twice, because after a lost connection it is unknown whether the
+//! first attempt took effect. Every wait has a timeout.
 
 use std::{
     io::{self, BufRead as _, BufReader, Write as _},
@@ -21,23 +21,23 @@ use crate::cli::output::warn;
 
 /// How long a server may take to accept a connection and to answer the login, unless `--timeout` says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Errors that end a connection before it has begun.
+/// The beginnings of the errors with which a server rejects a new connection.
 const TURNED_AWAY: [&str; 3] =
     ["DENIED ", "ERR max number of clients reached", "ERR this node speaks TLS only"];
 
 pub(in crate::cli) struct Connection {
     reader: BufReader<Stream<TcpStream>>,
-    /// Bounds each read and write.
+    /// The timeout of each read and write.
     timeout: Duration,
-    /// The server's name in its answer to HELLO.
+    /// The server's name, from its reply to HELLO.
     pub(in crate::cli) server: Option<String>,
-    /// Why the server wants another login, or a first one.
+    /// A message for the user, if the server refused the password or requires one.
     pub(in crate::cli) refusal: Option<String>,
 }
 
 impl Connection {
-    /// Connects and logs in. `patience` bounds each later read and write, unless `access` has a timeout. It also
-    /// bounds the login at a server that is [needed](Access::needed).
+    /// Connects and logs in. `patience` is the timeout of each later read and write, unless `access` has a timeout. It
+    /// is also the login timeout for a server that is [needed](Access::needed).
     pub(in crate::cli) fn open(
         target: &Target,
         access: &Access,
@@ -81,7 +81,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// The same, but fails if the server wants another login.
+    /// Like `open` with RESP3, but fails if the server refuses the password or requires one.
     pub(in crate::cli) fn enter(
         target: &Target,
         access: &Access,
@@ -101,7 +101,7 @@ impl Connection {
         let reader = BufReader::new(stream);
         let mut connection = Self { reader, timeout, server: None, refusal: None };
         connection.wait_at_most(timeout)?;
-        // This carries out the handshake of TLS.
+        // An empty write performs the TLS handshake.
         connection.send(&[]).map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => {
                 let advice = "if it has no TLS at this port, leave out --tls";
@@ -115,7 +115,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Bounds each read and write from now on.
+    /// Sets the timeout of each later read and write.
     pub(in crate::cli) fn wait_at_most(&mut self, timeout: Duration) -> io::Result<()> {
         self.timeout = timeout;
         let socket = self.reader.get_mut().socket();
@@ -127,7 +127,7 @@ impl Connection {
         if let Some(words) = access.login() {
             let answer = self.first(&words)?;
             self.refusal = answer.error().map(|error| {
-                // This error repeats the arguments.
+                // An "unknown command" error quotes the arguments, which include the password.
                 let is_unknown = error.starts_with("ERR unknown command");
                 let error = if is_unknown { "the server has no command AUTH" } else { error };
                 format!("the password was refused: {error}")
@@ -145,7 +145,7 @@ impl Connection {
         Ok(())
     }
 
-    /// Agrees on the version of the protocol.
+    /// Negotiates the protocol version with HELLO, and returns the reply.
     pub(in crate::cli) fn greet(&mut self, resp3: bool) -> io::Result<Value> {
         let version: &[u8] = if resp3 { b"3" } else { b"2" };
         // Old servers answer HELLO with an error, and then speak RESP2.
@@ -160,7 +160,7 @@ impl Connection {
         self.reader.get_mut().socket().peer_addr()
     }
 
-    /// Sends one of the first requests.
+    /// Sends one of the opening requests, AUTH or HELLO. Fails if the reply rejects the connection.
     fn first<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
         let answer = self.ask(words)?;
         let why =
@@ -192,7 +192,7 @@ impl Connection {
         sent.map_err(|error| in_words(error, self.timeout))
     }
 
-    /// Reads the next answer. It skips pushes, but for those that answer SUBSCRIBE and its kin.
+    /// Reads the next reply. Skips push messages, except the confirmations of SUBSCRIBE and related commands.
     pub(in crate::cli) fn answer(&mut self) -> io::Result<Value> {
         let is_confirmation =
             |kind: &Value| kind.text().is_some_and(|kind| kind.ends_with(b"subscribe"));
@@ -204,17 +204,17 @@ impl Connection {
         }
     }
 
-    /// Reads the next answer in RESP2, which may be a string of any size.
+    /// Reads the next reply in RESP2, which may be a string of any size.
     pub(in crate::cli) fn answer_of_any_size(&mut self) -> io::Result<Value> {
         Value::read_any_size(&mut self.reader).map_err(|error| in_words(error, self.timeout))
     }
 
-    /// Reads the next answer or push.
+    /// Reads the next reply or push message.
     pub(in crate::cli) fn next(&mut self) -> io::Result<Value> {
         Value::read(&mut self.reader).map_err(|error| in_words(error, self.timeout))
     }
 
-    /// Waits until the server begins to send. After each timeout, `goes_on` says whether to wait once more.
+    /// Waits until the server starts sending. After each timeout, `goes_on` decides whether to keep waiting.
     pub(in crate::cli) fn wait_while(&mut self, goes_on: impl Fn() -> bool) -> io::Result<()> {
         loop {
             match self.reader.fill_buf() {

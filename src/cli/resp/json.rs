@@ -4,7 +4,7 @@ use serde_json::{Map, Number, Value as Json};
 
 use super::value::Value;
 
-/// Bytes that are not UTF-8 become replacement characters.
+/// Converts a reply to JSON. Bytes that are not UTF-8 become replacement characters.
 pub(in crate::cli) fn to_json(value: &Value) -> Json {
     match value {
         Value::Array(elements) | Value::Push(elements) | Value::Set(elements) => {
@@ -30,7 +30,7 @@ pub(in crate::cli) fn to_json(value: &Value) -> Json {
     }
 }
 
-/// The keys of JSON objects are strings.
+/// Converts a map key to a string, as JSON objects require.
 fn key(name: &Value) -> String {
     match to_json(name) {
         Json::String(text) => text,

@@ -1,4 +1,4 @@
-//! The bytes of a connection, in plain text or through TLS. It works with blocking sockets and others.
+//! The byte stream of a connection, in plain text or through TLS. It works with blocking and non-blocking sockets.
 
 use std::io::{self, Read, Write};
 
@@ -12,7 +12,7 @@ pub(in crate::cli) enum Stream<S: Read + Write> {
 }
 
 impl<S: Read + Write> Stream<S> {
-    /// The stream of a new connection with this host. With TLS, the handshake comes with the first read or write.
+    /// Wraps the socket of a new connection to `host`. With TLS, the handshake happens on the first read or write.
     pub(in crate::cli) fn new(socket: S, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let Some(tls) = tls else { return Ok(Self::Plain(socket)) };
         Ok(Self::Tls(Box::new(StreamOwned::new(tls.connect(host)?, socket))))

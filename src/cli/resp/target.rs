@@ -1,4 +1,4 @@
-//! The address of a server, as people write it, and how to reach it.
+//! The address of a server as users write it, and how to connect to it.
 
 use std::{
     io,
@@ -21,7 +21,7 @@ const DEFAULT_PORT: u16 = 9000;
 pub(in crate::cli) struct Target {
     pub(in crate::cli) host: String,
     pub(in crate::cli) port: u16,
-    /// The rest is what a URL says.
+    /// The credentials in the URL. The next two fields also come from the URL.
     pub(super) login: Option<Credentials>,
     pub(in crate::cli) database: Option<u16>,
     pub(super) tls: Option<bool>,
@@ -32,13 +32,13 @@ impl Target {
         Self::parse_with(text, None)
     }
 
-    /// The same, with the port of another flag.
+    /// Parses an address or a URL. `port` is the value of `--port`, if that is given.
     pub(in crate::cli) fn parse_with(text: &str, port: Option<u16>) -> Result<Self, Failure> {
         let refuse = |error: &dyn std::fmt::Display| {
             let shown = without_password(text);
             Failure::Refused(format!("bad address {shown:?}: {error}"))
         };
-        // With a port given apart, no part of an IPv6 address can be meant as one.
+        // If the port is given separately, no part of a bare IPv6 address can be meant as the port.
         let bracketed = text.parse::<Ipv6Addr>().ok().filter(|_| port.is_some());
         let address = bracketed.map_or_else(|| text.to_owned(), |ip| format!("[{ip}]"));
         let address = Address::parse(&address).map_err(|error| refuse(&error))?;
@@ -53,7 +53,7 @@ impl Target {
         Ok(Self { host, port, login, database, tls })
     }
 
-    /// The failure of a command that gets no answer.
+    /// Returns the failure for an I/O error with this server, with a hint at the likely cause.
     pub(in crate::cli) fn unreachable(&self, error: &io::Error) -> Failure {
         let hint = match error.kind() {
             io::ErrorKind::ConnectionRefused => "; is a node running there?",
@@ -63,7 +63,7 @@ impl Target {
         Failure::Remote(format!("can't talk to {self}: {error}{hint}"))
     }
 
-    /// Connects to the first address of the host that accepts. `patience` is for each.
+    /// Connects to the first address of the host that accepts. `patience` is the timeout for each address.
     pub(in crate::cli) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.look_up(patience)? {
@@ -78,7 +78,8 @@ impl Target {
         Err(last)
     }
 
-    /// The system's resolver has no timeout that a program can set, so a thread waits for it.
+    /// Resolves the host name. That happens on a separate thread, because a program can't set a timeout for the
+    /// system's resolver.
     fn look_up(&self, patience: Duration) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = self.host.parse() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);
@@ -92,15 +93,15 @@ impl Target {
     }
 }
 
-/// Whom to log in as.
+/// A user and a password to log in with.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Credentials {
-    /// None is the default user.
+    /// `None` means the default user.
     pub(super) user: Option<String>,
     pub(super) password: String,
 }
 
-/// Shows no password.
+/// Omits the password.
 impl std::fmt::Debug for Credentials {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Credentials({:?})", self.user)

@@ -1,7 +1,7 @@
-//! A list of nodes of one cluster, and the choice of one that serves.
+//! A list of nodes of one cluster, and the choice of a node that can serve requests.
 //!
-//! The nodes are tried in their order. Only the login and INFO are sent to find one, so no request of the user is
-//! ever sent twice.
+//! The nodes are tried in order. Only the login and INFO are sent to choose one, so no request of the user is ever sent
+//! twice.
 
 use std::{fmt, io, slice, time::Duration};
 
@@ -10,17 +10,17 @@ use base::address::split_list;
 use super::{access::Access, connection::Connection, target::Target};
 use crate::cli::{failure::Failure, output::warn};
 
-/// At least one address.
+/// A non-empty list of server addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Targets(Vec<Target>);
 
 impl Targets {
-    /// Parses addresses with commas between them.
+    /// Parses a comma-separated list of addresses.
     pub(in crate::cli) fn parse(list: &str) -> Result<Self, Failure> {
         Self::parse_with(&[list], None)
     }
 
-    /// The same for one or more lists, with the port of another flag.
+    /// Parses one or more comma-separated lists of addresses. `port` is the value of `--port`, if that is given.
     pub(in crate::cli) fn parse_with(
         lists: &[impl AsRef<str>],
         port: Option<u16>,
@@ -39,7 +39,7 @@ impl Targets {
         self.0.iter()
     }
 
-    /// The database that the URLs name.
+    /// Returns the database that the URLs name, if any.
     pub(in crate::cli) fn database(&self) -> Option<u16> {
         self.iter().find_map(|target| target.database)
     }
@@ -63,7 +63,7 @@ impl Targets {
         self.choose(access, |target, access| Connection::enter(target, access, patience))
     }
 
-    /// Connects by `open` to the first node that reaches a majority, or else to the first that answers.
+    /// Uses `open` to connect to the first node that can reach a majority, or else to the first node that answers.
     pub(in crate::cli) fn choose(
         &self,
         access: &Access,
@@ -91,7 +91,8 @@ impl Targets {
     }
 }
 
-/// False if the node refuses the login, loads its data or is cut off from the others. A user who may not ask gets true.
+/// Returns false if the node refuses the login, is loading its data or can't reach a majority. Returns true if the user
+/// may not run INFO.
 fn serves(connection: &mut Connection) -> io::Result<bool> {
     if connection.refusal.is_some() {
         return Ok(false);
@@ -111,7 +112,7 @@ impl<'t> IntoIterator for &'t Targets {
     }
 }
 
-/// Shows no passwords.
+/// Omits the passwords.
 impl fmt::Display for Targets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.iter().map(Target::to_string).collect::<Vec<_>>().join(","))

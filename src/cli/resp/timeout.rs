@@ -1,20 +1,20 @@
-//! How long a command waits for a server, and the errors of connections in words for people.
+//! Timeouts for talking to a server, and readable messages for connection errors.
 
 use std::{io, time::Duration};
 
 use clap::Args;
 
-/// How long commands that must outlast a busy node wait by default. A node answers nobody while it runs a script, which
-/// may take 30 seconds by default, and as long again to be undone.
+/// The default timeout of subcommands that must outlast a busy node. A node answers nobody while it runs a script,
+/// which may take 30 seconds by default, and as long again to be undone.
 pub(in crate::cli) const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
-/// What `--timeout 0` means, and the longest timeout.
+/// The longest timeout, which `--timeout 0` stands for.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
-/// Sockets take a shorter timeout for none at all.
+/// The shortest timeout. Sockets would treat a shorter one as no timeout at all.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
 pub(in crate::cli) struct TimeoutFlag {
-    /// Give up on a node that is silent for so long, like 2, 0.5, 500ms or 1m; 0 is no limit [default: see below]
+    /// Give up on a node that is silent for this long, like 2, 0.5, 500ms or 1m; 0 is no limit [default: see below]
     #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
     pub(in crate::cli) timeout: Option<Duration>,
 }
@@ -37,18 +37,18 @@ fn parse(text: &str) -> Result<Duration, &'static str> {
     }
 }
 
-/// The error of a server that was silent for so long.
+/// Returns the error for a server that did not reply within `waited`.
 pub(super) fn no_answer(waited: Duration) -> io::Error {
     let text = format!("no answer within {} s", waited.as_millis() as f64 / 1000.0);
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
 
-/// Whether a socket's timeout has run out. Systems differ in how they report that.
+/// Returns whether the error is a socket timeout. Systems differ in how they report that.
 pub(super) fn is_timeout(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::TimedOut | io::ErrorKind::WouldBlock)
 }
 
-/// The error of a socket with this timeout, without the system's number for it.
+/// Makes a socket error readable: a timeout states its duration, and other errors lose their OS error number.
 pub(super) fn in_words(error: io::Error, timeout: Duration) -> io::Error {
     if is_timeout(&error) {
         return no_answer(timeout);

@@ -1,5 +1,5 @@
-//! TLS towards a server: the flags that say whom to believe and who we are, and errors in words that name the way
-//! out.
+//! TLS for client connections: the flags for trusted authorities and the client certificate, and error messages that
+//! suggest a fix.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -29,7 +29,7 @@ pub(in crate::cli) struct TlsFlags {
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
 
-    /// Show the server the client certificate in this PEM file
+    /// Present the client certificate in this PEM file to the server
     #[arg(long, value_name = "FILE", requires = "key")]
     cert: Option<PathBuf>,
 
@@ -41,13 +41,13 @@ pub(in crate::cli) struct TlsFlags {
     #[arg(long, value_name = "NAME")]
     sni: Option<String>,
 
-    /// Accept every certificate; an attacker can then pass for the server
+    /// Accept every certificate; an attacker can then impersonate the server
     #[arg(long)]
     insecure: bool,
 }
 
 impl TlsFlags {
-    /// Whether they ask for TLS.
+    /// Returns whether any of the flags is given, each of which implies TLS.
     pub(super) const fn are_set(&self) -> bool {
         self.tls
             || self.cacert.is_some()
@@ -57,16 +57,16 @@ impl TlsFlags {
     }
 }
 
-/// What it takes to speak TLS with the nodes of a cluster.
+/// The TLS client configuration for the nodes of a cluster.
 #[derive(Clone, Debug)]
 pub(in crate::cli) struct Tls {
     config: Arc<ClientConfig>,
-    /// The name in the certificate, if it is not the host of the address.
+    /// The name to expect in the server's certificate, if it is not the host of the address.
     name: Option<String>,
 }
 
 impl Tls {
-    /// Reads the files.
+    /// Builds the configuration from the flags, and reads the files that they name.
     pub(in crate::cli) fn new(flags: &TlsFlags) -> Result<Self, Failure> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
@@ -101,9 +101,9 @@ impl Tls {
         Ok(Self { config: Arc::new(config), name: flags.sni.clone() })
     }
 
-    /// The client's side of a new connection with this host.
+    /// Returns the client state for a new TLS connection to `host`.
     pub(super) fn connect(&self, host: &str) -> io::Result<ClientConnection> {
-        // The zone of an IPv6 address is none of the server's business.
+        // The zone of an IPv6 address is local to this machine, and not part of the server's name.
         let host = self.name.as_deref().unwrap_or(host).split('%').next().unwrap_or_default();
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
             io::Error::other(format!("no certificate can be for the name {host:?}; use --sni"))
@@ -112,11 +112,11 @@ impl Tls {
     }
 }
 
-/// The authorities that this system trusts.
+/// Returns the certificate authorities that this system trusts.
 fn of_system() -> Result<RootCertStore, Failure> {
     let mut store = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
-    // Systems have certificates that are no authorities, or that nothing can read any more.
+    // Skip unusable certificates: system stores have some that are not authorities, or that can't be parsed.
     store.add_parsable_certificates(found.certs);
     if store.is_empty() {
         let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));
@@ -127,7 +127,7 @@ fn of_system() -> Result<RootCertStore, Failure> {
     Ok(store)
 }
 
-/// The same error; one of TLS in words for people.
+/// Gives a TLS error a readable message. Other errors are returned unchanged.
 pub(super) fn explained(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
     match cause.map(in_words) {
@@ -200,13 +200,13 @@ fn of_certificate(error: &CertificateError) -> String {
     text.to_owned()
 }
 
-/// The name in `DnsName("db1")` or `IpAddress(10.0.0.1)`.
+/// Extracts the name from `DnsName("db1")` or `IpAddress(10.0.0.1)`.
 fn bare(presented: &str) -> &str {
     let inside = presented.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
     inside.unwrap_or(presented).trim_matches('"')
 }
 
-/// Believes every certificate, but still wants proof that the server has its key.
+/// A verifier that accepts every certificate, but still requires proof that the server has its private key.
 #[derive(Debug)]
 struct TrustsAll {
     provider: Arc<CryptoProvider>,

@@ -3,13 +3,13 @@
 
 use std::io::{self, BufRead, Read as _};
 
-/// The longest line of a reply.
+/// Maximum length of a line in a reply.
 const LINE_SIZE_MAX: u64 = 64 * 1024;
-/// The longest string: the limit of Redis, so that all its replies can be read.
+/// Maximum length of a string. It is the limit of Redis, so that all its replies can be read.
 pub(in crate::cli) const BULK_SIZE_MAX: u64 = 512 * 1024 * 1024;
-/// The deepest nesting: COMMAND DOCS of Redis needs less than ten.
+/// Maximum nesting depth. COMMAND DOCS of Redis needs less than ten.
 const DEPTH_MAX: usize = 32;
-/// The most elements of one aggregate.
+/// Maximum number of elements in one aggregate.
 const ELEMENTS_MAX: u64 = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -19,17 +19,17 @@ pub(in crate::cli) enum Value {
     BigNumber(String),
     Boolean(bool),
     Bulk(Vec<u8>),
-    /// As it was sent, so that every digit is shown.
+    /// A floating-point number, kept as it was sent so that every digit is shown.
     Double(String),
     Error(String),
     Integer(i64),
     Map(Vec<(Self, Self)>),
     Null,
-    /// A message that is not the answer to a request.
+    /// A push message, which is not the reply to a request.
     Push(Vec<Self>),
     Set(Vec<Self>),
     Simple(String),
-    /// Text for people, without its format (`txt:`).
+    /// A verbatim string, without its format prefix (`txt:`).
     Verbatim(Vec<u8>),
 }
 
@@ -39,7 +39,7 @@ impl Value {
         read(stream, DEPTH_MAX)
     }
 
-    /// The same, but a string may have any size, as the DUMP of a collection does.
+    /// Like `read`, but a bulk string may have any size, as the DUMP of a collection can.
     pub(in crate::cli) fn read_any_size(stream: &mut impl BufRead) -> io::Result<Self> {
         if !stream.fill_buf()?.starts_with(b"$") {
             return Self::read(stream);
@@ -103,7 +103,7 @@ fn read(stream: &mut impl BufRead, depth: usize) -> io::Result<Value> {
             None => Value::Null,
         },
         b'=' => match read_bulk(stream, rest, BULK_SIZE_MAX)? {
-            // "txt:", "mkd:".
+            // Skip the format prefix, "txt:" or "mkd:".
             Some(bytes) => Value::Verbatim(bytes.get(4..).unwrap_or_default().to_vec()),
             None => Value::Null,
         },

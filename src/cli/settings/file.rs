@@ -19,7 +19,8 @@ use super::{
 };
 use crate::cli::failure::Failure;
 
-/// An empty value means for these what it seems to: no other nodes, no further addresses, no file as in redis.conf.
+/// The settings that may be empty, with the obvious meaning: no other nodes, no further addresses, and no log file (as
+/// in redis.conf).
 const MAY_BE_EMPTY: [&str; 4] = ["join", "listen", "log-file", "peers"];
 
 pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
@@ -31,7 +32,7 @@ pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, S
             line: before.filter(|byte| *byte == b'\n').count() + 1,
         }
     };
-    // The line is not shown: the file may be another one, with a secret.
+    // Don't quote the line: the path may name the wrong file, which could contain a secret.
     let document = Document::parse(&text).map_err(|error| {
         let (origin, why) = (origin(error.span()), error.message());
         let before = text.get(..error.span().unwrap_or_default().start).unwrap_or_default();
@@ -81,13 +82,14 @@ fn flag_of<'a>(name: &str, item: &Item, flags: &[&'a Arg]) -> Result<&'a Arg, St
     })
 }
 
-/// What to do in place of a line of redis.conf, unless its key is ours too.
+/// Returns advice on what to use instead of a redis.conf directive. `None` if the key is unknown or also one of our
+/// settings.
 fn advice_for_redis(key: &str, flags: &[&Arg]) -> Option<String> {
     let is_ours = flags.iter().any(|flag| name_of(flag) == key);
     Some(redis_names::instead(key).filter(|_| !is_ours)?.advice(str::to_owned))
 }
 
-/// The value as after its flag, or what it should have been.
+/// Converts a TOML value to the text that would follow its flag. The error describes the expected type.
 fn value_of(flag: &Arg, item: &Item) -> Result<String, &'static str> {
     if is_switch(flag) {
         return item.as_bool().map(|on| on.to_string()).ok_or("true or false");
@@ -106,9 +108,10 @@ fn value_of(flag: &Arg, item: &Item) -> Result<String, &'static str> {
     }
 }
 
-/// Sets keys, and keeps all else, comments too. A crash leaves the old file or the new one.
+/// Sets these keys in the file, and preserves everything else, including comments. A crash leaves either the old file
+/// or the new one.
 pub(super) fn rewrite(path: &Path, changes: &[(&str, String)]) -> Result<(), Box<dyn Error>> {
-    // A link stays one.
+    // Resolve symbolic links, so that the target is replaced and the link stays.
     let path = fs::canonicalize(path)?;
     let document = text_file::read(&path)?.parse::<DocumentMut>();
     let mut document = document.map_err(|error| format!("it is not TOML: {}", error.message()))?;
@@ -122,7 +125,7 @@ pub(super) fn rewrite(path: &Path, changes: &[(&str, String)]) -> Result<(), Box
     let (folder, old) = (path.parent().unwrap_or(&path), fs::metadata(&path)?);
     let mut new = NamedTempFile::new_in(folder)?;
     new.write_all(document.to_string().as_bytes())?;
-    // Only root can give a file away.
+    // Ignore an error, because only root can change a file's owner.
     let _ = fchown(&new, Some(old.uid()), Some(old.gid()));
     new.as_file().set_permissions(old.permissions())?;
     new.as_file().sync_all()?;

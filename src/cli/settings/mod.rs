@@ -1,7 +1,7 @@
-//! The settings of a node. Each is a flag, a variable and a key of the configuration file, which count in
-//! this order: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
+//! The settings of a node. Each can be a flag, an environment variable or a key of the configuration file, in this
+//! order of precedence: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
 //!
-//! The flags are the only declaration. Variables and keys are turned into flags, and parsed with them.
+//! Settings are declared only as flags. Variables and keys are turned into flags, and parsed together with them.
 
 mod file;
 mod parameters;
@@ -30,21 +30,23 @@ use super::{
     network::Network, node_flags::NodeFlags, paths, sentinel_flags::SentinelFlags,
 };
 
-/// They are for one start, and a variable or a file is there at each.
+/// Flags that are meant for a single start. They can't be set in a variable or the file, which would apply to every
+/// start.
 const FOR_ONE_START: [&str; 3] = ["cold-start", "repair", "reset-default-user"];
 const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
 const PORT: &str = "port";
 const CONFIG: &str = "config";
 
-/// Adds all flags of a node.
+/// Adds all flags of a node to a clap command.
 pub(super) fn with_flags(command: Command) -> Command {
     let command = Network::augment_args(NodeFlags::augment_args(command));
     let command = ClusterFlags::augment_args(SentinelFlags::augment_args(command));
     paths::resolve_in_flags(LogFlags::augment_args(command.args(parameters::flags())))
 }
 
-/// An error in the flags of a node, with a pointer for those who type the flags of redis-server.
+/// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
+/// redis-server.
 pub(super) fn refusal(error: clap::Error) -> Failure {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (flag, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
@@ -85,12 +87,12 @@ impl fmt::Display for Origin {
 #[derive(Clone, Debug)]
 struct Setting {
     name: String,
-    /// As after a flag; empty if there is none.
+    /// The value as it would follow the flag; empty if there is none.
     value: OsString,
     origin: Origin,
 }
 
-/// All settings of a node, valid each by itself.
+/// All settings of a node. Each has been validated on its own.
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) node: NodeFlags,
@@ -102,7 +104,7 @@ pub(super) struct Loaded {
 }
 
 impl Loaded {
-    /// Notes the sentinel port and the cluster port in `access`. `port` is that of the node.
+    /// Stores the options for the sentinel port and the cluster port in `access`. `port` is the node's main port.
     pub(super) fn settle_ports(
         &self,
         config: &Config,
@@ -118,15 +120,15 @@ impl Loaded {
         Ok(())
     }
 
-    /// `arguments` are without the name of the program.
+    /// Loads the settings from the arguments, the environment and the file. `arguments` excludes the program name.
     pub(super) fn of(arguments: &[OsString]) -> Result<Self, Failure> {
         Self::with_port(arguments, None)
     }
 
-    /// The same, with a port for the case that nothing names one.
+    /// Like `of`, with a fallback `port` for when no setting names one.
     fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
         let command = with_flags(Command::new("quorate")).no_binary_name(true);
-        // What a flag requires may come from elsewhere.
+        // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
         let given = given.map_err(Failure::usage)?;
         let flags: Vec<&Arg> = command
@@ -140,7 +142,7 @@ impl Loaded {
         let mut set: Vec<Setting> = set.collect::<Result<_, _>>()?;
         if let Some(path) = set.iter().find(|setting| setting.name == CONFIG) {
             for (flag, setting) in file::read(Path::new(&path.value), &flags)? {
-                // Only the first one counts.
+                // A flag or a variable takes precedence over the file.
                 if set.iter().all(|earlier| earlier.name != setting.name) {
                     set.push(with_path_resolved(flag, setting)?);
                 }
@@ -185,7 +187,8 @@ impl Loaded {
         matches.and_then(parse).map_err(|error| blame(error, &all))
     }
 
-    /// Warns of variables that are nearly those of settings. Other programs set some with the same beginning.
+    /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other
+    /// programs set some with the same prefix.
     pub(super) fn warn_of_misspellings(&self) {
         let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
@@ -209,7 +212,8 @@ impl Setting {
         let (variable, path) = (variable(name), Path::new(value));
         let is_empty = env::var_os(&variable).is_some_and(|text| is_blank(&text));
         if is_empty && *origin == Origin::Default {
-            // Compose files leave variables empty on purpose. These few then lose data or protection.
+            // Compose files leave variables empty on purpose. Warn only where the default could lose data or
+            // protection.
             if ["data", "password-file", "secret-file", "tls-cert"].contains(&name.as_str()) {
                 tracing::warn!("the variable {variable} is empty, so {name} has its default");
             } else {
@@ -253,7 +257,7 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
     let (name, variable) = (name_of(flag), variable(name_of(flag)));
     let mut value = env::var_os(&variable)?;
     let text = value.as_encoded_bytes().trim_ascii();
-    // Kubernetes and Docker set it for a service that is called quorate.
+    // Kubernetes and Docker set QUORATE_PORT to a tcp:// URL for a service named quorate.
     if is_blank(&value) || (name == PORT && text.starts_with(b"tcp://")) {
         return None;
     }
@@ -267,7 +271,8 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
     Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
 }
 
-/// A relative path in the file begins at its folder.
+/// Resolves the value of a setting that is a path. A relative path in the configuration file is relative to that file's
+/// directory.
 fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> {
     if !paths::is_path(flag) {
         return Ok(setting);
@@ -288,7 +293,7 @@ fn by_default(flag: &Arg) -> Setting {
     Setting { name: name_of(flag).to_owned(), value, origin: Origin::Default }
 }
 
-/// A setting as it would be typed, unless it is off.
+/// Returns the command-line argument for a setting, or `None` for a switch that is off.
 fn word(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
     if is_switch(flag) {
         return (value == "true").then(|| format!("--{name}").into());
@@ -298,7 +303,7 @@ fn word(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
     Some(word)
 }
 
-/// An error of the parser, with the variable or the line that has caused it.
+/// Converts a clap error into a failure that names the variable or the line of the file that caused it.
 fn blame(error: clap::Error, all: &[Setting]) -> Failure {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let name =

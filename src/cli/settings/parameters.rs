@@ -9,7 +9,7 @@ use data::command::{
 
 pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
-/// The flag, its name for CONFIG, the name of its value, and its help.
+/// For each parameter: the flag, the name for CONFIG, the placeholder for its value, and its help text.
 pub(super) const PARAMETERS: [[&str; 4]; 16] = [
     [
         "max-memory",

@@ -2,16 +2,16 @@
 
 use super::parameters::PARAMETERS;
 
-/// What takes the place of a setting of Redis.
+/// What to use instead of a Redis setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Instead {
-    /// Our setting for the same, and what differs.
+    /// The name of our equivalent setting, and a note on what differs, which may be empty.
     Setting(&'static str, &'static str),
-    /// There is none, for this reason.
+    /// There is no equivalent, for this reason.
     Nothing(&'static str),
 }
 
-/// `name` has no dashes in front.
+/// Returns what to use instead of the Redis setting `name`, which has no leading dashes.
 pub(super) fn instead(name: &str) -> Option<Instead> {
     use Instead::{Nothing, Setting};
     let name = name.to_ascii_lowercase().replace('_', "-");
@@ -59,7 +59,7 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
 }
 
 impl Instead {
-    /// The advice, with our setting as `spell` writes it: as a flag, a variable or a key.
+    /// Returns the advice for the user. `spell` formats the name of our setting as a flag, a variable or a key.
     pub(super) fn advice(self, spell: impl Fn(&str) -> String) -> String {
         match self {
             Self::Setting(ours, more) => format!("use {}{more}", spell(ours)),

@@ -22,9 +22,9 @@ const PASSWORD_FILE: &str = "password-file";
 
 pub(in crate::cli) struct Running {
     arguments: Vec<OsString>,
-    /// With the values that were last applied or saved.
+    /// The settings, with the values that were last applied or saved.
     loaded: Loaded,
-    /// The node's settings without what clients have changed since.
+    /// The node's settings as last loaded or saved, without later changes by CONFIG SET.
     saved: Settings,
     password: Option<Password>,
     logs: Logs,
@@ -40,7 +40,7 @@ impl Running {
         Self { arguments: arguments.to_vec(), loaded, saved: DEFAULTS, password, logs }
     }
 
-    /// False if it can't be changed while the node runs.
+    /// Applies one setting. Returns false if it can't be changed while the node runs.
     fn set(&mut self, Setting { name, value, .. }: &Setting, settings: &mut Settings) -> bool {
         let value = value.to_string_lossy();
         if name == LOG {
@@ -52,7 +52,7 @@ impl Running {
             return name == PASSWORD_FILE && !value.is_empty();
         };
         for settings in [settings, &mut self.saved] {
-            // The value is valid, but the system may allow fewer clients. The start has said so.
+            // The value is valid, but the system may allow fewer clients. The node reported that when it started.
             if settings.set_named(parameter, &value).is_err() {
                 settings.clients_max = settings.clients_ceiling;
             }

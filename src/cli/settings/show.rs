@@ -17,7 +17,7 @@ Examples:
 
 Flags override variables, which override the file. With exit code 2 a node would refuse to start.";
 
-/// Columns up to which values are aligned.
+/// Maximum width to which the column of values is padded.
 const ALIGNED_MAX: usize = 40;
 
 #[derive(Debug, Args)]
@@ -35,7 +35,7 @@ pub(in crate::cli) struct Show {
 impl Show {
     pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
         self.json |= self.flags.extract_if(.., |flag| flag == "--json").count() > 0;
-        // Without arguments nothing is being checked.
+        // Without arguments the defaults are only listed, so a missing port is not an error.
         let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
         loaded.warn_of_misspellings();
         loaded.logs.check()?;

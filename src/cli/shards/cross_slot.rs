@@ -1,4 +1,4 @@
-//! The requests that a second shard would refuse, as all members together have counted them.
+//! Counts of the cross-slot requests that would fail with a second shard, summed over all members.
 
 use std::time::Duration;
 
@@ -13,16 +13,16 @@ use crate::cli::{
 
 pub(super) struct Counted {
     pub(super) count: u64,
-    /// All members that have answered have counted for so long.
+    /// The shortest time for which any of the answering members has been counting.
     seconds: u64,
-    /// As SHARDS CROSSSLOT JSON has them, the most frequent one first.
+    /// The kinds of requests, in the format of SHARDS CROSSSLOT JSON, the most frequent first.
     kinds: Vec<Value>,
     /// The members that have not answered.
     missing: Vec<String>,
 }
 
 impl Counted {
-    /// Fails if none of them answers.
+    /// Asks each member for its counts and adds them up. Fails if no member answers.
     pub(super) fn ask(members: &[Target], access: &Access) -> Result<Self, Failure> {
         let mut all = Self { count: 0, seconds: u64::MAX, kinds: Vec::new(), missing: Vec::new() };
         for member in members {

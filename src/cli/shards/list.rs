@@ -1,4 +1,4 @@
-//! What follows from a reply to SHARDS JSON.
+//! Functions that interpret `list`, the reply to SHARDS JSON.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ pub(super) fn shards(list: &Value) -> impl Iterator<Item = &Value> {
     list["shards"].as_array().into_iter().flatten()
 }
 
-/// The addresses of the nodes of all shards.
+/// Returns the addresses of the nodes of all shards, except joining ones.
 pub(in crate::cli) fn nodes(list: &Value) -> impl Iterator<Item = &str> {
     let joined = shards(list).filter(|shard| shard["state"] != "joining");
     joined.filter_map(|shard| shard["members"].as_array()).flatten().filter_map(Value::as_str)
@@ -20,7 +20,7 @@ pub(super) fn has_one_shard(list: &Value) -> bool {
     shards(list).filter(|shard| shard["state"] != "joining").count() == 1
 }
 
-/// Whether the list is of a time after that shard was listed.
+/// Returns whether the list is recent enough to know about the shard with this id.
 pub(super) fn has_heard_of(list: &Value, id: u16) -> bool {
     list["next_id"].as_u64() > Some(id.into())
 }
@@ -33,7 +33,8 @@ pub(super) fn state_of(list: &Value, id: u16) -> Option<&str> {
     shard(list, id)?["state"].as_str()
 }
 
-/// Why the others can't take the keys of a shard that is to be removed, if so.
+/// Returns why the remaining shards have no room for the keys of the shard that is to be removed, or `None` if they
+/// have.
 pub(super) fn lack_of_room(list: &Value, id: u16) -> Option<String> {
     (id > 0 && state_of(list, id) == Some("active")).then_some(())?;
     let bytes = |shard: &Value| shard["bytes"].as_u64().unwrap_or_default();
@@ -52,7 +53,7 @@ pub(super) fn lack_of_room(list: &Value, id: u16) -> Option<String> {
     })
 }
 
-/// Lines for people who wait.
+/// Returns the progress lines for `--wait`.
 pub(super) fn progress(list: &Value) -> String {
     let moves = &list["moves"];
     let first = match (moves["slots_left"].as_u64().map(count), moves["seconds_left"].as_u64()) {

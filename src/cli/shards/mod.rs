@@ -20,7 +20,7 @@ use super::{
 pub(super) use list::nodes;
 pub(super) use watch::Watch;
 
-/// How long the node of a new shard may take to accept a connection, before there is a warning.
+/// How long the node of a new shard may take to accept a connection, before a warning is printed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
 const CROSSES: &str = "requests have needed keys of several slots, and would fail with a second shard; give the keys \
@@ -46,7 +46,7 @@ pub(crate) struct Shards {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     node: String,
 
-    /// The same, after a command
+    /// Ask one of these nodes of the cluster; use this flag after a command
     #[arg(long, value_name = "HOST:PORT,...")]
     at: Option<String>,
 
@@ -72,22 +72,23 @@ enum Action {
         /// One of its nodes, as the nodes of this cluster reach it
         #[arg(value_name = "HOST:PORT")]
         address: String,
-        /// Do it although applications have sent requests that need several slots, which will fail
+        /// Proceed although applications have sent requests that need several slots, which will fail
         #[arg(long)]
         yes: bool,
     },
     /// Shows the requests that have needed keys of several slots, and would fail with a second shard
     CrossSlot,
-    /// Lets a shard that has gone back to older data go on without what it has lost, as the list of shards explains
+    /// Lets a shard that was rolled back to older data continue without what it has lost, as the list of shards
+    /// explains
     Recover {
-        /// Its number in the list of shards
+        /// The shard's number in the list of shards
         id: u16,
     },
     /// Moves all slots of a shard to the others, and then removes it
     Remove {
-        /// Its number in the list of shards
+        /// The shard's number in the list of shards
         id: u16,
-        /// Do it although its keys exceed the max-memory of the others, which must then evict
+        /// Proceed although its keys exceed the max-memory of the other shards, which must then evict
         #[arg(long)]
         yes: bool,
     },
@@ -95,7 +96,7 @@ enum Action {
     Stop,
     /// Lets slots move until each shard has its share
     Balance {
-        /// Let each shard send at most so much in a second, like 20mb; 0 is no limit [default: as before]
+        /// Let each shard send at most this much per second, like 20mb; 0 is no limit [default: as before]
         #[arg(long, value_name = "SIZE", value_parser = rate)]
         rate: Option<u64>,
     },
@@ -112,7 +113,7 @@ impl Shards {
 
     fn change_and_show(&self) -> Result<(), Failure> {
         let nodes = Targets::parse(self.at.as_ref().unwrap_or(&self.node))?;
-        // The node would refuse it too, but keep a password in it in its slow log.
+        // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
         if let Some(Action::Add { address, .. }) = &self.action {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
@@ -148,7 +149,8 @@ impl Shards {
         Ok(())
     }
 
-    /// Shows what a second shard would refuse. The nodes check that too, but can't show the keys of all members.
+    /// Prints the requests that a second shard would refuse, and fails if there are any, unless `yes` is set. The nodes
+    /// check this too, but can't show the keys from all members.
     fn check_requests(&self, watch: &Watch, yes: bool) -> Result<(), Failure> {
         if !list::has_one_shard(&watch.list) {
             return Ok(());
@@ -161,7 +163,8 @@ impl Shards {
     }
 }
 
-/// The nodes wait some seconds for a cluster that is not there. They may reach one that this machine does not.
+/// Adds a shard. Warns first if its node is unreachable, because the nodes would wait several seconds for it. That is
+/// not an error: they may reach a node that this machine can't.
 fn add(watch: &mut Watch, address: &str, yes: bool) -> Result<(), Failure> {
     let new = Target::parse(address)?;
     if let Err(error) = new.dial(DIAL_TIMEOUT) {

@@ -1,7 +1,7 @@
-//! The list of shards as one node after the other tells it, while a change goes on.
+//! Makes a change to the shards, and follows it by polling the list of shards, switching nodes if one fails.
 //!
-//! A node hears of a change a moment after it is committed. So each wait is for what the change brings about, and a
-//! list that does not show it yet is passed over.
+//! A node learns of a change shortly after it is committed. So each wait is for the effect of the change, and a list
+//! that does not show it yet is ignored.
 
 use std::{
     thread,
@@ -21,17 +21,17 @@ use crate::cli::{
     resp::{Access, Target},
 };
 
-/// How often it asks, and how often it prints progress.
+/// How often the list is polled, and how often progress is printed.
 const ASK_EVERY: Duration = Duration::from_millis(100);
 const SAY_EVERY: Duration = Duration::from_secs(1);
-/// How long all nodes may be silent, and how long a committed change may take to show.
+/// How long all nodes may stay unreachable, and how long a committed change may take to appear in the list.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const LIST: [&str; 2] = ["SHARDS", "JSON"];
 
 pub(in crate::cli) struct Watch {
     node: Target,
     access: Access,
-    /// What that node, or the one before it, has last answered to SHARDS JSON.
+    /// The latest reply to SHARDS JSON, from `node` or from a node that was asked before it.
     pub(super) list: Value,
     failures: usize,
 }
@@ -46,7 +46,7 @@ impl Watch {
         ask(&self.node, &self.access, request)
     }
 
-    /// Returns when the cluster of the node at this address is a shard. It may have no slots yet.
+    /// Adds the cluster of the node at `address` as a shard, and waits until it has joined. It may have no slots yet.
     pub(in crate::cli) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
         let request = ["SHARDS", "ADD", address].into_iter().chain(yes.then_some("YES"));
         let id = self.ask(&Vec::from_iter(request))?.parse().unwrap_or_default();
@@ -55,7 +55,7 @@ impl Watch {
         }
         let refusal =
             self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile").to_owned();
-        // An earlier run has added the cluster, and the list names its members otherwise than `address` does.
+        // An earlier run may have added the cluster, with its members listed under other names than `address`.
         let earlier = refusal
             .rsplit_once("it is shard ")
             .and_then(|(_, rest)| rest.strip_suffix(" already")?.parse().ok());
@@ -75,7 +75,7 @@ impl Watch {
         Ok(state_of(&self.list, id).is_some())
     }
 
-    /// Returns when the shard has begun to leave.
+    /// Requests the removal of a shard, and waits until it has begun to leave.
     pub(super) fn remove(&mut self, id: u16) -> Result<(), Failure> {
         self.ask(&["SHARDS", "REMOVE", &id.to_string()])?;
         self.until(|list| {
@@ -83,14 +83,16 @@ impl Watch {
         })
     }
 
-    /// Returns when the shard is past its present setback. It may have another one then.
+    /// Lets a shard that was rolled back continue without its lost data, and waits until that rollback is resolved. The
+    /// shard may report another one afterwards.
     pub(super) fn recover(&mut self, id: u16) -> Result<(), Failure> {
         let unknown = || Failure::refused("there is no such shard; quorate shards lists them");
         let listed = shard(&self.list, id).ok_or_else(unknown)?.clone();
         if listed["behind"].is_null() {
             return Ok(());
         }
-        // Only the leader takes it, and the list has none for a shard that has forgotten that it is one.
+        // Try each member: only the leader accepts this, and the list names no leader for a shard that has lost its
+        // shard state.
         let mut failure = unknown();
         for member in listed["members"].as_array().into_iter().flatten().filter_map(Value::as_str) {
             match ask(&Target::parse(member)?, &self.access, &["SHARDS", "RECOVER"]) {
@@ -117,7 +119,7 @@ impl Watch {
         self.until(|list| list["stopped"] == false && rate.is_none_or(|rate| list["rate"] == rate))
     }
 
-    /// Waits until each slot is where it should be, and no shard joins or leaves.
+    /// Waits until each slot is at its target shard, and no shard is joining or leaving.
     pub(in crate::cli) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
         let (mut said_at, mut said) = (Instant::now(), String::new());
         loop {
@@ -141,7 +143,7 @@ impl Watch {
         }
     }
 
-    /// The list for people, or for programs.
+    /// Returns the list of shards, as text or as JSON.
     pub(super) fn shown(&mut self, as_json: bool) -> Result<String, Failure> {
         if as_json {
             return Ok(self.list.to_string());
@@ -153,7 +155,8 @@ impl Watch {
         Counted::ask(&self.nodes(), &self.access)
     }
 
-    /// A node that is alone may have a name that means nothing on this machine.
+    /// Returns the addresses of all nodes. For a single node it keeps the current address, because the listed name may
+    /// not work from this machine.
     fn nodes(&self) -> Vec<Target> {
         let all = Vec::from_iter(nodes(&self.list).filter_map(|name| Target::parse(name).ok()));
         if all.len() > 1 { all } else { vec![self.node.clone()] }
@@ -176,7 +179,7 @@ impl Watch {
         Ok(())
     }
 
-    /// Gets a list that is no older than the last one, from any node.
+    /// Fetches a list that is at least as recent as the last one, from any node.
     fn look(&mut self) -> Result<(), Failure> {
         let begun = Instant::now();
         loop {

@@ -6,10 +6,10 @@ use data::command::{
     table::{TABLE, lookup},
 };
 
-/// Commands of the session itself, not of the node.
+/// Commands that the shell handles itself, without sending them to the node.
 pub(super) const OWN: [&str; 5] = ["clear", "connect", "exit", "help", "quit"];
 
-/// Rules of ACL SETUSER that are one word. The others begin with a sign.
+/// The rules of ACL SETUSER that are plain words. The others begin with a symbol.
 const RULES: [&str; 10] = [
     "allcommands",
     "allkeys",
@@ -23,7 +23,7 @@ const RULES: [&str; 10] = [
     "sanitize-payload",
 ];
 
-/// The completions of the last word of `line`, and the start of that word.
+/// Returns the offset of the last word of `line`, and the completions of that word.
 pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     let start = line.rfind(char::is_whitespace).map_or(0, |at| at + 1);
     let (before, word) = line.split_at(start);
@@ -49,7 +49,7 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     (start, matching(candidates, word))
 }
 
-/// The candidates that begin with `word`, sorted, in the case of `word`.
+/// Returns the candidates that begin with `word`, sorted. They are in lower case if `word` has a lower-case letter.
 fn matching(candidates: Vec<String>, word: &str) -> Vec<String> {
     let lower = word.chars().any(char::is_lowercase);
     let begins = |candidate: &&String| {
@@ -64,13 +64,13 @@ fn matching(candidates: Vec<String>, word: &str) -> Vec<String> {
     found
 }
 
-/// The subcommand of that name, or else the command itself.
+/// Returns the subcommand named `word`, or else the command itself.
 fn below(spec: &'static Spec, word: Option<&str>) -> &'static Spec {
     let called = |sub: &&Spec| word.is_some_and(|word| sub.is_called(word.as_bytes()));
     spec.subcommands().iter().find(called).unwrap_or(spec)
 }
 
-/// The keywords that a command takes at this argument.
+/// Returns the keywords that a command accepts at this argument position.
 fn at_place(spec: &Spec, place: usize) -> Vec<String> {
     if spec.name == "acl|setuser" && place > 1 {
         let categories =
@@ -96,7 +96,7 @@ fn is_keyword(word: &str) -> bool {
     word.len() > 1 && word.chars().all(|c| c.is_ascii_uppercase())
 }
 
-/// The required parameters of a command, and the text of the optional ones.
+/// Returns the required parameters of a command, and the usage text of the optional ones.
 fn parameters(spec: &Spec) -> (Vec<&str>, &str) {
     let usage = spec.usage.split_once(' ').map_or("", |(_, parameters)| parameters);
     let at = usage.find('[').unwrap_or(usage.len());
@@ -104,7 +104,7 @@ fn parameters(spec: &Spec) -> (Vec<&str>, &str) {
     (fixed.split_whitespace().collect(), optional)
 }
 
-/// The parameters that may follow `line`.
+/// Returns the parameters that may follow `line`, to show as a hint.
 pub(super) fn hint(line: &str) -> Option<String> {
     let mut words = line.split_whitespace();
     let spec = lookup(words.next()?.as_bytes())?;
@@ -121,11 +121,11 @@ pub(super) fn hint(line: &str) -> Option<String> {
     Some(format!("{space}{}", rest.join(" ")))
 }
 
-/// Whether a line has a password. Such lines are not kept and not repeated.
+/// Returns whether a line may contain a password. Such lines are not saved in the history and not echoed.
 pub(super) fn is_secret(line: &str) -> bool {
     let bare = |word: &str| word.trim_matches(['"', '\'', '\u{feff}']).to_ascii_lowercase();
     let words = line.split_whitespace().map(bare);
-    // A pasted prompt is no command.
+    // Skip a prompt that was pasted in front of the command.
     let words: Vec<String> = words.skip_while(|word| word.ends_with('>')).collect();
     let says = |word: &str| words.iter().any(|other| other == word);
     match words.first().map(String::as_str) {

@@ -1,4 +1,4 @@
-//! Carries out one command, and prints what follows its answer.
+//! Runs one command, and prints its reply and any messages that follow, as after SUBSCRIBE.
 
 use std::io::{self, Write as _};
 
@@ -15,7 +15,7 @@ pub(super) fn connect(session: &mut Session) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Carries out one command.
+/// Connects, runs one command and prints the reply. An error reply becomes a failure.
 pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), Failure> {
     connect(session)?;
     let answer = session.ask(words).map_err(|lost| Failure::Remote(lost.to_string()))?;
@@ -35,7 +35,7 @@ pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Resu
     }
 }
 
-/// Prints what comes, until the connection or stdout is closed.
+/// Prints incoming messages until the connection or stdout is closed.
 pub(super) fn listen(session: &mut Session, look: Look) -> Result<(), Failure> {
     while let Some(next) = session.next() {
         let value = next.map_err(|error| Failure::Remote(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Handshakes with a server in a thread, whose certificates have each of the usual faults.
+//! Tests of TLS handshakes with a server in a thread, whose certificates have each of the usual faults.
 
 use std::{
     fs,
@@ -22,7 +22,7 @@ use super::{
     *,
 };
 
-/// Signs certificates, and has files for flags.
+/// A certificate authority for tests, with a temporary directory for the files that flags name.
 struct Authority {
     certificate: Certificate,
     issuer: Issuer<'static, KeyPair>,
@@ -60,7 +60,8 @@ impl Authority {
         TlsFlags { cacert: Some(self.folder.path().join("ca")), ..TlsFlags::default() }
     }
 
-    /// A server for one client, with a certificate for this name. It answers each request with OK.
+    /// Starts a server for one client, and returns its address. Its certificate is for `name` and expires in
+    /// `last_year`. With `asks` it requires a client certificate. It answers each request with OK.
     fn serve(&self, name: &str, last_year: i32, asks: bool) -> String {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
@@ -86,14 +87,14 @@ impl Authority {
             while stream.read(&mut [0; 4096]).is_ok_and(|size| size > 0) {
                 stream.write_all(b"+OK\r\n").expect("it reads");
             }
-            // This tells the client why.
+            // Send the pending TLS alert, which tells the client why the handshake failed.
             while stream.conn.wants_write() && stream.conn.write_tls(&mut stream.sock).is_ok() {}
         });
         format!("localhost:{}", address.port())
     }
 }
 
-/// Connects and sends a request. Returns the error.
+/// Connects and sends a PING. Returns the error message if that fails.
 fn ask(address: &str, flags: TlsFlags) -> Result<(), String> {
     let target = Target::parse(address).expect("an address");
     let access =
