@@ -1,4 +1,5 @@
-//! The commands of subscribers, publishers and clients that cache keys, and what they get, in RESP2 and RESP3.
+//! Encodes the commands of subscribers, publishers and caching clients, and decodes their replies and push messages, in
+//! RESP2 and RESP3.
 
 use super::{
     IN_DOUBT, NO_REPLICAS,
@@ -10,24 +11,24 @@ use crate::{
     oracle::messages::{Answer, Heard},
 };
 
-/// In place of the confirmation of a SUBSCRIBE in a transaction.
+/// The error that may take the place of the confirmation of a SUBSCRIBE in a transaction.
 const CLOSING: &str = "ERR the connection is being closed";
 const JOURNAL: &str = "LRANGE journal 0 -1";
-/// Scripts, without spaces.
+/// The Lua scripts. They contain no spaces, because `write` splits commands at spaces.
 const GETS: &str = "return(redis.call('GET',KEYS[1]))";
 const PUBLISHES: &str =
     "redis.call('RPUSH',KEYS[1],ARGV[1]);return(redis.call(ARGV[2],ARGV[3],ARGV[4]))";
 const FAILS: &str =
     "redis.call('RPUSH',KEYS[1],ARGV[1]);redis.call(ARGV[2],ARGV[3],ARGV[4]);error('as_planned')";
 
-/// What comes on a connection.
+/// A frame that a client receives: a push message or a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
     Pushed(Heard),
     Reply(Reply),
 }
 
-/// Appends the commands with which a connection begins. Returns how many they are.
+/// Appends the commands that set up a new connection. Returns the number of commands.
 pub fn greet(manner: Manner, out: &mut Vec<u8>) -> usize {
     let mut lines = vec![format!("SELECT {PARTY_DB}")];
     lines.extend((manner != Manner::Resp2).then(|| "HELLO 3".to_owned()));
@@ -42,7 +43,7 @@ pub fn greet(manner: Manner, out: &mut Vec<u8>) -> usize {
     write(&lines, out)
 }
 
-/// Appends the commands of the request with this number. Returns how many they are.
+/// Appends the commands of the request with this number. Returns the number of commands.
 pub fn encode(deed: Deed, number: usize, manner: Manner, out: &mut Vec<u8>) -> usize {
     let mut lines = match deed {
         Deed::Delete(key) => vec![format!("DEL c{key}")],
@@ -90,7 +91,7 @@ fn write(lines: &[String], out: &mut Vec<u8>) -> usize {
     lines.len()
 }
 
-/// The first frame and its size. None if it is not complete.
+/// Decodes the first frame and returns it with its size in bytes, or `None` if it is incomplete.
 pub fn decode(bytes: &[u8]) -> Option<(Frame, usize)> {
     let (reply, size) = one(bytes)?;
     let Reply::List(parts) = &reply else { return Some((Frame::Reply(reply), size)) };
@@ -117,7 +118,7 @@ fn message(kind: &str, parts: &[Reply]) -> Option<Heard> {
     })
 }
 
-/// Other keys than the cached ones are left out.
+/// Decodes the keys of an invalidation message, ignoring all but the cached keys (`c0`, `c1` and so on).
 fn invalidation(keys: &Reply) -> Option<Heard> {
     let cached = |key: &Reply| match key {
         Reply::Text(key) => key.strip_prefix('c')?.parse().ok(),
@@ -130,7 +131,7 @@ fn invalidation(keys: &Reply) -> Option<Heard> {
     }
 }
 
-/// What the replies to all commands of a request say.
+/// Returns the result of a request, given the replies to all of its commands.
 pub fn answer(deed: Deed, replies: &[Reply]) -> Answer {
     let known = replies.last().and_then(|last| of_last(deed, last));
     known.unwrap_or_else(|| Answer::Wrong(format!("{replies:?}")))
@@ -160,9 +161,9 @@ fn of_last(deed: Deed, reply: &Reply) -> Option<Answer> {
         }
         (Deed::Look(_), Reply::Number(0..)) => Answer::Done,
         (Deed::Publish(_, Form::Aborted, _), end) => match end {
-            // Its WATCH has failed.
+            // The WATCH failed, so the transaction was discarded.
             Reply::Error(error) if error.starts_with("EXECABORT ") => Answer::Refused,
-            // The change of its watched key has failed.
+            // The INCR of the watched key failed, so the transaction was executed after all.
             Reply::List(each) if let [_, Reply::Number(count @ 0..)] = each[..] => {
                 Answer::Count(count as usize)
             }

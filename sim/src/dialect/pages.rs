@@ -6,8 +6,7 @@ use crate::{
     history::Outcome,
 };
 
-/// Decodes a reply at the front of `bytes`. These commands never fail, since a node reads its own
-/// copy.
+/// Decodes the reply at the front of `bytes`. SCAN and KEYS never fail, since a node reads its own replica.
 pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome, usize)> {
     let goes_on = matches!(op, Op::Scan { .. });
     let (next, list, size) = match dialect {
@@ -24,7 +23,7 @@ pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome
     Some((outcome, size))
 }
 
-/// The next cursor or what stands in its place, the keys, and the size of the reply.
+/// The next cursor (or the unexpected text in its place), the keys, and the size of the reply in bytes.
 type Parts = (Result<u64, String>, Reply, usize);
 
 fn of_resp(goes_on: bool, bytes: &[u8]) -> Option<Parts> {

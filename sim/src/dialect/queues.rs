@@ -1,4 +1,4 @@
-//! The commands of producers and consumers, in RESP.
+//! Encodes the commands of queue producers and consumers, and decodes their replies, in RESP.
 
 use std::ops::Range;
 
@@ -13,10 +13,11 @@ use crate::{
 };
 
 const GROUP: &str = "workers";
-/// The errors for a consumer group that was never made, or is flushed.
+/// Prefixes of the errors for a consumer group that was never created or has been flushed.
 const NO_GROUP: [&str; 2] = ["NOGROUP ", "UNBLOCKED the stream key no longer exists"];
 
-/// Appends the commands of a request that pushes these elements, if any. Returns how many commands they are.
+/// Appends the commands of a request, and returns the number of commands. For a push, `elements` are the numbers of the
+/// elements to push.
 pub fn encode(ask: &Ask, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
     let seconds = |ms: u64| format!("{}.{:03}", ms / 1000, ms % 1000);
     let lines = match ask {
@@ -67,7 +68,8 @@ fn push(to: Queue, elements: Range<u64>, padding: usize, multi: bool) -> Vec<Str
     ["MULTI".to_owned()].into_iter().chain(each).chain(["EXEC".to_owned()]).collect()
 }
 
-/// The answer in the replies to so many commands, and their size. None if they are not complete.
+/// Decodes the replies to a request that consists of `commands` commands. Returns the result and the total size of the
+/// replies, or `None` if they are incomplete.
 pub fn decode(ask: &Ask, commands: usize, bytes: &[u8]) -> Option<(Answer, usize)> {
     let (replies, size) = several(bytes, commands)?;
     let wrong = || Answer::Wrong(format!("{replies:?}"));
@@ -91,7 +93,7 @@ fn answer(ask: &Ask, replies: &[Reply]) -> Option<Answer> {
         (Ask::Rest { .. }, [Reply::List(all)]) => {
             Answer::Rest(all.iter().map(number).collect::<Option<_>>()?)
         }
-        // Nobody acknowledges an entry, so all that were delivered are pending.
+        // No consumer sends XACK, so every delivered entry is still pending.
         (Ask::Rest { .. }, [pending, Reply::List(all)]) => {
             let delivered = match pending {
                 Reply::Error(error) if has_no_group(error) => 0,
@@ -107,7 +109,7 @@ fn answer(ask: &Ask, replies: &[Reply]) -> Option<Answer> {
     })
 }
 
-/// What BLPOP, BZPOPMIN or XREADGROUP has taken.
+/// Decodes which element BLPOP, BZPOPMIN or XREADGROUP returned, and from which queue.
 fn taken(from: &[Queue], parts: &[Reply]) -> Option<Answer> {
     let (key, number) = match parts {
         [Reply::List(stream)] => match &stream[..] {
@@ -122,7 +124,7 @@ fn taken(from: &[Queue], parts: &[Reply]) -> Option<Answer> {
     Some(Answer::Taken(*from.iter().find(|queue| queue.key() == key)?, number))
 }
 
-/// The element in an entry of a stream.
+/// Returns the number of the element in a stream entry.
 fn of_entry(entry: &Reply) -> Option<u64> {
     let Reply::List(parts) = entry else { return None };
     let [_, Reply::List(fields)] = &parts[..] else { return None };

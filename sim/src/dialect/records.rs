@@ -10,12 +10,12 @@ pub fn encode(db: u8, at: [u64; 3], out: &mut Vec<u8>) {
     words(Dialect::Resp, &["RECORDS", &slot, &layout, &place], out);
 }
 
-/// Appends the request for the next part of an image.
+/// Appends the request for the next chunk of a snapshot.
 pub fn encode_snapshot(out: &mut Vec<u8>) {
     words(Dialect::Resp, &["SNAPSHOT"], out);
 }
 
-/// Decodes its reply: None if it is not complete, or the error of the node.
+/// Decodes the reply to SNAPSHOT into a chunk or the node's error. Returns `None` if the reply is incomplete.
 pub fn decode_snapshot(bytes: &[u8]) -> Option<Result<Vec<u8>, String>> {
     Some(match resp(bytes)?.0 {
         Reply::Bulk(part) => Ok(part),
@@ -28,11 +28,11 @@ pub fn decode_snapshot(bytes: &[u8]) -> Option<Result<Vec<u8>, String>> {
 pub struct Shown {
     /// The position of the next page.
     pub next: [u64; 3],
-    /// Log entries.
+    /// The records, encoded as log entries.
     pub entries: Vec<u8>,
 }
 
-/// Decodes the replies to both requests: None if they are not complete, or the error of the node.
+/// Decodes the replies to SELECT and RECORDS into a page or the node's error. Returns `None` if they are incomplete.
 pub fn decode(bytes: &[u8]) -> Option<Result<Shown, String>> {
     let (selected, size) = resp(bytes)?;
     let (shown, _) = resp(&bytes[size..])?;

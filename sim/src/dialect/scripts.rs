@@ -1,17 +1,17 @@
-//! Scripts: those of locks, transactions on several keys, and scripts that fail.
+//! The Lua scripts of the workload: lock operations, multi-key transactions, and scripts that fail on purpose.
 
 use data::command::script::{hash, hex};
 
 use super::{line, resp, words};
 use crate::case::{Abort, Dialect, Op, Part};
 
-/// How the scripts begin; the rest is executed if the key has the value of the first argument.
+/// The start of each lock script. What follows is executed only if the key's value equals the first argument.
 const IF_HELD: &str = "if redis.call('get', KEYS[1]) == ARGV[1] then return ";
 pub(super) const RELEASE: &str = "redis.call('del', KEYS[1])";
 pub(super) const EXTEND: &str = "redis.call('pexpire', KEYS[1], ARGV[2])";
 
-/// EVAL of a script that executes `then` if its key has the value of its first argument; or SCRIPT
-/// LOAD followed by EVALSHA.
+/// Appends a script that executes `then` if the value of its key equals its first argument. The script is sent with
+/// EVAL or, if `by_hash` is set, with SCRIPT LOAD followed by EVALSHA.
 pub(super) fn encode(
     dialect: Dialect,
     (then, by_hash): (&str, bool),
@@ -33,8 +33,8 @@ fn word(dialect: Dialect, script: &str) -> String {
     if dialect == Dialect::Text { format!("\"{script}\"") } else { script.to_owned() }
 }
 
-/// A script that answers as EXEC does. It computes sums itself, so what it writes depends on what it
-/// has read.
+/// Appends a script that executes `parts` and replies as EXEC would. The script computes sums itself, so what it writes
+/// depends on what it has read.
 pub(super) fn encode_parts(dialect: Dialect, op: &Op, parts: &[Part], out: &mut Vec<u8>) {
     const EACH: &str = "local r,c={},redis.call for i,k in ipairs(KEYS) do local a=ARGV[i] \
         if tonumber(a) then r[i]=(c('get',k) or 0)+a c('set',k,r[i]) \
@@ -59,7 +59,7 @@ pub(super) fn encode_aborted(
 ) {
     let (name, then) = match abort {
         Abort::EndlessLoop => ("EVAL", "while 1 do pcall(function() while 1 do end end) end"),
-        // The message must be the same in two runs.
+        // The error message must be deterministic: the same in two runs.
         Abort::Error => ("EVAL", "error(math.random()..tostring({})..redis.call('time')[2])"),
         Abort::ReadOnly => ("EVAL_RO", ""),
         Abort::UndeclaredKey => {
@@ -79,7 +79,8 @@ pub(super) const fn error_of(abort: Abort) -> &'static str {
     }
 }
 
-/// The size of the reply to SCRIPT LOAD. A wrong reply shows by the error of EVALSHA.
+/// Returns the size of the reply to SCRIPT LOAD. Its content is not checked: if loading failed, EVALSHA returns an
+/// error.
 pub(super) fn shown(dialect: Dialect, bytes: &[u8]) -> Option<usize> {
     match dialect {
         Dialect::Resp => resp(bytes).map(|(_, size)| size),

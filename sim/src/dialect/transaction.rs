@@ -1,4 +1,4 @@
-//! Decodes the replies to transactions. There are several; the last one says what happened.
+//! Decodes the replies to transactions. A transaction gets several replies, and the last one gives its outcome.
 
 use super::{IN_DOUBT, LIST_END, NOT_FOUND, NOT_SET, error, line, scripts};
 use crate::{
@@ -6,7 +6,7 @@ use crate::{
     history::Outcome,
 };
 
-/// A line or value, or an error.
+/// A reply that is not a list: a status line or value, `None` for nil, or an error.
 type Part = Result<Option<Vec<u8>>, String>;
 
 /// A list of values, None if the transaction was not executed, or an error.
@@ -19,7 +19,7 @@ pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome
         Op::Discard { abort: Some(abort), .. } => {
             let outcome = match replies.one()? {
                 Err(why) if why.contains(scripts::error_of(*abort)) => Outcome::Done,
-                // Even in doubt it has written nothing.
+                // The script aborts, so it has written nothing even if the reply is INDOUBT.
                 Err(why) if error(op, &why).is_some() || why.starts_with(IN_DOUBT) => {
                     Outcome::Refused
                 }
@@ -64,7 +64,7 @@ pub(super) fn decode(dialect: Dialect, op: &Op, bytes: &[u8]) -> Option<(Outcome
     }
     let done = replies.list()?;
     let outcome = match (found, done) {
-        // Without its watch the transaction was discarded.
+        // WATCH failed, so the transaction was discarded.
         (Some((Err(why), _)), Err(done)) if done.starts_with("EXECABORT") => error(op, &why),
         (_, Err(why)) => error(op, &why).or(Some(Outcome::Wrong(why))),
         (Some((Ok(_), Ok(value))), Ok(Some(_))) => {
@@ -93,9 +93,8 @@ fn discarded(replies: &mut Replies<'_>) -> Option<(Outcome, usize)> {
     Some((outcome, replies.at))
 }
 
-/// The replies to a transaction: to WATCH and to `before` GET if keys are watched, then to MULTI,
-/// to `queued` requests and to EXEC. The outcome lists what GET found, and what EXEC returned if it
-/// was executed.
+/// Decodes the replies to a transaction: if `watched`, to WATCH and to `before` GETs, then to MULTI, to `queued`
+/// commands and to EXEC. The outcome lists the results of the GETs, followed by those of EXEC if it was executed.
 fn transacted(
     replies: &mut Replies<'_>,
     op: &Op,
@@ -108,7 +107,7 @@ fn transacted(
         return Some((wrong, replies.at));
     }
     let outcome = match (watched, found, replies.list()?) {
-        // Without its watch the transaction was discarded.
+        // WATCH failed, so the transaction was discarded.
         (Some(why), _, Err(done)) if done.starts_with("EXECABORT") => error(op, &why),
         (None, _, Err(why)) => error(op, &why).or(Some(Outcome::Wrong(why))),
         (None, Some(found), Ok(Some(done))) if done.len() == queued => {
@@ -123,7 +122,7 @@ fn transacted(
     Some((outcome.unwrap_or_else(|| Outcome::Wrong("another error".to_owned())), replies.at))
 }
 
-/// The replies to MULTI, `parts` and EXEC, whose list may contain errors.
+/// Decodes the replies to MULTI, `parts` and EXEC, where the list that EXEC returns may contain errors.
 fn in_order(replies: &mut Replies<'_>, op: &Op, parts: &[case::Part]) -> Option<(Outcome, usize)> {
     let pings = usize::from(replies.dialect == Dialect::Text);
     if let Err(wrong) = replies.begun(pings + parts.len())? {
@@ -142,7 +141,7 @@ fn in_order(replies: &mut Replies<'_>, op: &Op, parts: &[case::Part]) -> Option<
     Some((outcome, replies.at))
 }
 
-/// The outcome of one request in that list.
+/// Returns the outcome of one command, given its item in the reply to a non-atomic EXEC.
 fn alone(op: &Op, reply: Part) -> Outcome {
     let count = |value: &[u8]| str::from_utf8(value).ok()?.parse().ok();
     match (op, reply) {
@@ -187,7 +186,7 @@ impl Replies<'_> {
         Some(if fits { Ok(()) } else { Err(Outcome::Wrong(format!("{reply:?} for {wanted}"))) })
     }
 
-    /// The next reply, which is not a list.
+    /// Reads the next reply, which must not be a list.
     fn one(&mut self) -> Option<Part> {
         let rest = self.bytes.get(self.at..)?;
         let end: &[u8] = if self.dialect == Dialect::Resp { b"\r\n" } else { b"\n" };
@@ -209,7 +208,7 @@ impl Replies<'_> {
         Some(part)
     }
 
-    /// The reply to EXEC if it is not atomic: a list that may contain errors, or one error.
+    /// Reads the reply to a non-atomic EXEC: a list that may contain errors, or a single error.
     fn each(&mut self) -> Option<Result<Vec<Part>, String>> {
         let mut parts = Vec::new();
         if self.dialect == Dialect::Resp {
@@ -224,7 +223,7 @@ impl Replies<'_> {
             }
             return Some(Ok(parts));
         }
-        // The first request was a PING.
+        // In the text protocol the first queued command is a PING, so a list starts with PONG.
         let (head, size) = line(self.bytes.get(self.at..)?, b"\n")?;
         self.at += size;
         if head != "PONG" {
@@ -240,7 +239,7 @@ impl Replies<'_> {
         }
     }
 
-    /// The reply to EXEC: a list, None if a watched key had changed, or an error.
+    /// Reads the reply to EXEC: a list, `Ok(None)` if a watched key had changed, or an error.
     fn list(&mut self) -> Option<List> {
         let rest = self.bytes.get(self.at..)?;
         if self.dialect == Dialect::Resp {
@@ -268,7 +267,7 @@ impl Replies<'_> {
             }
             let error = is_error(head);
             parts.push(self.one()?);
-            // An error instead of the list. Single requests have no errors here.
+            // The error replaces the whole list, since individual commands do not fail here.
             if error {
                 return Some(parts.into_iter().collect::<Result<_, _>>().map(Some));
             }

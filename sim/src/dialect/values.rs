@@ -1,4 +1,4 @@
-//! Replies of any shape, in RESP2 and RESP3, and the numbered elements in them.
+//! Decodes RESP2 and RESP3 replies of any shape, and the numbered elements that the workloads use as values.
 
 use super::line;
 
@@ -12,7 +12,8 @@ pub enum Reply {
     Text(String),
 }
 
-/// An element tells its number, and whether it is whole.
+/// Returns the text of an element. The text contains the element's number and the length of its padding, so that a
+/// reader can identify it and check that it is intact.
 pub(super) fn element(number: u64, padding: usize) -> String {
     let letter = char::from(b'a' + (number % 26) as u8);
     format!("e{number}-{padding}-{}", letter.to_string().repeat(padding))

@@ -1,8 +1,9 @@
-//! What must hold where tombstones are removed while members are away.
+//! Checks for the removal of tombstones while some members are away.
 //!
-//! No replica ends with a value that is older than a tombstone which a horizon removed. Members that
-//! stay without the others keep no more tombstones than their limit. A write of database 2 may be
-//! missing only if a node has saved it.
+//! The horizon is the version up to which the remaining members remove tombstones without waiting for the absent ones.
+//! No replica may end up with a value that is older than a tombstone removed in this way. The remaining members must
+//! not keep more tombstones than their limit. A write to database 2 may be missing only if a node has saved it as an
+//! unmerged write.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,17 +23,17 @@ const ORACLE: &str = "returned";
 
 #[derive(Debug, Default)]
 pub(super) struct Absences {
-    /// The newest tombstone of each key that a horizon has removed.
+    /// For each key, the newest tombstone that was removed because of a horizon.
     removed: BTreeMap<DbKey, Version>,
-    /// The keys and values that nodes have saved.
+    /// The keys and values that nodes have dropped and saved as unmerged writes.
     saved: BTreeSet<(DbKey, Vec<u8>)>,
     has_horizon: bool,
-    /// The nodes that were behind a horizon.
+    /// The nodes that were behind a horizon at some time.
     left_out: BTreeSet<usize>,
 }
 
 impl World<'_> {
-    /// Notes what a node has removed and saved in a turn.
+    /// Records the tombstones that a node has removed and the unmerged writes that it has saved in a turn.
     pub(super) fn note_removals(&mut self, id: usize, claims: &[Claim]) {
         let commands = std::mem::take(&mut self.hosts[id].drive.unmerged);
         self.absences.saved.extend(writes(&commands));
@@ -49,8 +50,8 @@ impl World<'_> {
         }
     }
 
-    /// The writes that need not last: those that were saved, and those with an expiry,
-    /// which a node does not save once they are over.
+    /// Returns the writes that may be missing at the end: those that were saved as unmerged, and those with an expiry,
+    /// which a node does not save once they have expired.
     pub(super) fn unmerged(&self) -> BTreeSet<(DbKey, Vec<u8>)> {
         let expiring = self.history.iter().filter_map(|entry| match &entry.op {
             Op::SetFor { key, value, .. } if self.absences.has_horizon && entry.db != 0 => {
@@ -61,13 +62,13 @@ impl World<'_> {
         expiring.chain(self.absences.saved.iter().cloned()).collect()
     }
 
-    /// Whether two sets of members that are apart can both raise a horizon.
+    /// Whether the members can split into two disconnected halves that can both raise a horizon.
     fn has_halves(&self) -> bool {
         self.hosts.len().is_multiple_of(2) || self.case.changes_members()
     }
 
-    /// The nodes that a horizon may have been raised without: those that were behind, those that are still
-    /// away, and each of two halves.
+    /// Returns the nodes that may have been left out when a horizon was raised: those that were behind a horizon, those
+    /// that are still away, and all nodes if the cluster can split into two halves.
     pub(super) fn left_out(&self) -> BTreeSet<usize> {
         let is_away = |id: &usize| {
             self.absences.has_horizon && (self.node(*id).is_none() || self.has_halves())
@@ -75,7 +76,8 @@ impl World<'_> {
         (0..self.hosts.len()).filter(is_away).chain(self.absences.left_out.clone()).collect()
     }
 
-    /// A deleted key that is back once all replicas agree. A merge of all disks may bring it back.
+    /// Returns a failure if a deleted key has reappeared after all replicas have converged. Runs with data loss are
+    /// exempt, because merging all disks may bring the key back.
     pub(super) fn returned_key(&self) -> Option<Failure> {
         // Half of the members may remove a tombstone of database 1 that no majority ever had.
         let lasts = |db: u8| !self.lost && (db == 2 || !self.has_halves());
@@ -90,7 +92,8 @@ impl World<'_> {
         })
     }
 
-    /// A node with too many tombstones, though those that are up have a majority and all vote.
+    /// Returns a failure if a node keeps too many tombstones, although the running members are a majority and all of
+    /// them vote.
     pub(super) fn piled_tombstones(&self) -> Option<Failure> {
         let config = &self.case.config;
         let can_go_on = (self.quorum()..config.nodes).contains(&config.core.len())
@@ -109,7 +112,7 @@ impl World<'_> {
     }
 }
 
-/// The keys and values of SELECT and SET commands in RESP.
+/// Parses SELECT and SET commands in RESP, and returns the database, key and value of each SET.
 fn writes(mut commands: &[u8]) -> Vec<(DbKey, Vec<u8>)> {
     let (mut writes, mut db) = (Vec::new(), 0);
     while let Some(count) = take_size(&mut commands) {
@@ -125,7 +128,7 @@ fn writes(mut commands: &[u8]) -> Vec<(DbKey, Vec<u8>)> {
     writes
 }
 
-/// Takes a line such as `*3` or `$5`.
+/// Consumes a line such as `*3` or `$5`, and returns its number.
 fn take_size(bytes: &mut &[u8]) -> Option<usize> {
     let end = bytes.iter().position(|byte| *byte == b'\r')?;
     str::from_utf8(&bytes.split_off(..end + 2)?[1..end]).ok()?.parse().ok()

@@ -1,4 +1,4 @@
-//! Clients that run `quorate backup --from`. They take the image of database 0 from one node. For the other
+//! Clients that run `quorate backup --from`. They fetch the snapshot of database 0 from one node. For the other
 //! databases [`ClusterCopy`] decides what they request, as in the real command; only the connections are simulated.
 
 use base::record::Db;
@@ -21,25 +21,26 @@ use crate::{
 /// A backup in progress.
 #[derive(Debug)]
 pub(super) struct BackupClient {
-    /// The index of its entry in the history.
+    /// Index of the backup's entry in the history.
     entry: usize,
     databases: Vec<Db>,
-    /// The node that was given to --from. It names the others.
+    /// The node that was given to `--from`, which supplies the list of the other nodes.
     through: usize,
     lines: Vec<Line>,
-    /// None until all nodes have answered or had enough time.
+    /// The transfer of records. `None` until every node has accepted or refused the connection, or the timeout has
+    /// expired.
     copy: Option<ClusterCopy>,
     image: Image,
-    /// How often it has waited. Only the last timeout counts.
+    /// Number of timeouts started so far. Only the latest one is valid.
     waits: u64,
 }
 
-/// The copy of database 0.
+/// The download of the snapshot of database 0.
 #[derive(Debug, Default)]
 struct Image {
-    /// Whether it is still missing.
+    /// Whether the snapshot is needed and not complete yet.
     is_wanted: bool,
-    /// The nodes that may give it. The last one is asked.
+    /// The nodes that may supply the snapshot. Requests go to the last one.
     nodes: Vec<usize>,
     reader: BackupReader,
     keys: Replica,
@@ -50,7 +51,7 @@ impl Image {
         self.nodes.last().copied().filter(|_| self.is_wanted)
     }
 
-    /// Returns false if the part is malformed.
+    /// Processes the next chunk of the snapshot. Returns false if it is malformed.
     fn take(&mut self, part: &[u8]) -> bool {
         match self.reader.take(part) {
             Ok(Piece::AllAreStrong(_)) => {}
@@ -65,7 +66,7 @@ impl Image {
         true
     }
 
-    /// The next node begins anew.
+    /// Gives up on the current node. The download starts over from the next one.
     fn lose_node(&mut self) {
         self.nodes.pop();
         self.reader = BackupReader::default();
@@ -88,7 +89,7 @@ impl BackupClient {
 }
 
 impl World<'_> {
-    /// Connects to all nodes that the given one knows.
+    /// Starts a backup by connecting to all nodes that the node `through` knows.
     pub(super) fn begin_backup(&mut self, client: usize, through: usize, op: Op) {
         let Op::Backup { databases } = &op else { return };
         let image = Image { is_wanted: databases.contains(&0), ..Image::default() };
@@ -117,7 +118,7 @@ impl World<'_> {
         sim_client.backup.as_deref_mut().filter(|_| current)
     }
 
-    /// Starts a timeout.
+    /// Starts a new timeout, which replaces the previous one.
     fn start_backup_timeout(&mut self, client: usize) {
         let session = self.sim_clients[client].session();
         let Some(backup) = self.backup(client, session) else { return };
@@ -127,7 +128,7 @@ impl World<'_> {
         self.net.schedule(self.net.now_us + patience_us, silence);
     }
 
-    /// A node has accepted or refused a connection.
+    /// Handles the result of a connection attempt. `end` is `None` if the node refused it.
     pub(super) fn backup_connected(
         &mut self,
         client: usize,
@@ -209,7 +210,7 @@ impl World<'_> {
         self.give_up(client);
     }
 
-    /// Writes the rest of a request.
+    /// Sends the unsent part of the request to `node`.
     pub(super) fn write_backup_request(&mut self, client: usize, session: u64, node: usize) {
         let Some(backup) = self.backup(client, session) else { return };
         let line = &mut backup.lines[node];
@@ -262,7 +263,7 @@ impl World<'_> {
         self.continue_backup(client, session);
     }
 
-    /// A timeout has expired.
+    /// Handles the expiry of timeout number `wait`, unless a later one has replaced it.
     pub(super) fn backup_timed_out(&mut self, client: usize, session: u64, wait: u64) {
         let Some(backup) = self.backup(client, session) else { return };
         if backup.waits != wait {
@@ -270,7 +271,7 @@ impl World<'_> {
         }
         let Some(copy) = &mut backup.copy else { return self.begin_copying(client, session) };
         if let Some(node) = backup.image.asked() {
-            // Its late reply would be taken for records.
+            // Drop the node for records too: its late snapshot chunk would be mistaken for a page of records.
             backup.image.lose_node();
             copy.lose(node);
         } else if let Next::Answer { node, .. } = copy.next() {

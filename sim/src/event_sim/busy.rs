@@ -1,7 +1,7 @@
-//! Turns that take time.
+//! Turns that take simulated time.
 //!
-//! Input that arrives during a turn waits. When the turn is over, all of it is handled in one turn,
-//! as in the reactor.
+//! Input that arrives during a turn is queued. When the turn ends, all queued input is handled in a single turn, as in
+//! the reactor.
 
 use base::probe::{claims::take_heard, take_reached};
 
@@ -13,45 +13,46 @@ use super::{
 /// The current turn of a node.
 #[derive(Debug, Default)]
 pub(super) struct Work {
-    /// When it is over.
+    /// When the turn ends.
     until_us: u64,
-    /// Input that arrived since it began.
+    /// Input that has arrived since the turn began.
     waiting: Vec<Event>,
-    /// The node is handling several inputs in one turn, and has handled at least one.
+    /// `gathers`: whether the node is handling queued inputs in a single turn. `gathered`: whether it has handled at
+    /// least one of them.
     gathers: bool,
     gathered: bool,
 }
 
 impl Work {
-    /// After an input: returns whether the turn ends now.
+    /// Notes that an input was handled, and returns whether the turn may end now.
     pub(super) const fn may_end(&mut self) -> bool {
         self.gathered = self.gathers;
         !self.gathers
     }
 
-    /// Whether no turn is open.
+    /// Whether the turn has ended, that is, the node is not in the middle of handling queued inputs.
     pub(super) const fn is_over(&self) -> bool {
         !self.gathers
     }
 
-    /// A turn has been run, and lasts until then.
+    /// Records when the turn that has just been run ends in simulated time.
     pub(super) const fn lasts_until(&mut self, until_us: u64) {
         self.until_us = until_us;
     }
 }
 
 impl World<'_> {
-    /// Returns the event if it can be handled now. Input of a busy node waits.
+    /// Returns the event if it can be handled now. Input for a busy node is queued instead.
     pub(super) fn unless_busy(&mut self, event: Event) -> Option<Event> {
         let Some(id) = self.taker(&event) else { return Some(event) };
         let (now_us, host) = (self.net.now_us, &mut self.hosts[id]);
-        // A paused node gets input of its links when it continues, except for links that it does
-        // not have yet, and for frames of busy nodes.
+        // A paused node reads its links when it resumes, so their events need no queueing. The exceptions are events
+        // for links that it does not have yet, and `Busy` frames.
         let is_kept = matches!(
             event,
             Event::Accept(..) | Event::Busy(..) | Event::Refused(_) | Event::SynAck(..)
         );
-        // Input that arrives when the turn ends is handled after the input that waits.
+        // Input that arrives just as the turn ends goes behind the input that is already queued.
         let busy = now_us < host.work.until_us || !host.work.waiting.is_empty();
         let waits = if host.paused { is_kept } else { busy };
         if !waits {
@@ -64,14 +65,14 @@ impl World<'_> {
         None
     }
 
-    /// A turn is over: the node handles all waiting input.
+    /// Lets a node handle all queued input once its turn has ended.
     pub(super) fn handle_waiting(&mut self, id: usize) {
         let (now_us, host) = (self.net.now_us, &mut self.hosts[id]);
         if host.paused || host.work.waiting.is_empty() {
             return;
         }
         if now_us < host.work.until_us {
-            // A signal caused another turn.
+            // A signal has caused another turn in the meantime.
             return self.net.schedule(host.work.until_us, Event::Free(id));
         }
         host.work.gathers = true;
@@ -85,12 +86,12 @@ impl World<'_> {
         }
     }
 
-    /// A node has ended, or continues after a pause: it is not busy.
+    /// Clears the busy state of a node whose process has ended or resumes after a pause.
     pub(super) fn stop_being_busy(&mut self, id: usize) {
         let work = &mut self.hosts[id].work;
         work.until_us = 0;
         if work.gathers {
-            // Probes of a turn that never ends.
+            // Discard the hooks and claims of the turn that will never finish.
             let _ = (take_reached(), take_heard());
         }
         if !work.waiting.is_empty() {
@@ -98,7 +99,7 @@ impl World<'_> {
         }
     }
 
-    /// The node that handles an event, if it is input of one.
+    /// Returns the node for which an event is input, if any.
     fn taker(&self, event: &Event) -> Option<usize> {
         let node = |caller: &Caller| match caller {
             Caller::Client { .. } | Caller::BackupClient { .. } => None,

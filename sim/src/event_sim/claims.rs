@@ -1,4 +1,4 @@
-//! Compares what nodes claim in a turn with what all nodes have.
+//! Checks the claims that a node reports during a turn against the actual state of all nodes.
 
 use super::{World, host::Host, members::hosts};
 use crate::oracle::{
@@ -14,7 +14,7 @@ use data::store::Store;
 use node::Node;
 
 impl World<'_> {
-    /// Checks that a majority has what a node claims it has.
+    /// Checks the claims of a node's last turn, for example that a majority has a certain version of a key.
     pub(super) fn check_claims(&mut self, id: usize) {
         let heard = take_heard();
         let host = &mut self.hosts[id];
@@ -81,8 +81,8 @@ impl World<'_> {
                 deaf.then_some("it votes though others know that its log was longer"),
             )?;
         }
-        // A single node may form a new cluster after damage. A node that lost even the record that
-        // the cluster had formed learns of it only from the others.
+        // A single node may form a new cluster after disk damage. A node that has lost even the record that the cluster
+        // had formed can learn of that only from the others.
         let knows = self.hosts.len() > 1 && !self.hosts[id].log_end_unknown;
         if let Some(directory_id) = node.claims().new_directory_id().filter(|_| knows) {
             self.directory_ids.on_new(id, directory_id)?;
@@ -96,7 +96,8 @@ impl World<'_> {
         audit::check_rules(id, node.claims().audit())
     }
 
-    /// Checks what a node claims against what it and others have.
+    /// Checks a node's reported events, the acknowledgements that it relies on, and the keys that it has shown to
+    /// clients, against its own state and that of the others.
     fn check_words(&mut self, id: usize, heard: &Heard) -> Result<(), Failure> {
         heard.words.iter().try_for_each(|word| self.word(id, *word))?;
 
@@ -109,7 +110,7 @@ impl World<'_> {
         })
     }
 
-    /// After a turn: a node must always read the first bytes of a connection.
+    /// Checks, after a turn, that the node has not left the first bytes of any connection unread.
     pub(super) fn audit_unread(&mut self, id: usize) {
         let ends = self.hosts[id].unwanted.iter().map(|(_, end)| &self.net.ends[*end]);
         if ends.into_iter().any(|end| !end.was_read && !end.inbox.is_empty()) {
@@ -135,7 +136,8 @@ impl World<'_> {
         }
     }
 
-    /// After a recovery: the nodes that the member recovered from must know of it.
+    /// Checks, after a member has recovered, that enough other members know that the acknowledgements of its earlier
+    /// incarnations don't count.
     pub(super) fn check_recovery(&mut self, id: usize) {
         // Members forget the losses of a node that they have removed.
         let Some(node) = self.node(id).filter(|_| self.roster.is_member(id)) else { return };
@@ -156,8 +158,8 @@ impl World<'_> {
         self.note_claim(judged);
     }
 
-    /// Checks that a member has applied what it has acknowledged. One that is down or has lost data
-    /// can't be asked.
+    /// Checks that a member has applied what it has acknowledged. A member that is down or has lost data can't be
+    /// checked.
     fn acknowledged(&self, id: usize, acknowledged: Acknowledged) -> Result<(), Failure> {
         let Acknowledged { by, incarnation, generation, pos } = acknowledged;
         let other = self.hosts.get(usize::from(by)).filter(|host| !host.has_lost);
@@ -166,7 +168,8 @@ impl World<'_> {
         let Some((incarnation, generation, pos)) = other.claims().applied(NodeId(id as u16)) else {
             return Ok(());
         };
-        // A new map has a node that recovers forget its sessions, so that it is shown all again.
+        // A recovering node forgets its sessions when it adopts a new configuration, so that its peers send it
+        // everything again.
         if generation == 0 && self.roster.has_begun_anew(by.into()) {
             return Ok(());
         }
@@ -182,7 +185,7 @@ impl World<'_> {
         }
     }
 
-    /// The data of all running nodes for which `wanted` is true.
+    /// Returns the stores of all running nodes for which `wanted` is true.
     pub(super) fn stores(&self, wanted: fn(&Node) -> bool) -> Vec<(usize, &Store)> {
         let hosts = self.hosts.iter().enumerate();
         let nodes = hosts.filter_map(|(id, host)| Some((id, host.node.as_deref()?)));
@@ -190,7 +193,7 @@ impl World<'_> {
     }
 }
 
-/// Whether this version of a key is not in the node's log yet.
+/// Whether the node holds the claimed version of the key but does not have it in its log yet.
 fn is_under_way(node: &Node, claim: &Claim) -> bool {
     let Some(db) = Db::ALL.get(usize::from(claim.db)).copied() else { return false };
     let held = node.store().get(db, &claim.key);

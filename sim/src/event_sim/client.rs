@@ -1,8 +1,8 @@
-//! Clients: each sends its part of the workload.
+//! The simulated clients, each of which sends its part of the workload.
 //!
-//! A client has one connection at a time, and gives up on one that fails or stays silent too long;
-//! missing replies count as unknown. A fresh step has its own connection, whose client side is
-//! closed at once.
+//! A client has one connection at a time, and abandons it if it fails or times out; requests without a reply have an
+//! unknown outcome. A step marked `fresh` has its own connection, which the client half-closes as soon as it has sent
+//! the requests.
 
 use super::backup::BackupClient;
 use super::{
@@ -18,12 +18,12 @@ use crate::{
 };
 use std::{collections::VecDeque, ops::Range};
 
-/// A step is skipped if it is this late.
+/// A step that is overdue by more than this is skipped.
 const LATE_MS: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct SimClient {
-    /// The steps that it has not begun, and how many it has.
+    /// The steps that the client has not started yet. `begun` counts those that it has started or skipped.
     pub(super) steps: VecDeque<Step>,
     begun: u64,
     session: u64,
@@ -32,22 +32,22 @@ pub(super) struct SimClient {
     connecting: bool,
     received: Vec<u8>,
     unsent: Vec<u8>,
-    /// The second part of torn requests, until it is due.
+    /// The second part of a torn step (one whose bytes are cut in two), held back until it is due.
     rest: Vec<u8>,
-    /// The cursor of its last SCAN on this connection.
+    /// The cursor returned by the last SCAN on this connection.
     cursor: u64,
     /// Outstanding replies to SELECT.
     pending_selects: usize,
     current: Option<CurrentStep>,
     pub(super) ignores_replies: bool,
-    /// Its backup, if it makes one.
+    /// The backup that the client is making, if any.
     pub(super) backup: Option<Box<BackupClient>>,
 }
 
 #[derive(Debug)]
 struct CurrentStep {
     step: Step,
-    /// The entries of its requests in the history, once they are sent.
+    /// Indexes of the step's requests in the history, once they are sent.
     asked: Option<Range<usize>>,
     answered: usize,
 }
@@ -64,7 +64,7 @@ impl SimClient {
         Self { steps, ..Self::default() }
     }
 
-    /// The number of its connection.
+    /// Returns the number that identifies the client's current connection.
     pub(super) const fn session(&self) -> u64 {
         self.session
     }
@@ -141,7 +141,7 @@ impl World<'_> {
         }
     }
 
-    /// The timeout of a step.
+    /// Handles the timeout of the step that `token` identifies.
     pub(super) fn lose_patience(&mut self, id: usize, token: u64) {
         if self.sim_clients[id].current.is_some() && self.token(id) == token {
             self.give_up(id);
@@ -174,7 +174,7 @@ impl World<'_> {
         }
     }
 
-    /// Identifies a step for its timeout.
+    /// Returns the number that identifies the client's current step in timer events.
     fn token(&self, id: usize) -> u64 {
         self.sim_clients[id].begun
     }
@@ -198,7 +198,7 @@ impl World<'_> {
             self.fired[FaultClass::TornRequest as usize] += 1;
         }
         sim_client.unsent.extend(bytes);
-        // A request that is sent only in part has no effect, so it has no entry.
+        // A request that is only partly sent has no effect, so it gets no entry in the history.
         current.step.ops.truncate(whole);
         let (first, node) = (self.history.len(), current.step.node);
         self.history.extend(current.step.ops.drain(..).map(|op| Entry {
@@ -220,7 +220,7 @@ impl World<'_> {
         self.write(id);
     }
 
-    /// Sends the second part of torn requests.
+    /// Sends the second part of a torn step.
     pub(super) fn send_rest(&mut self, id: usize, token: u64) {
         if self.sim_clients[id].current.is_some() && self.token(id) == token {
             let sim_client = &mut self.sim_clients[id];
@@ -250,7 +250,8 @@ impl World<'_> {
         }
     }
 
-    /// The protocol and database of a client. Clients of the final checks are not in the workload.
+    /// Returns the protocol and database of a client. The clients of the final checks are not in the workload, so they
+    /// get defaults.
     pub(super) fn protocol_and_db(&self, id: usize) -> (Dialect, u8) {
         let workload = &self.case.workload;
         let dialect = workload.dialects.get(id).copied().unwrap_or(Dialect::Resp);
@@ -288,7 +289,8 @@ impl World<'_> {
                 None => &received[..],
             };
             if self.turns_away(entry.node, unclear) {
-                // Within a transaction or instead of a list: the client goes to another node.
+                // The node rejected the client within a transaction or in place of a list. The client goes to another
+                // node.
                 return self.give_up(id);
             }
             let (entry, sim_client) = (&mut self.history[answered], &mut self.sim_clients[id]);
@@ -317,7 +319,7 @@ impl World<'_> {
         self.net.schedule(self.net.now_us, Event::Wake(id));
     }
 
-    /// Checks the last reply, if it is one to WAIT.
+    /// Checks the last entry in `go`, a range of the history, if that entry is a WAIT.
     fn judge_wait(&mut self, go: Range<usize>) {
         let go = &self.history[go];
         let is_wait = go.last().is_some_and(|last| matches!(last.op, Op::Wait { .. }));
@@ -352,8 +354,8 @@ impl World<'_> {
         self.watches.on_hung_up(id);
         if let Some(end) = sim_client.end.take() {
             if torn {
-                // After an orderly end of a text connection, half a request would count as a whole
-                // one.
+                // Reset the connection: after a graceful close in the text protocol, half a request would count as a
+                // complete one.
                 self.net.transmit(end, Segment::Reset);
             }
             self.net.close(end);

@@ -1,5 +1,4 @@
-//! Silent damage of disks: flipped bits and misdirected writes. And what the next start has to
-//! notice.
+//! Silent disk damage (flipped bits and misdirected writes), and which of it the next start must detect.
 
 use super::disk::Drive;
 use crate::chance::Chance;
@@ -10,7 +9,8 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 const HEADER_SIZE: usize = 40;
 const SECTOR_SIZE: u64 = 512;
-/// For how many writes a fault waits for one that can replace an earlier frame of the same size.
+/// Number of writes for which a misdirection waits for a twin: a write that can replace an earlier frame of the same
+/// size.
 const TWINS_SOUGHT: u32 = 4;
 const SEGMENT: &str = "log-";
 const CHECKPOINT: &str = "checkpoint-";
@@ -46,8 +46,8 @@ impl Drive {
         true
     }
 
-    /// Misdirects the next write of a segment or checkpoint, most often to one of the last frames.
-    /// With `twin` it replaces an earlier frame of the same size, if there is one soon.
+    /// Misdirects the next write of a segment or checkpoint, most often onto one of the last frames. With `twin`, the
+    /// write replaces an earlier frame of the same size, if such a write comes soon.
     pub(super) fn misdirect(&mut self, chance: &mut Chance, twin: bool) {
         let names = data(&self.medium);
         let Some(newest) = newest_segment(&names) else { return };
@@ -67,9 +67,8 @@ impl Drive {
         self.medium.misdirect(Some(Misdirection { file: name.clone(), offset, twins }));
     }
 
-    /// After a process was killed: data that was not synced is lost, or the last frames are `cut`
-    /// off. Returns whether the node had counted on any of it; then its next start has to report a
-    /// loss.
+    /// Shortens the log of a killed process: drops unsynced data or, with `cut`, truncates the last frames. Returns
+    /// whether the node had relied on any of the removed data; if so, its next start must report a loss.
     pub(super) fn shorten(&mut self, chance: &mut Chance, cut: bool) -> bool {
         let names = data(&self.medium);
         let Some(seen) = self.seen else { return false };
@@ -84,13 +83,13 @@ impl Drive {
                 let cut = self.cut.get_or_insert_with(|| (newest.clone(), Vec::new()));
                 cut.1.splice(..0, gone.iter().copied());
             }
-            // The mark of an orderly stop is the last frame.
+            // The clean-shutdown marker is the last frame, so any truncation removes it.
             self.closed &= gone.is_empty();
         } else {
             let fates: &[Fate] = chance.pick(&[&[Fate::Lost][..], &[Fate::Kept, Fate::Lost]]);
             self.medium.lose_power(&mut || chance.pick(fates), &mut |count| count);
         }
-        // What other damage hides is not missing: the next start reports that damage, or it is undone.
+        // Data that other damage hides does not count as missing: the next start reports that damage, or it is undone.
         let left = memory_disk::verify(
             &mut self.sound().unwrap_or_else(|| self.medium.clone()),
             &mut |_| {},
@@ -101,8 +100,8 @@ impl Drive {
         lost
     }
 
-    /// Undoes a cut that no start has seen when the power fails. Only the machine's memory was sure to know of it, so
-    /// nothing could tell this log from a whole one.
+    /// Undoes, at a power failure, a truncation that no start has seen yet. Only the machine's memory was sure to know
+    /// the log's length, so nothing could distinguish the truncated log from a complete one.
     pub(super) fn undo_cut(&mut self) {
         let Some((name, gone)) = self.cut.take() else { return };
         if newest_segment(&data(&self.medium)) == Some(&name) {
@@ -112,13 +111,13 @@ impl Drive {
         }
     }
 
-    /// The machine forgets the length of the log, if other nodes know that it was longer. They name
-    /// the incarnation and its last frame.
+    /// Makes the machine forget the length of the log, provided that other nodes know that the log was longer.
+    /// `incarnation` and its `last` frame are what those nodes know. Returns whether the length was forgotten.
     pub(super) fn forget_extent(&mut self, (incarnation, last): (u64, u64)) -> bool {
         let left = memory_disk::verify(&mut self.medium.clone(), &mut |_| {});
         let left = left.map_or(u64::MAX, |verified| verified.last.0);
         let is_same = self.seen.is_some_and(|seen| seen.incarnation == incarnation);
-        // With `everysec` a start always notices the loss by itself.
+        // With `everysec`, a starting node always detects the loss by itself.
         let forgets = self.forgets && is_same && last > left && !self.everysec;
         if forgets {
             (self.seen, self.forgets, self.shortened) = (None, false, true);
@@ -126,17 +125,17 @@ impl Drive {
         forgets
     }
 
-    /// Whether it has damage that no start has found yet.
+    /// Whether the disk has damage that no start has detected yet.
     pub(super) fn is_harmed(&self) -> bool {
         self.rotten.is_some() || self.medium.has_misdirected()
     }
 
-    /// Whether it has such damage, or will have it after the next write.
+    /// Whether the disk has undetected damage, or will have it after the next write.
     pub(super) fn may_be_harmed(&self) -> bool {
         self.is_harmed() || self.medium.is_misdirected()
     }
 
-    /// The disk without its damage. None if it has none.
+    /// Returns a copy of the disk with its damage undone, or `None` if it is not damaged.
     fn sound(&self) -> Option<MemoryDisk> {
         let mut medium = self.medium.clone();
         medium.set_trouble(None);
@@ -149,7 +148,7 @@ impl Drive {
         medium.mend().then_some(medium)
     }
 
-    /// How many entries a start would find without the damage. None if there is no damage.
+    /// Returns the number of entries that a start would find without the damage, or `None` if there is no damage.
     pub(super) fn healthy(&self, home: &Home, wall_ms: u64) -> Option<u64> {
         let mut medium = self.sound()?;
         let mode = Mode::Normal;
@@ -157,8 +156,8 @@ impl Drive {
         Some(opened.ok()?.report.records)
     }
 
-    /// Undoes a flipped bit that no start can tell from a torn end of the log any more. A power failure has taken the
-    /// newer segment, which alone showed that its frame was synced.
+    /// Undoes a flipped bit that a start can't distinguish from a torn end of the log. That happens when a power
+    /// failure has removed the newer segment, which was the only proof that the damaged frame was synced.
     pub(super) fn repair_unvouched_rot(&mut self) {
         let (Some((name, bit)), Some(sound)) = (self.rotten.clone(), self.sound()) else { return };
         let bytes = sound.bytes(&name).unwrap_or_default();
@@ -168,8 +167,8 @@ impl Drive {
         }
     }
 
-    /// Undoes a misdirected write that no start can tell from a torn end of the log. Returns
-    /// whether the next start must find the damage.
+    /// Undoes a misdirected write if a start can't distinguish it from a torn end of the log. Returns whether the next
+    /// start must detect the damage.
     pub(super) fn repair_misdirected(&mut self) -> bool {
         if !self.medium.has_misdirected() {
             return false;
@@ -200,7 +199,7 @@ fn word(bytes: &[u8], at: usize) -> Option<u64> {
     Some(u64::from_le_bytes(*bytes.get(at..)?.first_chunk()?))
 }
 
-/// The whole frame at `start`, in a file with this seed.
+/// Returns the frame at offset `start` if it is complete and its checksum, computed with the file's `seed`, matches.
 fn frame_at(segment: &[u8], seed: u64, start: usize) -> Option<Frame> {
     let (checksum, seq) = (word(segment, start)?, word(segment, start + 12)?);
     let mark = word(segment, start + 20)?;
@@ -210,7 +209,7 @@ fn frame_at(segment: &[u8], seed: u64, start: usize) -> Option<Frame> {
     (xxh3_64_with_seed(checked, seed) == checksum).then_some(Frame { start, end, seq, mark })
 }
 
-/// The frames of a segment, up to the first incomplete one.
+/// Returns the frames of a segment, up to the first incomplete one.
 fn frames(segment: &[u8]) -> Vec<Frame> {
     let Some(seed) = seed(segment) else { return Vec::new() };
     let mut frames: Vec<Frame> = Vec::new();
@@ -222,7 +221,7 @@ fn frames(segment: &[u8]) -> Vec<Frame> {
     frames
 }
 
-/// How many bytes of a segment are in frames that a later frame proves to be synced.
+/// Returns the length of the prefix of a segment that later frames prove to be synced.
 fn vouched_for(segment: &[u8]) -> usize {
     let frames = frames(segment);
     let mark = frames.iter().map(|frame| frame.mark).max().unwrap_or(0);
@@ -230,8 +229,8 @@ fn vouched_for(segment: &[u8]) -> usize {
     covered.map(|frame| frame.end).max().unwrap_or(0)
 }
 
-/// Whether a start with `spoilt` must notice that it is not `sound`: the difference is in a file
-/// that is read, and the rest shows that the original was synced.
+/// Whether a start from the damaged disk `spoilt` must detect that it differs from the intact disk `sound`: the
+/// difference is in a file that is read, and the remaining data proves that the original was synced.
 fn must_tell(sound: &MemoryDisk, spoilt: &MemoryDisk) -> bool {
     let names = data(spoilt);
     let checkpoint = names.iter().filter(|name| name.starts_with(CHECKPOINT)).max();
@@ -255,7 +254,8 @@ fn must_tell(sound: &MemoryDisk, spoilt: &MemoryDisk) -> bool {
     })
 }
 
-/// The same for one segment. `vouched` says that later files prove all of it to be synced.
+/// Whether a start must detect that the segment `spoilt` differs from its intact version `sound`. `vouched` means that
+/// later files prove the whole segment to be synced.
 fn tells_of_itself(sound: &[u8], spoilt: &[u8], vouched: bool) -> bool {
     let frames = frames(sound);
     let whole = |frame: &&Frame| {
@@ -264,7 +264,7 @@ fn tells_of_itself(sound: &[u8], spoilt: &[u8], vouched: bool) -> bool {
     };
     let Some(first) = frames.iter().find(|frame| !whole(frame)) else { return false };
     let left = frames.iter().filter(whole).map(|frame| frame.mark);
-    // The misdirected write may be a whole frame, and prove that earlier ones were synced.
+    // The misdirected write may itself be a valid frame, which proves that earlier frames were synced.
     let seed = seed(sound).unwrap_or_default();
     let landed = frames.iter().filter_map(|frame| frame_at(spoilt, seed, frame.start));
     let landed = landed.map(|frame| frame.mark);

@@ -1,8 +1,7 @@
-//! The disk of a node: the real log and checkpoints in memory, with faults.
+//! The simulated disk of a node: the real log and checkpoint code on an in-memory disk, with faults.
 //!
-//! A job takes some time and changes the disk at the end of it, or in part if the process ends
-//! before. The system's cache survives the end of a process. In a power failure each sector that
-//! was not synced is kept, lost or torn.
+//! A job takes some time and changes the disk when it completes, or only in part if the process ends first. The page
+//! cache survives the end of a process. In a power failure each unsynced sector is kept, lost or torn.
 
 use super::{World, host::Host, net::Event};
 use crate::{case::FaultClass, chance::Chance, node_config::member_config, trace::EventKind};
@@ -19,70 +18,72 @@ use std::collections::VecDeque;
 mod requests;
 mod storage;
 
-/// With `everysec`: the interval of syncs.
+/// The interval between syncs with `everysec`.
 const SYNC_EVERY_US: u64 = 1_000_000;
-/// With `everysec`: the percentage of turns that can write the log at once.
+/// With `everysec`, the percentage of turns in which the log can be written within the turn.
 const AT_ONCE_PERCENT: u64 = 70;
-/// The time until a process that ended by itself is started again.
+/// The delay before a process that has exited by itself is restarted.
 const RESPAWN_US: u64 = 300_000;
 
-/// A disk. It outlives the incarnations of its node.
+/// A node's disk, which outlives the incarnations of the node.
 #[derive(Debug, Default)]
 pub(super) struct Drive {
     pub(super) medium: MemoryDisk,
     appender: Option<Appender<MemoryDisk>>,
     writer: Option<CheckpointWriter<MemoryDisk>>,
-    /// The first frame of the newest segment that a checkpoint asked for.
+    /// The first frame of the newest segment that was started for a checkpoint.
     segment: Option<Seq>,
     job: Option<Job>,
     parts: VecDeque<Part>,
-    /// A part of the log that was read, until the node gets it.
+    /// A chunk of the log that has been read but not yet passed to the node.
     read: Option<Result<Chunk, DiskError>>,
-    /// Commands that the node has saved since the last look.
+    /// The unmerged writes that the node has saved since the simulator last collected them, as RESP commands.
     pub(super) unmerged: Vec<u8>,
     /// The current time, if the log of this turn may be written within the turn, as the reactor
     /// does with `everysec`.
     pub(super) at_once_us: Option<u64>,
-    /// The error of such a write, and whether a fault caused it.
+    /// The error of a log write within a turn, until the node is told. `excused` is whether a fault caused it.
     failed: Option<DiskError>,
     excused: bool,
-    /// The node has asked for a log write and for a part of a checkpoint since the last turn.
+    /// Whether there is new work to schedule since the last turn: a log write (first), and a `Part`, such as a part of
+    /// a checkpoint (second).
     pub(super) asked: (bool, bool),
     pub(super) everysec: bool,
     synced_us: u64,
-    /// Since when something is not synced.
+    /// Since when there has been unsynced data, if there is any.
     dirty_us: Option<u64>,
-    /// The number of power failures. It stands for the boot id of the machine.
+    /// Number of power failures. It serves as the boot id of the machine.
     outages: u64,
-    /// How much slower faults make it.
+    /// The latency that faults add to each job.
     pub(super) slower_us: u64,
-    /// When the last work ends that they have slowed. That may be after their own end.
+    /// When the last job that a fault has slowed down completes, which may be after the fault has ended.
     pub(super) slowed_until_us: u64,
-    /// The number of faults that fill the disk, and that make it unreadable.
+    /// Number of active faults that fill the disk (`full`) and that make it unreadable (`unreadable`).
     pub(super) full: u32,
     pub(super) unreadable: u32,
-    /// What the last start reported wrongly.
+    /// Describes what the last start reported incorrectly, if anything.
     wrong: Option<&'static str>,
-    /// The node counts on data that is not synced; and that was so in the last power failure.
+    /// `unsynced`: whether the node relies on unsynced data. `forgets`: whether data that it relied on may be gone, as
+    /// after a power failure, so that the next start must report a loss.
     unsynced: bool,
     pub(super) forgets: bool,
     /// The loss that the last start reported.
     loss: Loss,
-    /// The last incarnation stopped in order, and none has started since.
+    /// Whether the last incarnation shut down gracefully, and none has started since.
     pub(super) closed: bool,
-    /// A fault makes the next sync fail.
+    /// Whether a fault makes the next sync fail.
     sync_fails: bool,
-    /// Data is missing without a trace on the disk, and no incarnation has started since.
+    /// Whether data is missing without a trace on the disk, and no incarnation has started since.
     pub(super) shortened: bool,
-    /// The highest number of an incarnation that has ended.
+    /// The highest incarnation number that has ended.
     ended: u64,
-    /// Versions of incarnations up to this one may be forgotten.
+    /// The node may have forgotten the versions that it assigned in incarnations up to this one.
     pub(super) forgotten: u64,
     /// The length of the log, which the machine remembers while it runs.
     pub(super) seen: Option<Extent>,
     /// The file and bit that were flipped, if no incarnation has started since.
     pub(super) rotten: Option<(String, usize)>,
-    /// The same for the segment that was cut, and its lost end.
+    /// The name and the removed tail of the segment that was truncated, if no incarnation has started since.
     pub(super) cut: Option<(String, Vec<u8>)>,
 }
 
@@ -101,7 +102,7 @@ impl Drive {
         disaster: bool,
         replay: &mut dyn FnMut(Entry<'_>),
     ) -> Result<Found, OpenError> {
-        // An operator who repairs knows of the damage.
+        // An operator who starts with `--repair` already knows about the damage.
         let tells = *mode == Mode::Normal && self.repair_misdirected();
         self.repair_unvouched_rot();
         let healthy = self.healthy(home, wall_ms);
@@ -122,7 +123,7 @@ impl Drive {
             self.wrong = Some("did not say that its data is damaged");
         }
         let loss = opened.report.loss;
-        // The damage may have removed the mark of a clean stop.
+        // The damage may have removed the clean-shutdown marker.
         let sound = self.rotten.is_none();
         if closed && sound && (loss > self.loss || !opened.report.clean) {
             self.wrong = Some("had stopped in order and says that it may have lost something");
@@ -134,7 +135,7 @@ impl Drive {
         let found = Found::of(&opened, disaster);
         let mut appender = opened.appender;
         appender.set_segment_size(segment_size);
-        // Not in all cases: writes into padding are never misdirected.
+        // Only some cases use padding, because writes into padding are never misdirected.
         appender.set_padding(if self.everysec || segment_size > 1 << 20 { 0 } else { 1000 });
         self.seen = Some(appender.extent());
         self.appender = Some(appender);
@@ -173,17 +174,17 @@ impl Drive {
         Ok(Some(job.batch))
     }
 
-    /// When a sync that must fail is due, even without another write.
+    /// Returns when a sync that is set to fail is due, even without another write.
     fn fails_at(&self) -> Option<u64> {
         self.dirty_us.filter(|_| self.sync_fails).map(|since_us| since_us + SYNC_EVERY_US)
     }
 
-    /// Whether the next batch is synced with `everysec`.
+    /// With `everysec`, whether a sync is due with the next batch.
     const fn is_due(&self, now_us: u64) -> bool {
         now_us >= self.synced_us + SYNC_EVERY_US
     }
 
-    /// The current time, if this batch can be written within the turn.
+    /// Returns the current time if this batch can be written within the turn.
     fn takes_at_once(&self, append: &Append<'_>) -> Option<u64> {
         let full = self.appender.as_ref().is_none_or(Appender::is_full);
         let now_us = self.at_once_us.filter(|now_us| self.everysec && !self.is_due(*now_us))?;
@@ -227,18 +228,19 @@ impl Drive {
         Ok(false)
     }
 
-    /// The batch that the disk is writing.
+    /// Returns the batch that the disk is writing.
     pub(super) fn under_way(&self) -> Option<Batch> {
         self.job.as_ref().map(|job| job.batch)
     }
 
-    /// Whether a log write is waiting, or has failed without the node knowing, and whether a part
-    /// of a checkpoint is waiting.
+    /// Returns two flags: whether a log write is pending or has failed without the node knowing yet, and whether a
+    /// `Part`, such as a part of a checkpoint, is pending.
     pub(super) fn is_busy(&self) -> (bool, bool) {
         (self.job.is_some() || self.failed.is_some(), !self.parts.is_empty())
     }
 
-    /// The process ends while it uses the disk.
+    /// Simulates the end of the process: pending writes may reach the disk fully, partly or not at all. `closes` is
+    /// whether the process was closing its log.
     pub(super) fn end_process(&mut self, closes: bool, chance: &mut Chance) {
         let at = self.medium.changes() + 1 + chance.below(6);
         self.medium.set_trouble(Some(Trouble::Crash(at)));
@@ -257,8 +259,8 @@ impl Drive {
         self.asked = (false, false);
     }
 
-    /// Closes the log as a clean stop does, after everything that was requested before. An
-    /// unfinished checkpoint stays unfinished.
+    /// Completes all pending requests, then closes the log as a graceful shutdown does. An unfinished checkpoint stays
+    /// unfinished.
     pub(super) fn close(&mut self, now_us: u64) -> Result<(), DiskError> {
         self.work(now_us)?;
         while !self.parts.is_empty() {
@@ -267,10 +269,10 @@ impl Drive {
         if let Some(appender) = &mut self.appender {
             let last = appender.last();
             let closed = appender.close(&mut self.medium);
-            // All entries may be synced though the mark of the clean stop is not.
+            // All entries may be synced even if the clean-shutdown marker is not.
             self.unsynced &= appender.extent().synced < last;
             closed?;
-            // Without space left, the mark in the log is enough.
+            // Ignore an error: if the disk is full, the marker in the log is enough.
             let _ = log::ended(&mut self.medium, appender);
             (self.closed, self.synced_us) = (true, now_us);
         }
@@ -281,7 +283,7 @@ impl Drive {
         self.closed
     }
 
-    /// Syncs that an idle process has done by itself.
+    /// Performs the periodic sync that an idle process would have done by `now_us`.
     pub(super) fn catch_up(&mut self, now_us: u64) {
         let due = self.dirty_us.is_some_and(|since_us| now_us >= since_us + SYNC_EVERY_US);
         if let Some(appender) = self.appender.as_mut().filter(|_| due && !self.sync_fails)
@@ -291,7 +293,7 @@ impl Drive {
         }
     }
 
-    /// The power fails, after the process has ended.
+    /// Simulates a power failure. The process must have ended already.
     pub(super) fn lose_power(&mut self, chance: &mut Chance) {
         (self.outages, self.dirty_us, self.seen) = (self.outages + 1, None, None);
         self.undo_cut();
@@ -306,7 +308,7 @@ impl Drive {
         self.medium.lose_power(&mut fate, &mut |count| names.below(count as u64 + 1) as usize);
     }
 
-    /// After the end of the log was removed. `lost` says whether the node had counted on any of it.
+    /// Records that the end of the log was removed. `lost` is whether the node had relied on any of it.
     pub(super) fn note_shorter(&mut self, lost: bool) {
         (self.dirty_us, self.unsynced) = (None, false);
         (self.forgets, self.closed) = (self.forgets || lost, self.closed && !lost);
@@ -316,19 +318,19 @@ impl Drive {
         self.ended = self.ended.max(incarnation);
     }
 
-    /// The machine gets an empty disk.
+    /// Replaces the disk with an empty one.
     pub(super) fn wipe(&mut self) {
         self.replace(MemoryDisk::default());
     }
 
-    /// What the disk has, without its faults.
+    /// Returns a copy of the disk's contents, without the injected I/O errors.
     pub(super) fn copy(&self) -> MemoryDisk {
         let mut copy = self.medium.clone();
         copy.set_trouble(None);
         copy
     }
 
-    /// The machine gets another disk, and forgets the log.
+    /// Replaces the disk with `medium`, and makes the machine forget the length of the log.
     pub(super) fn replace(&mut self, medium: MemoryDisk) {
         (self.medium, self.rotten, self.shortened) = (medium, None, true);
         (self.seen, self.cut) = (None, None);
@@ -336,7 +338,7 @@ impl Drive {
         self.plan_trouble();
     }
 
-    /// The next sync fails, and what it should have written is lost in the next power failure.
+    /// Makes the next sync fail. The data that it should have persisted is lost in the next power failure.
     pub(super) fn fail_next_sync(&mut self) {
         self.medium.set_trouble(Some(Trouble::SyncFails(self.medium.changes())));
         self.sync_fails = true;
@@ -352,14 +354,14 @@ impl Drive {
         self.medium.set_trouble(trouble);
     }
 
-    /// Removes faults that have not struck.
+    /// Removes the faults that have not taken effect yet.
     pub(super) fn clear_faults(&mut self) {
         self.sync_fails = false;
         self.medium.misdirect(None);
         self.plan_trouble();
     }
 
-    /// Whether a fault makes the disk fail.
+    /// Whether a fault makes the disk full or unreadable.
     pub(super) const fn is_troubled(&self) -> bool {
         self.full > 0 || self.unreadable > 0
     }
@@ -372,7 +374,7 @@ impl Drive {
 }
 
 impl World<'_> {
-    /// Starts a node from its disk. None if it can't start now.
+    /// Starts a node from its disk. Returns `None` if it can't start now.
     pub(super) fn recover(&mut self, members: Members, disaster: bool) -> Option<Box<Node>> {
         let id = members.me().index();
         let now = self.now(id);
@@ -401,12 +403,12 @@ impl World<'_> {
                     }
                     let loss = found.loss;
                     if loss != Loss::None && config.members.len() == 1 {
-                        // The only member goes on from its own disk, and asks nobody.
+                        // The only member continues from its own disk, without asking anybody.
                         self.raft_log.on_disaster_start();
                     }
                     node.recovered(now, found);
-                    // The bound on versions may be lost. The number of the incarnation still keeps
-                    // its versions apart.
+                    // The upper bound on the node's versions may be lost. The incarnation number still keeps its
+                    // versions distinct.
                     if loss != Loss::None || wiped {
                         self.version_monotonicity.note_loss(id);
                     }
@@ -420,8 +422,8 @@ impl World<'_> {
                     // The operator reads the error, and starts with `--repair`.
                     self.note_damage(id);
                     if self.hosts.len() == 1 {
-                        // There is no other copy. If even the record that the cluster had formed is
-                        // lost, it forms again, which is like a disaster recovery start.
+                        // There is no other replica. If even the record that the cluster had formed is lost, the
+                        // cluster forms again, which is like a disaster recovery start.
                         self.disaster_loss.on_loss(0);
                         self.disaster_loss.on_disaster_start(self.net.now_us);
                         self.raft_log.forget_all();
@@ -443,8 +445,8 @@ impl World<'_> {
         }
     }
 
-    /// An incarnation begins above all versions that others may have seen from earlier ones since
-    /// the node last lost data. Older versions differ by the number of their incarnation.
+    /// Checks that the `clock` of a new incarnation is not below any version that others hold from the node's earlier
+    /// incarnations, since it last lost data. Older versions are distinguished by their incarnation number.
     fn check_versions(&mut self, id: usize, clock: u64) {
         let forgotten = self.hosts[id].drive.forgotten;
         for other in self.hosts.iter().filter_map(|host| host.node.as_ref()) {
@@ -462,13 +464,13 @@ impl World<'_> {
         }
     }
 
-    /// The random numbers for the next event of a disk.
+    /// Returns the random number generator for the next event of a disk.
     pub(super) fn disk_chance(&mut self, id: usize) -> Chance {
         self.hosts[id].crashes += 1;
         Chance::new(self.case.seed, "disk", (id as u64) << 32 | self.hosts[id].crashes)
     }
 
-    /// Schedules what a turn asked of the disk.
+    /// Schedules the completion of the disk work that a turn has requested.
     pub(super) fn use_disk(&mut self, id: usize) {
         let (job, part) = std::mem::take(&mut self.hosts[id].drive.asked);
         let incarnation = self.hosts[id].incarnation;
@@ -553,13 +555,14 @@ impl World<'_> {
         }
     }
 
-    /// A paused process does nothing. Its requests are scheduled again when it goes on.
+    /// Whether this incarnation is running and handles input. The disk requests of a paused process are scheduled again
+    /// when it resumes.
     fn is_running(&self, id: usize, incarnation: u64) -> bool {
         let host = &self.hosts[id];
         host.node.is_some() && host.incarnation == incarnation && !host.is_still()
     }
 
-    /// The process ends with the error. Its supervisor starts it again.
+    /// Ends the process because of a disk error, and schedules its restart by the supervisor.
     pub(super) fn disk_failed(&mut self, id: usize, error: &DiskError) {
         self.record(id, EventKind::DiskFailed, 0, &[]);
         if !self.hosts[id].drive.may_fail() {

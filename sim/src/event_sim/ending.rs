@@ -1,5 +1,5 @@
-//! The end of a run: no fault begins any more and only the core nodes stay up. Within a limited
-//! time they must serve every database, and all replicas must become identical.
+//! The final phase of a run: no more faults start, and only the nodes listed in the case's `core` stay up. Within a
+//! limited time they must serve every database, and all replicas must become identical.
 
 use super::{World, host::Host, net::Event};
 use crate::{
@@ -12,17 +12,18 @@ use base::record::{Db, Version};
 use node::Node;
 use raft::Mark;
 
-/// How often replicas are compared at the end.
+/// The interval at which replicas are compared in the final phase.
 pub(super) const COMPARE_MS: u64 = 100;
-/// How many keys of the strong database are read at most.
+/// Maximum number of keys that are read from the strong database.
 const READ_MAX: usize = 40;
-/// How many are read at a time, and how many if messages are slow: concurrent reads share the
-/// links, and each must be answered within the timeout of one operation.
+/// Number of keys that a probe reads at a time, normally and if messages are slow. Concurrent reads share the links,
+/// and each must be answered within the timeout of one operation.
 const READ_AT_ONCE: usize = 8;
 const READ_AT_ONCE_SLOWLY: usize = 2;
-/// With so little room for replies a node takes a pipeline request by request, each with its own round of messages.
+/// If `output_pause` is at most this many bytes, a node handles a pipeline one request at a time, each with its own
+/// round of messages.
 const ONE_BY_ONE_SIZE: usize = 64;
-/// Messages are slow from this time on.
+/// Messages count as slow if they can take longer than this.
 const SLOW_MS: u64 = 50;
 const AGAIN_MS: u64 = 200;
 
@@ -30,24 +31,23 @@ const AGAIN_MS: u64 = 200;
 pub(super) struct Probe {
     pub(super) node: usize,
     pub(super) db: u8,
-    /// The simulated client that asks.
+    /// Index of the simulated client that sends the requests.
     sim_client: usize,
     attempts: u64,
     /// The delay before the next attempt.
     wait_ms: u64,
-    /// The keys that it reads: first the `own` ones that no other probe has to read, then the
-    /// others.
+    /// The keys to read. The first `own` of them are the ones that this probe is responsible for; the others follow.
     keys: Vec<String>,
     own: usize,
     next_key: usize,
-    /// The first entry of its last attempt in the history.
+    /// Index in the history at which the last attempt starts.
     first: usize,
     served: bool,
 }
 
 impl World<'_> {
-    /// Leaves only the core running, and waits until it serves and agrees. Returns how long that
-    /// took.
+    /// Stops all nodes outside the core, and waits until the core serves requests and its replicas agree. Returns how
+    /// many milliseconds that took.
     pub(super) fn end(&mut self) -> Result<u64, Failure> {
         self.quiet = true;
         self.with_recording(|recording, now_us| recording.quiet_us = Some(now_us));
@@ -70,7 +70,7 @@ impl World<'_> {
             self.restart_stuck_cluster(&core);
             let served = self.ask_again(&mut probes);
             let served = served && self.leftover().is_none();
-            // Twice in a row, since messages may still have been in flight.
+            // The replicas must agree twice in a row, since messages may still have been in flight.
             match (served && self.agrees(&core) && self.agrees_on_users(), agreed) {
                 (true, true) => return Ok(waited_ms),
                 (one, _) if waited_ms < settle_ms => agreed = one,
@@ -79,7 +79,8 @@ impl World<'_> {
         }
     }
 
-    /// What must go once the members hear each other, also where no request comes.
+    /// Returns a failure for leftover tombstones or a second leader. Both must disappear once the members can reach
+    /// each other, even if no request arrives.
     fn leftover(&self) -> Option<Failure> {
         let leaders = self.members().filter(|(_, node)| node.raft().leads().is_some()).count();
         let too_many =
@@ -89,7 +90,7 @@ impl World<'_> {
             .or_else(|| (leaders > 1).then(too_many))
     }
 
-    /// A probe for each node and database. The nodes share the keys of the strong database.
+    /// Returns a probe for each node and database. The keys of the strong database are divided among the nodes.
     fn probes(&self, core: &[usize]) -> Vec<Probe> {
         let strong_keys: Vec<String> =
             self.case.workload.keys(0).into_iter().take(READ_MAX).collect();
@@ -116,7 +117,8 @@ impl World<'_> {
         (0..core.len()).flat_map(each).collect()
     }
 
-    /// Asks again where nothing was served yet. Returns whether everything is served that must be.
+    /// Starts the next attempt of each idle probe that has not succeeded yet. Returns whether all probes that must
+    /// succeed have done so.
     fn ask_again(&mut self, probes: &mut [Probe]) -> bool {
         let at_once = self.read_at_once();
         for probe in probes.iter_mut().filter(|probe| !probe.served) {
@@ -133,7 +135,7 @@ impl World<'_> {
             if !probe.served {
                 probe.first = self.history.len();
                 self.attempt(probe, at_once);
-                // So the probes of a slow link get out of each other's way.
+                // Stagger the retries, so that probes on a slow link don't compete with each other.
                 let stagger_ms = AGAIN_MS + 37 * probe.sim_client as u64;
                 probe.wait_ms = (probe.wait_ms + stagger_ms).min(self.case.settle_ms() / 16);
             }
@@ -158,8 +160,7 @@ impl World<'_> {
         let keys = probe.keys.iter().skip(probe.next_key).take(at_once);
         ops.extend(keys.map(|key| Op::Get { key: key.clone() }));
         probe.attempts += 1;
-        // On a new connection: an old one may lead to an earlier incarnation without the client
-        // knowing.
+        // Use a new connection: an old one may lead to an earlier incarnation without the client knowing.
         let step = Step { at_ms, client, node, fresh: true, ops, db: Some(db), torn: None };
         self.sim_clients[client].steps.push_back(step);
         self.net.schedule(self.net.now_us, Event::Wake(client));
@@ -175,9 +176,9 @@ impl World<'_> {
         self.is_whole() || (votes && self.has_majority(is_strong))
     }
 
-    /// How long a client waits for a node. At the end, a node that takes few requests at a time
-    /// handles those of the three databases one after the other. Each may take long if messages are
-    /// slow, or run into its timeout if the node has no majority.
+    /// Returns a client's timeout for requests to a node. In the final phase, a node that accepts few requests at a
+    /// time handles those of the three databases one after the other. Each may take long if messages are slow, or time
+    /// out if the node has no majority.
     pub(super) fn patience_ms(&self, node: usize) -> u64 {
         let (far, busy) = self.slows();
         let slow = far || busy || !self.must_serve_majorities(node, true);
@@ -191,17 +192,18 @@ impl World<'_> {
         (self.case.config.slowest_ms() > SLOW_MS, self.case.config.turn_us > 0)
     }
 
-    /// Whether nodes take no more requests at a time than there are databases.
+    /// Whether the limit on concurrent requests is at most the number of databases.
     const fn takes_few(&self) -> bool {
         self.case.config.limits.requests_max <= Db::COUNT
     }
 
-    /// Whether a node must agree with the rest of the core in a database. In the strong one that takes a leader.
+    /// Whether a node must agree with the rest of the core in a database. The strong database needs a leader for that.
     fn must_agree(&self, node: usize, db: Db) -> bool {
         if db == Db::STRONG { self.is_led() } else { !self.lacks_source(node) }
     }
 
-    /// Whether a node is behind a horizon that only a member outside the core can have. It must wait for that one.
+    /// Whether a node is behind a horizon that only a member outside the core can have reached, so that it must wait
+    /// for that member.
     fn lacks_source(&self, node: usize) -> bool {
         let Some((own, true)) = self.node(node).map(|node| node.claims().horizon()) else {
             return false;
@@ -210,7 +212,7 @@ impl World<'_> {
         !self.is_whole() && horizons.all(|(other, is_behind)| is_behind || other < own.max(1))
     }
 
-    /// The first difference between replicas that must agree.
+    /// Returns the first difference between replicas that must agree.
     fn difference(&self, mut replicas: Vec<(usize, Replica)>) -> Option<Failure> {
         let strong = self.is_led().then(|| convergence::difference(&replicas, &[Db::STRONG]));
         strong.flatten().or_else(|| {
@@ -236,8 +238,8 @@ impl World<'_> {
         self.case.config.core.iter().filter(votes).count() >= self.quorum()
     }
 
-    /// If no majority can recover, the operator restarts all nodes with `--cold-start` after a
-    /// while.
+    /// Acts as the operator: if all nodes are up but no majority has voted for a while, restarts them all with
+    /// `--cold-start`.
     fn restart_stuck_cluster(&mut self, core: &[usize]) {
         let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
         let voters = self.hosts.iter().filter(|host| votes(host)).count();
@@ -261,7 +263,7 @@ impl World<'_> {
         self.roster.maps.newest().voters().count() / 2 + 1
     }
 
-    /// What was not done in time.
+    /// Returns the failure that describes what did not complete in time.
     fn overdue(&self, probes: &[Probe]) -> Failure {
         let unserved = probes.iter().find(|probe| !probe.served && self.must_serve(probe));
         if let Some(mut difference) = self.difference(self.compared().0) {
@@ -290,7 +292,7 @@ impl World<'_> {
         Failure::new(Kind::Liveness, "service", &detail)
     }
 
-    /// How far each node is with the log.
+    /// Describes the Raft state of each member, for a failure message.
     fn log_state(&self) -> String {
         let state = |(id, node): (usize, &Node)| {
             let (raft, votes) = (node.raft(), if node.votes() { "votes" } else { "does not vote" });
@@ -304,9 +306,9 @@ impl World<'_> {
         self.members().map(state).collect()
     }
 
-    /// Whether digests and flush versions of the core are equal: a quick check.
+    /// Whether the replicas of the core agree. Usually a quick comparison of digests and flush versions is enough.
     fn agrees(&self, core: &[usize]) -> bool {
-        // Tables that load a snapshot have its version before they have its keys.
+        // Tables that are loading a snapshot have its version before they have its keys.
         let is_whole = |node: &Node| !self.is_led() || node.raft_applied().is_some();
         if !core.iter().all(|node| self.node(*node).is_some_and(is_whole)) {
             return false;
@@ -319,7 +321,7 @@ impl World<'_> {
                 .map(|store| ((digest(store, db), store.flushed(db)), store.live(db)))
                 .collect();
             same &= images.iter().all(|image| image.0 == images[0].0);
-            // Nodes may count a value differently that expired by a clock which was set back later.
+            // Key counts may differ for a value that expired according to a clock which was later set back.
             counts &= images.iter().all(|image| image.1 == images[0].1);
         }
         if same && counts || !same && self.case.clocks_set_back().is_empty() {
@@ -329,7 +331,7 @@ impl World<'_> {
         (same || has_left_out) && self.difference(replicas).is_none()
     }
 
-    /// The data that must become identical, and whether anything is left out of it.
+    /// Returns the data that must become identical, and whether any records were excluded from it.
     fn compared(&self) -> (Vec<(usize, Replica)>, bool) {
         let (mut replicas, wall_ms) = (self.replicas(), EPOCH_MS + self.net.now_us / 1000);
         let has_left_out = !self.case.clocks_set_back().is_empty()
@@ -337,7 +339,7 @@ impl World<'_> {
         (replicas, has_left_out)
     }
 
-    /// The data of all running members.
+    /// Returns the data of all running members.
     pub(super) fn replicas(&self) -> Vec<(usize, Replica)> {
         self.members().map(|(id, node)| (id, Replica::of(node.store()))).collect()
     }
@@ -402,13 +404,14 @@ impl World<'_> {
         outcome.and_then(|()| oracle::slowness::check(self.case, &self.history, &self.terms))
     }
 
-    /// When a node removes a tombstone, all other nodes must have applied it: each has it or
-    /// something newer, has removed it too, or knows by its GC watermark that it may be gone. A
-    /// node without a watermark may have lost data, and so has one whose disk was set back.
+    /// Checks that all other members have applied each tombstone that a node has removed: each has it or something
+    /// newer, has removed it too, or knows from its GC watermark that it may be gone. A node without a watermark, or
+    /// whose disk was rolled back, may have lost data and is exempt.
     pub(super) fn check_removed(&mut self, id: usize) {
         for (db, key, version) in self.version_monotonicity.take_removed() {
             let hlc = Version::from_bits(version).hlc();
-            // A horizon leaves members out, and one that has it takes no such tombstone any more.
+            // Removal by a horizon does not wait for all members, and a node that has the horizon does not accept
+            // tombstones below it.
             let is_covered = matches!(db, Db::QUORUM | Db::EVENTUAL);
             let has_horizon = |node: &Node| is_covered && hlc <= node.claims().horizon().0;
             if self.node(id).is_some_and(has_horizon) {
@@ -433,8 +436,8 @@ impl World<'_> {
     }
 }
 
-/// In the strong database a disaster recovery start takes all members a little longer than in the others: until its
-/// leader has cleared their marks (L12).
+/// Whether a node votes in the strong database as well as in the others. After a disaster recovery start that takes a
+/// little longer for the strong database: until the leader has cleared the members' recovering marks (L12).
 pub(super) fn votes_everywhere(node: &Node) -> bool {
     node.votes() && node.raft().promise().mark != Mark::Accepted
 }

@@ -1,7 +1,7 @@
-//! A request that stops whichever leader runs it, and the oracle that it stops only one.
+//! A fatal request, which stops any leader that runs it, and the oracle that checks that it stops only one leader.
 //!
 //! The request writes [`FATAL_KEY`]. The turn in which that key appears in a leader's tables is not completed, so
-//! nothing of it is sent or logged. The leader is busy for some heartbeats, and then crashes or freezes.
+//! nothing from that turn is sent or logged. The leader is busy for a few heartbeats, and then crashes or freezes.
 
 use std::cell::RefCell;
 
@@ -20,7 +20,7 @@ use crate::{
 };
 
 const ORACLE: &str = "suspect";
-/// For how many heartbeats the leader is busy before it stops.
+/// Number of heartbeats for which the leader is busy before it crashes or freezes.
 const HEARTBEATS: u64 = 3;
 
 thread_local! {
@@ -41,7 +41,8 @@ impl World<'_> {
         }
     }
 
-    /// Lets a leader run its requests. If the fatal one was among them, returns how `Busy` frames are to name it.
+    /// Lets a leader run its pending requests. Returns `Some` if the fatal request was among them. The inner value is
+    /// the id to put in `Busy` frames, or `None` if the request was not forwarded.
     pub(super) fn run_into_fatal_request(
         &mut self,
         id: usize,
@@ -58,14 +59,14 @@ impl World<'_> {
         node.end_inputs(self.now(id));
         let mut run = RUN.take();
         run.retain(|request| request.member.index() == origin);
-        // Among several requests of that node, the simulator can't tell which one has written the key.
+        // If the leader ran several requests from that node, the simulator can't tell which one wrote the key.
         let is_clear = run.len() == usize::from(id != origin);
         let term = node.raft().leads().filter(|_| is_clear && has_key(node))?;
         self.fatal = Fatal::Struck(Strike { fault, leader: id, term, is_known: false });
         Some(run.pop())
     }
 
-    /// The leader does not get past the request.
+    /// Keeps the leader busy in the fatal request, and schedules its crash or freeze.
     pub(super) fn hang_in_fatal_request(&mut self, request: Option<RequestId>) {
         let Fatal::Struck(Strike { fault, leader, .. }) = self.fatal else { return };
         self.fired[FaultClass::FatalRequest as usize] += 1;
@@ -74,7 +75,7 @@ impl World<'_> {
         self.net.schedule(self.net.now_us + busy_us, Event::Succumb(leader, fault));
     }
 
-    /// The leader stops, unless the fault has ended before that.
+    /// Crashes or freezes the leader, unless the fault has already ended.
     pub(super) fn succumb(&mut self, leader: usize, fault: usize) {
         if !self.is_kept_busy(leader, fault) {
             return;
@@ -87,7 +88,7 @@ impl World<'_> {
         }
     }
 
-    /// A leader that is still busy or frozen completes its turn.
+    /// Ends the fault. A leader that is still busy or frozen completes its turn.
     pub(super) fn end_fatal_request(&mut self, fault: usize) {
         match self.fatal {
             Fatal::Armed(armed) if armed == fault => self.fatal = Fatal::Harmless,
@@ -99,7 +100,8 @@ impl World<'_> {
         }
     }
 
-    /// After a completed turn: a request that is known to have stopped one leader must not have reached another.
+    /// Checks, after a completed turn, that a request that is known to have stopped one leader has not been run by
+    /// another.
     pub(super) fn check_fatal_request(&mut self, id: usize, node: &Node) {
         if matches!(self.fatal, Fatal::Over) || !has_key(node) {
             return;

@@ -1,4 +1,4 @@
-//! What has become of the request that stops its leader.
+//! The state of the fatal request, a request that stops the leader that runs it.
 
 use node::{Busy, Node};
 use raft::Term;
@@ -7,12 +7,12 @@ use crate::case::{Case, FaultClass};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Fatal {
-    /// Its fault has not begun, or has ended before any leader ran it.
+    /// The fault has not begun, or it ended before any leader ran the request.
     Harmless,
     /// The fault with this index has begun.
     Armed(usize),
     Struck(Strike),
-    /// A leader has completed a turn with it, or the case has no such request.
+    /// A leader has completed a turn with the request, or the case has no fatal request.
     Over,
 }
 
@@ -21,7 +21,8 @@ pub(super) struct Strike {
     pub(super) fault: usize,
     pub(super) leader: usize,
     pub(super) term: Term,
-    /// The node that got the request has received a frame that names it, while it was still in that term.
+    /// Whether the node that got the request from its client has received a `Busy` frame that names it, while still in
+    /// `term`.
     pub(super) is_known: bool,
 }
 
@@ -38,7 +39,7 @@ impl Fatal {
         }
     }
 
-    /// The long turn of this fault has ended, so its leader goes on with what it has run.
+    /// Records that the long turn of this fault has ended, so that the leader continues with the requests it has run.
     pub(super) const fn on_turn_completed(&mut self, fault: usize) {
         if matches!(self, Self::Struck(strike) if strike.fault == fault) {
             *self = Self::Over;

@@ -1,27 +1,28 @@
-//! A node whose disk hangs must say so.
+//! Checks that a node whose disk hangs reports the problem.
 
 use log::Batch;
 use node::Node;
 
 use crate::oracle::{Failure, Kind};
 
-/// A node has noticed a write that hangs for so long. It is more than the node's own limit, since the node looks at its
-/// disk only when a timer is due.
+/// A node must have noticed a write that hangs for this long. This exceeds the node's own limit, since the node checks
+/// its disk only when a timer is due.
 const NOTICED_US: u64 = 8_000_000;
-/// Of the time between two turns no more than this counts, for the node may have stood still.
+/// At most this much of the time between two turns is counted, because the node may have been paused.
 const STEP_MAX_US: u64 = 500_000;
 
-/// For how long a node has seen its disk work on the same batch.
+/// Tracks how long a node has been waiting for its disk to write the same batch.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Hang {
-    /// The incarnation, and its batch.
+    /// The incarnation, and the batch that its disk is writing.
     write: Option<(u64, Batch)>,
     waited_us: u64,
     turn_us: u64,
 }
 
 impl Hang {
-    /// After a turn. `write` is the incarnation and the batch that its disk is writing.
+    /// Checks, after a turn, that the node reports a write that has hung for too long. `write` is the incarnation and
+    /// the batch that its disk is writing.
     pub(super) fn check(
         &mut self,
         now_us: u64,
@@ -32,7 +33,7 @@ impl Hang {
         let is_same = write.is_some() && write == self.write;
         let waited_us = if is_same { self.waited_us + step_us } else { 0 };
         *self = Self { write, waited_us, turn_us: now_us };
-        // A node without peers has no timers here. The reactor wakes it once a second.
+        // A node without peers has no timers in the simulator, whereas the reactor wakes it once a second.
         if waited_us < NOTICED_US || node.members().len() == 1 || node.claims().has_stalled_disk() {
             return Ok(());
         }

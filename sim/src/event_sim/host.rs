@@ -23,68 +23,68 @@ use node::{
     turn::{Transport, finish_turn},
 };
 
-/// The most bytes of a read that is not cut.
+/// Maximum size in bytes of a read that is not deliberately cut short.
 const READ_MAX: usize = 16 * 1024;
 
-/// The unit of clock rates. Months in microseconds times this are below 2^64.
+/// The unit of clock rates (parts per million). Months in microseconds, multiplied by this, still fit in a `u64`.
 const MILLION: u64 = 1_000_000;
 
-/// The longest pause of a link after a read.
+/// The longest time for which a link stalls after a read.
 const REST_US: u64 = 2000;
 
 #[derive(Debug, Default)]
 pub(super) struct Host {
-    /// Boxed, because each turn moves it.
+    /// The running node, if any. Boxed, because each turn moves it.
     pub(super) node: Option<Box<Node>>,
     pub(super) incarnation: u64,
-    /// The end of each link, by link id.
+    /// This host's connection end of each link, indexed by link id.
     links: Vec<Option<EndId>>,
     free: Vec<u32>,
-    /// Closed in this turn. Their ids are free in the next one.
+    /// Ids of the links that were closed in this turn. They can be reused from the next turn on.
     freed: Vec<u32>,
-    /// Connection attempts, by member. Only the last one counts.
+    /// Number of connection attempts to each member. Only the latest attempt is valid.
     attempts: Vec<u64>,
-    /// Where the node has said that its peers are.
+    /// The peer addresses that the node has last given to its driver.
     routes: Option<Members>,
     timer_us: Option<u64>,
     pub(super) work: Work,
-    /// It takes no turn, because its process is paused or its current turn is long.
+    /// Whether the node takes no turns, because its process is paused or it is in a long turn.
     pub(super) paused: bool,
     pub(super) long_turn: Option<LongTurn>,
     pub(super) phase: Phase,
-    /// How many faults keep other nodes from connecting to it.
+    /// Number of active faults that keep other nodes from connecting to this host.
     pub(super) shields: u32,
-    /// How many faults give it an old secret of the cluster.
+    /// Number of active faults that give this host an outdated cluster secret.
     pub(super) old_secrets: u32,
-    /// It got SIGTERM while it was paused.
+    /// Whether the process received SIGTERM while it was paused.
     pub(super) signalled: bool,
-    /// Its next start has `--cold-start`.
+    /// Whether the next start uses `--cold-start`.
     pub(super) cold_start: bool,
     rate_ppm: i64,
     pub(super) offset_ms: i64,
     pub(super) base_offset_ms: i64,
     pub(super) drive: Drive,
     pub(super) hang: super::hangs::Hang,
-    /// Counters that name random numbers: disk requests and crashes.
+    /// Number of disk requests so far. Like `crashes`, it is used to seed random numbers.
     pub(super) batches: u64,
     /// Links with bytes that the node did not want to read, and their ends.
     pub(super) unwanted: Vec<(LinkId, usize)>,
-    /// Turns with `everysec`.
+    /// Number of turns with `everysec`, used to seed random numbers.
     pub(super) turns: u64,
     pub(super) all_turns: u64,
     pub(super) crashes: u64,
-    /// It may lack data, and has not recovered yet.
+    /// Whether the node may have lost data and has not recovered yet.
     pub(super) lacks: bool,
-    /// No turn yet in this incarnation.
+    /// Whether this incarnation has not had a turn yet.
     pub(super) fresh: bool,
-    /// It has lacked data at some time.
+    /// Whether the node may have lost data at any time in the run.
     pub(super) has_lost: bool,
-    /// Other nodes know that its log was longer, and it has not recovered since.
+    /// Whether other nodes know that this node's log was longer, and it has not recovered since.
     pub(super) log_end_unknown: bool,
     pub(super) voted: bool,
-    /// Since when it is paused.
+    /// When the current pause began.
     pub(super) paused_us: u64,
-    /// When its last incarnation stopped working.
+    /// When the last incarnation stopped running: when it ended, or when its last pause began if it ended while paused.
     pub(super) ended_us: u64,
 }
 
@@ -94,7 +94,7 @@ impl Host {
         Self { rate_ppm, offset_ms, base_offset_ms, drive, fresh: true, ..Self::default() }
     }
 
-    /// It may lack data from now on.
+    /// Records that the node may have lost data.
     pub(super) const fn lose(&mut self) {
         (self.lacks, self.has_lost) = (true, true);
     }
@@ -105,17 +105,17 @@ impl Host {
         Now { mono: Instant::from_micros(mono_us), wall_ms }
     }
 
-    /// The node's monotonic clock at `now_us`.
+    /// Returns the node's monotonic clock at the simulated time `now_us`.
     fn mono_us(&self, now_us: u64) -> u64 {
         now_us * MILLION.saturating_add_signed(self.rate_ppm) / MILLION
     }
 
-    /// When the node's monotonic clock shows at least `mono_us`.
+    /// Returns the simulated time at which the node's monotonic clock reaches `mono_us`.
     pub(super) fn when_us(&self, mono_us: u64) -> u64 {
         (mono_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.rate_ppm))
     }
 
-    /// Whether it handles no input: it is paused, or only closes its log.
+    /// Whether the node handles no input, because it is paused or is closing its log.
     pub(super) fn is_still(&self) -> bool {
         self.paused || self.phase == Phase::Closing
     }
@@ -133,12 +133,12 @@ impl Host {
         remove_link(&mut self.links, &mut self.freed, link)
     }
 
-    /// Whether its node runs, and has this link.
+    /// Whether the node is running and still has this link, on this connection end.
     pub(super) fn holds(&self, link: LinkId, end: EndId) -> bool {
         self.node.is_some() && self.links.get(link.index()) == Some(&Some(end))
     }
 
-    /// The ends of all links.
+    /// Returns this host's connection ends of all links.
     pub(super) fn ends(&self) -> Vec<EndId> {
         self.links.iter().flatten().copied().collect()
     }
@@ -150,7 +150,7 @@ impl World<'_> {
         self.start_as(id, false);
     }
 
-    /// The same with `--cold-start`.
+    /// Starts a new incarnation from the disk with `--cold-start`.
     pub(super) fn start_disaster(&mut self, id: usize) {
         self.start_as(id, true);
     }
@@ -182,7 +182,7 @@ impl World<'_> {
         self.turn(id);
     }
 
-    /// The node ends. `told` says whether its peers see their connections end.
+    /// Ends the node's process. `tells_peers` is whether its peers see their connections close.
     pub(super) fn end_incarnation(&mut self, id: usize, tells_peers: bool) {
         let Some(node) = self.hosts[id].node.take() else { return };
         self.stop_being_busy(id);
@@ -210,7 +210,7 @@ impl World<'_> {
         self.hosts[id].now(self.net.now_us)
     }
 
-    /// Gives a link to a node.
+    /// Passes a new connection to a node as a link.
     pub(super) fn open(&mut self, id: usize, end: EndId, origin: Origin) {
         let now = self.now(id);
         let proved = matches!(origin, Origin::Accepted(_)) && self.proves(id, end);
@@ -319,12 +319,12 @@ impl World<'_> {
         }
     }
 
-    /// After a pause: handles everything that arrived meanwhile.
+    /// Resumes a paused node, and lets it handle everything that arrived during the pause.
     pub(super) fn wake_node(&mut self, id: usize) {
         self.hosts[id].paused = false;
 
         self.stop_being_busy(id);
-        // In random order, as a reactor could get them.
+        // Shuffle the links, since a reactor could get their events in any order.
         let mut ends = self.hosts[id].ends();
         let mut chance = self.disk_chance(id);
         for left in (1..ends.len()).rev() {
@@ -361,7 +361,7 @@ impl World<'_> {
         }
     }
 
-    /// Whether this connection attempt is the last one of its node.
+    /// Whether this connection attempt is the latest one to `peer` by the running incarnation.
     pub(super) fn is_current(
         &self,
         id: usize,
@@ -417,7 +417,7 @@ impl World<'_> {
         host.lacks &= !node.votes();
         let freed = std::mem::take(&mut host.freed);
         host.free.extend(freed);
-        // A paused link is read later anyway.
+        // Resume reading the links that the node wants to read again. A link that it has paused is read later anyway.
         let (links, net) = (&host.links, &mut self.net);
         host.unwanted.retain(|(link, end)| {
             if links.get(link.index()) != Some(&Some(*end)) {
@@ -447,7 +447,8 @@ impl World<'_> {
         }
     }
 
-    /// Puts a node back after its turn, in which it may have spoken to a peer or left bytes unread.
+    /// Puts a node back on its host after its turn, and runs the per-turn checks. `spoken` is whether it sent anything
+    /// to a peer, and `unwanted` whether it left bytes unread.
     fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
         self.bounds(id, &node);
         self.check_standing(id, &node);
@@ -490,21 +491,21 @@ impl World<'_> {
     }
 }
 
-/// Closes a link. Its id is free in the next turn.
+/// Removes a link and returns its connection end. The link's id can be reused from the next turn on.
 fn remove_link(links: &mut [Option<EndId>], freed: &mut Vec<u32>, link: LinkId) -> Option<EndId> {
     let end = links.get_mut(link.index())?.take()?;
     freed.push(link.0);
     Some(end)
 }
 
-/// The links of a node during its turn.
+/// The `Transport` that a node uses during its turn.
 struct Wires<'a> {
     links: &'a mut [Option<EndId>],
     freed: &'a mut Vec<u32>,
     net: &'a mut Net,
     routes: &'a mut Option<Members>,
     dials: Vec<NodeId>,
-    /// The lowest host that was sent anything. Nodes come before clients.
+    /// The lowest number of a host that was sent anything in this turn. Nodes are numbered before clients.
     lowest: usize,
 }
 
@@ -546,8 +547,8 @@ pub(super) struct LongTurn {
     /// The index of the fault that causes it.
     pub(super) fault: usize,
     pub(super) frame: node::Busy,
-    /// The process is paused too, so no frames are sent.
+    /// Whether the whole process is paused too, so that no `Busy` frames are sent.
     pub(super) is_paused: bool,
-    /// The fault has ended during that pause.
+    /// Whether the fault has ended. If the process is paused, the turn continues until the pause ends.
     pub(super) is_over: bool,
 }

@@ -1,9 +1,9 @@
-//! A process that takes itself for a member, and is none: it has the directory of another cluster, or a
-//! copy of a member's.
+//! An impostor: a process that wrongly believes it is a member, because it has the data directory of another cluster or
+//! a copy of a member's directory (a clone).
 //!
-//! It is a real node on the simulated network, but no host: no client talks to it, and no oracle looks at
-//! its data. They look at the members, which must take nothing from it. And once the members have had time
-//! to tell it, it must know that it is displaced.
+//! The impostor is a real node on the simulated network, but has no `Host`: no client talks to it, and no oracle looks
+//! at its data. The oracles look at the members, which must accept no data from it. Once the members have had time to
+//! tell it, the impostor must know that it is fenced (`displacement`).
 
 use base::{
     members::{ClusterIdentity, Members},
@@ -34,30 +34,31 @@ use crate::{
 const FOREIGN_KEY: &[u8] = b"of another cluster";
 /// When the directories of the other cluster were created.
 const FOREIGN_MS: u64 = 1000;
-/// Where a clone listens, unless it has the address of its original.
+/// The port on which a clone listens, unless it has the address of its original.
 const CLONE_PORT: u16 = FIRST_PORT + 499;
 
 #[derive(Debug)]
 pub(super) struct Impostor {
-    /// The number of its fault.
+    /// Index of the fault that started the impostor.
     fault: usize,
-    /// The host of the member that it takes itself for.
+    /// The host of the member that the impostor believes it is.
     host: usize,
-    /// It runs instead of that member, and answers at its address.
+    /// Whether the impostor has the directory of another cluster. If so, it runs in place of the member and answers at
+    /// its address.
     is_foreign: bool,
     node: Box<Node>,
     drive: Drive,
-    /// By link id; no id is used twice.
+    /// The connection end of each link, indexed by link id. No id is reused.
     links: Vec<EndId>,
     timer_us: u64,
     since_us: u64,
-    /// No other fault has been on since it started.
+    /// Whether no other fault has been active since the impostor started.
     is_undisturbed: bool,
 }
 
 impl World<'_> {
-    /// Kills a member, and starts the directory of an earlier cluster in its place. With `unnamed` it is
-    /// of a release that knew no identity.
+    /// Kills a member, and starts a node with the directory of an earlier cluster in its place. With `unnamed`, the
+    /// directory is from a release without cluster identities.
     pub(super) fn run_foreign(&mut self, fault: usize, host: usize, unnamed: bool) {
         self.go_down(host, true);
         let members = Members::of(self.roster.maps.first().clone(), NodeId(host as u16));
@@ -71,8 +72,8 @@ impl World<'_> {
         }
     }
 
-    /// Starts a copy of a member's directory beside it, if all others are connected to the original: one
-    /// that is not can't tell a clone from a move.
+    /// Starts a node from a copy of a member's directory while the original keeps running. All other members must be
+    /// connected to the original: one that is not can't distinguish a clone from a member that has moved.
     pub(super) fn start_clone(&mut self, fault: usize, host: usize, elsewhere: bool) {
         let original = NodeId(host as u16);
         let sees = |id: usize| {
@@ -89,7 +90,8 @@ impl World<'_> {
                     members.set_address(original, &address(CLONE_PORT));
                 }
                 self.start_impostor(fault, members, self.hosts[host].drive.copy(), false);
-                // Beside a clone at its own address the original may hear of the clone's log as of its own.
+                // If the clone has the original's address, the original may take reports about the clone's log to be
+                // about its own.
                 self.lost |= !elsewhere;
             }
             None => self.fired[FaultClass::Clone as usize] -= 1,
@@ -100,10 +102,10 @@ impl World<'_> {
         self.fired[FaultClass::ForeignDirectory as usize] > 0
     }
 
-    /// A member is displaced only if it has met another cluster, and reaches no majority of its own.
+    /// Checks that a member is fenced only if it has met another cluster and reaches no majority of its own.
     pub(super) fn check_standing(&mut self, id: usize, node: &Node) {
         let Some(why) = node.displacement() else { return };
-        // A link may lead to a process that has ended.
+        // Check both directions, since a link may lead to a process that has ended.
         let is_reached_by = |peer: NodeId| {
             self.node(peer.index()).is_some_and(|other| other.claims().reaches(NodeId(id as u16)))
         };
@@ -152,7 +154,8 @@ impl World<'_> {
         self.impostor_turn();
     }
 
-    /// Another fault begins. A clone that does not know yet what it is might now pass for a move.
+    /// Notes that another fault begins. Ends a clone that is not fenced yet, because it could then be mistaken for a
+    /// member that has moved.
     pub(super) fn disturb_impostor(&mut self) {
         self.judge_impostor();
         let Some(impostor) = &mut self.impostor else { return };
@@ -162,7 +165,8 @@ impl World<'_> {
         }
     }
 
-    /// A member has started. One with an empty directory belongs to the first cluster that it meets.
+    /// Ends an impostor from another cluster if the member that has just started does not know its own cluster. A node
+    /// with an empty directory joins the first cluster that it meets.
     pub(super) fn shelter_from_impostor(&mut self, node: &Node) {
         let is_foreign = self.impostor.as_ref().is_some_and(|impostor| impostor.is_foreign);
         if is_foreign && !knows_its_cluster(node) {
@@ -200,7 +204,8 @@ impl World<'_> {
         }
     }
 
-    /// Takes the call of a member, if it is for the address at which the impostor runs.
+    /// Accepts a member's connection attempt if it is for the address at which the impostor runs. Returns whether it
+    /// was accepted.
     pub(super) fn impostor_accepts(&mut self, call: Call, answer_us: u64) -> bool {
         let Caller::Node { node: from, .. } = call.from else { return false };
         let now = self.now(call.to);
@@ -278,7 +283,7 @@ impl World<'_> {
         self.impostor_turn();
     }
 
-    /// Its disk takes no time.
+    /// Finishes a turn of the impostor. Its disk writes complete immediately.
     fn impostor_turn(&mut self) {
         let Some(host) = self.impostor.as_ref().map(|impostor| impostor.host) else { return };
         let (now, now_us, call_us) = (self.now(host), self.net.now_us, self.call_us());
@@ -301,7 +306,7 @@ impl World<'_> {
             *timer_us = due_us;
             self.net.schedule(due_us, Event::Impostor(*fault, Input::Timer(due_us)));
         }
-        // What it claims is of no member. Its hooks count, but start no fault.
+        // Discard the impostor's claims, since it is not a member. Its hooks are counted, but trigger no faults.
         let _ = take_heard();
         take_reached()
             .into_iter()
@@ -324,7 +329,8 @@ fn knows_its_cluster(node: &Node) -> bool {
     provenance.identity.is_some() && !provenance.directory_ids.is_empty()
 }
 
-/// A directory of a cluster with the same founders. Its records would win against all of the members'.
+/// Returns the directory of another cluster with the same founders. Its records have higher versions than any that the
+/// members have.
 fn foreign_disk(home: &Home, unnamed: bool) -> MemoryDisk {
     let mut medium = MemoryDisk::default();
     let opened =

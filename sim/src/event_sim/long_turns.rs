@@ -1,7 +1,7 @@
 //! Turns that last longer than a heartbeat, and the `Busy` frames that a driver sends meanwhile.
 //!
-//! A node in a long turn stands still like a paused one. Its frames travel beside each link for which a node has asked
-//! for a keepalive connection, with the latency and the partitions of that link.
+//! A node in a long turn handles no input, like a paused one. Its frames travel alongside each link for which a node
+//! has requested a keepalive connection, subject to the latency and the partitions of that link.
 
 use node::{Busy, RequestId};
 
@@ -14,7 +14,7 @@ use super::{
 use crate::trace::EventKind;
 
 impl World<'_> {
-    /// Returns false if the node can't begin a turn now.
+    /// Starts a long turn. Returns false if the node can't begin a turn now.
     pub(super) fn begin_long_turn(
         &mut self,
         id: usize,
@@ -35,7 +35,7 @@ impl World<'_> {
         self.hosts[id].long_turn.as_ref().is_some_and(|turn| turn.fault == fault)
     }
 
-    /// The fault has ended. Its turn ends too, unless the process is paused.
+    /// Handles the end of the fault that causes a long turn. The turn ends too, unless the process is paused.
     pub(super) fn end_long_turn(&mut self, id: usize, fault: usize) {
         let turn = self.hosts[id].long_turn.as_mut();
         if let Some(turn) = turn.filter(|turn| turn.fault == fault) {
@@ -44,12 +44,12 @@ impl World<'_> {
         }
     }
 
-    /// A pause begins or ends for the whole process, and so for its keepalive thread.
+    /// Pauses or resumes the keepalive thread, because the whole process is paused or resumed.
     pub(super) fn set_keepalive_paused(&mut self, id: usize, is_paused: bool) {
         self.hosts[id].long_turn.iter_mut().for_each(|turn| turn.is_paused = is_paused);
     }
 
-    /// Wakes a node that stands still, unless it is in a long turn that has yet to end.
+    /// Resumes a suspended node, unless it is in a long turn that has not ended yet.
     pub(super) fn continue_if_free(&mut self, id: usize) {
         let (now, host) = (self.now(id), &mut self.hosts[id]);
         if let Some(turn) = host.long_turn.take_if(|turn| turn.is_over && !turn.is_paused) {
@@ -66,7 +66,7 @@ impl World<'_> {
         self.net.schedule(at_us, Event::Keepalive(id, fault));
     }
 
-    /// A heartbeat has passed in a long turn.
+    /// Sends the `Busy` frames that are due at each heartbeat of a long turn.
     pub(super) fn send_busy_frames(&mut self, id: usize, fault: usize) {
         let turn = self.hosts[id].long_turn.as_ref();
         let Some(turn) = turn.filter(|turn| turn.fault == fault) else { return };
@@ -81,7 +81,7 @@ impl World<'_> {
         self.plan_busy_frames(id, fault);
     }
 
-    /// A frame has arrived beside the link with this end. A partition holds it back.
+    /// Delivers a `Busy` frame that has arrived alongside the link with this end. A partition delays the frame.
     pub(super) fn receive_busy_frame(&mut self, end: EndId, frame: Box<Busy>) {
         let Owner::Node { node: id, link } = self.net.ends[end].owner else { return };
         let host = &self.hosts[id];

@@ -63,12 +63,12 @@ mod stop;
 mod users;
 mod visits;
 
-/// A workload that still runs this long after its last step hangs.
+/// A workload that is still running this long after its last step counts as hung.
 const HANG_MS: u64 = 60_000;
-/// The most events without time passing.
+/// Maximum number of events in a row without simulated time advancing.
 const SPIN_MAX: u64 = 1_000_000;
 
-/// One turn in this many checks what the node counts of its buffers.
+/// The node's accounting of its buffers is checked once in this many turns.
 const COUNTED_EVERY: u64 = 4;
 /// The state of a run.
 struct World<'c> {
@@ -79,14 +79,14 @@ struct World<'c> {
     impostor: Option<Impostor>,
     /// How often impostors reached each hook.
     impostor_hooks: Vec<u64>,
-    /// Of disks that will be set back, by the number of the fault.
+    /// Snapshots of the disks that will be rolled back, by index of the fault.
     snapshots: BTreeMap<usize, MemoryDisk>,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
     queues: queues::Queues,
     parties: party::Parties,
     backups: Vec<Taken>,
-    /// Histories that were too long to check.
+    /// Number of histories that were too long to check.
     undecided: u64,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
@@ -97,7 +97,7 @@ struct World<'c> {
     fatal: fatal_state::Fatal,
     /// The terms in which nodes have been since the first fault began.
     terms: BTreeSet<raft::Term>,
-    /// [`Case::slowed_by_ms`].
+    /// The cached result of [`Case::slowed_by_ms`].
     slowed_by_ms: u64,
     /// The data directories that nodes have voted with.
     directory_ids: DirectoryIds,
@@ -106,30 +106,30 @@ struct World<'c> {
     /// The first wrong claim of a node.
     false_claim: Option<Failure>,
     users_at_start: Option<users::UsersAtStart>,
-    /// What replicas have while clients list their keys.
+    /// The keys that replicas hold while clients list them, for checking SCAN and KEYS.
     watches: Watches,
     /// How often each node reached each hook.
     passed: Vec<Vec<u64>>,
     fired: [u64; FaultClass::ALL.len()],
     faults_on: usize,
-    /// How many faults keep each node down.
+    /// For each node, the number of active faults that keep it down.
     down: Vec<u32>,
-    /// When nodes that got SIGTERM did not serve.
+    /// The periods in which nodes did not serve because they were stopped, killed or paused.
     away: Vec<Away>,
-    /// No fault begins any more.
+    /// Whether the final phase has begun, in which no more faults start.
     quiet: bool,
     refused_select: bool,
     /// The first limit that a node exceeded.
     broken: Option<String>,
     /// The first WAIT that counted too many replicas.
     overcounted: Option<Failure>,
-    /// The first unexpected failure of a disk, or wrong report of a start.
+    /// The first unexpected disk failure, or incorrect report by a starting node.
     disk_failure: Option<String>,
-    /// Some node lost data that had been durable or acknowledged.
+    /// Whether some node has lost data that had been durable or acknowledged.
     lost: bool,
     /// What databases 0 and 1 may have lost in a disaster recovery start.
     disaster_loss: DisasterLoss,
-    /// Since when there is no majority though all nodes are up.
+    /// Since when no majority has been voting although all nodes are up.
     stuck_since_us: Option<u64>,
 }
 
@@ -153,7 +153,7 @@ pub fn run_recorded(case: &Case, recording: &mut Option<Box<Recording>>) -> Repo
 
 impl<'c> World<'c> {
     fn new(case: &'c Case, events: bool, recording: Option<Box<Recording>>) -> Self {
-        // An earlier run on this thread may have left something.
+        // Discard hooks and claims that an earlier run on this thread may have left.
         let _ = (take_reached(), take_heard());
         let config = &case.config;
         let host = |id: usize| {
@@ -230,7 +230,7 @@ impl<'c> World<'c> {
                 .and_then(|()| self.end_queues())
                 .and_then(|()| self.end_parties())
                 .err(),
-            // A broken safety property explains more than a timeout.
+            // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
                 self.check(false)
                     .and_then(|()| self.check_queues())
@@ -267,8 +267,8 @@ impl<'c> World<'c> {
         }
     }
 
-    /// Runs workload and faults, then the end of the run. Returns how long the core needed to
-    /// agree.
+    /// Runs the workload and the faults, then the final phase. Returns how many milliseconds the nodes that stay up
+    /// needed to agree.
     fn run_workload(&mut self) -> Result<u64, Failure> {
         let quiet_at_ms = self.case.quiet_at_ms();
         while !(self.faults_on == 0
@@ -369,7 +369,7 @@ impl<'c> World<'c> {
         }
     }
 
-    /// A connection attempt has reached its node.
+    /// Handles a connection attempt that has reached its target host.
     fn accept(&mut self, call: Call) {
         let (from, to) = (self.place(call.from), call.to);
         if self.net.dark[to] || self.net.is_blocked(from, to) || self.net.is_blocked(to, from) {
@@ -392,19 +392,20 @@ impl<'c> World<'c> {
         }
     }
 
-    /// A connection attempt, and its answer, take as long as a message of average latency.
+    /// Returns how long a connection attempt or its answer travels: as long as a message of average latency.
     const fn call_us(&self) -> u64 {
         100 + self.case.config.latency_ms.1 * 500
     }
 
-    /// Whether a node can't connect to another one, or finds that it is no member.
+    /// Whether a fault makes a connection between two nodes fail: the target is unreachable for peers, or has an
+    /// outdated secret and so does not appear to be a member.
     fn is_refused(&self, call: Call) -> bool {
         let Caller::Node { node, .. } = call.from else { return false };
         let to = &self.hosts[call.to];
         to.shields > 0 || (self.hosts[node].old_secrets == 0 && to.old_secrets > 0)
     }
 
-    /// A node gets a connection that the operating system has accepted, if the process still runs.
+    /// Passes a connection that the operating system has accepted to the node, if the same process is still serving.
     fn accept_link(&mut self, node: usize, incarnation: u64, end: usize) {
         let host = &self.hosts[node];
         if host.node.is_none() || host.incarnation != incarnation || host.phase != Phase::Serving {
@@ -414,7 +415,7 @@ impl<'c> World<'c> {
         self.pump(end);
     }
 
-    /// The answer to a connection attempt has arrived.
+    /// Handles the arrival of the answer to a successful connection attempt.
     fn answer(&mut self, call: Call, end: usize) {
         match call.from {
             Caller::Client { client, session } => self.connected(client, session, end),
@@ -462,7 +463,7 @@ impl<'c> World<'c> {
             || self.version_monotonicity.check().is_err()
     }
 
-    /// Checks the limits of a node.
+    /// Checks that a node's buffers are within their limits and are accounted correctly.
     fn bounds(&mut self, id: usize, node: &Node) {
         let limits = &self.case.config.limits;
         let (outbox, clients) = (node.outbox_size(), node.client_buffers());

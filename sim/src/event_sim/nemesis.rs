@@ -12,14 +12,14 @@ use crate::{
 };
 use base::{probe::Hook, record::NodeId};
 
-/// Through a narrower link, nodes may need more time to connect than a starting node waits for
-/// them.
+/// The smallest window, in bytes, of a link that counts as wide. Over a narrower link, nodes may need more time to
+/// connect than a starting node waits for them.
 const WINDOW_MIN: usize = 1000;
 /// The percentage of nodes that crash again while they ask others for the length of their log.
 const DIES_AGAIN_PERCENT: u64 = 30;
 
 impl World<'_> {
-    /// A node has reached a hook. Some faults wait for it.
+    /// Handles a hook that a node has reached, and schedules the faults that it triggers.
     pub(super) fn pass(&mut self, node: usize, hook: Hook) {
         let count = &mut self.passed[node][hook as usize];
         *count += 1;
@@ -46,7 +46,7 @@ impl World<'_> {
         for (index, fault) in self.case.faults.iter().enumerate() {
             let When::OnNth { node: at, hook: name, nth } = &fault.when else { continue };
             if *at == node && *nth == count && name == hook.name() && !self.quiet {
-                // At once, or when the messages that the node has just sent arrive.
+                // Start the fault at once, or when the messages that the node has just sent arrive.
                 let mut chance = Chance::new(self.case.seed, "trigger", (node as u64) << 32 | nth);
                 let (least, most) = self.case.config.latency_ms;
                 let soon_ms = chance.between(least, 2 * most);
@@ -117,7 +117,8 @@ impl World<'_> {
             }
             FaultKind::OldSecret { node } => {
                 self.hosts[node].old_secrets += 1;
-                // Links that are open stay so, in reality too. Its process was started again.
+                // Open links survive a change of the secret, in reality too. Cut them, as a restart of the process with
+                // that secret would.
                 (0..self.hosts.len()).for_each(|other| self.cut(node, other, false));
             }
             FaultKind::OneWay { from, to } => self.net.block(from, to),
@@ -147,7 +148,7 @@ impl World<'_> {
         fault.kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, fault.kind));
     }
 
-    /// The fault counts only if the node can begin a turn.
+    /// Starts a long turn. The fault is counted only if the node can begin a turn.
     fn be_busy(&mut self, node: usize, fault: usize) {
         let has_begun = self.begin_long_turn(node, fault, None);
         self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
@@ -272,7 +273,7 @@ impl World<'_> {
         }
     }
 
-    /// Updates the disk after a fault began or ended.
+    /// Updates the disk's injected errors after a fault has begun or ended.
     fn plan_trouble(&mut self, node: usize, kind: FaultKind) {
         if matches!(kind, FaultKind::DiskFull { .. } | FaultKind::Unreadable { .. }) {
             self.hosts[node].drive.plan_trouble();
@@ -288,18 +289,18 @@ impl World<'_> {
         }
     }
 
-    /// Misdirects the next write of a disk, under the same rule.
+    /// Misdirects the next write of a disk. As in `rot`, only one disk is damaged at a time.
     fn misdirect(&mut self, node: usize, twin: bool) {
         let mut chance = self.disk_chance(node);
         let up = self.hosts[node].node.is_some();
         if up && self.may_harm(node) {
             self.hosts[node].drive.misdirect(&mut chance, twin);
         }
-        // It is counted when a start has to notice it.
+        // The fault is counted later, when a start has to detect it.
         self.fired[FaultClass::MisdirectedWrite as usize] -= 1;
     }
 
-    /// Restarts a process after a misdirected write, so that it must notice.
+    /// Restarts a process after a misdirected write, so that it must detect the damage.
     pub(super) fn restart_if_damaged(&mut self, node: usize) {
         let host = &self.hosts[node];
         if host.node.is_some() && !host.paused && host.drive.is_harmed() {
@@ -308,13 +309,13 @@ impl World<'_> {
         }
     }
 
-    /// Whether this disk may be damaged now: no other one is, and with it less than a majority
-    /// lacks data. The disk of a single node may always be damaged; then no data is expected to
+    /// Whether this disk may be damaged now: no other disk is damaged, and the nodes that lack data, including this
+    /// one, are less than a majority. The disk of a single node may always be damaged; then no data is expected to
     /// survive.
     fn may_harm(&self, node: usize) -> bool {
         let votes = |host: &Host| host.node.as_ref().is_some_and(|node| node.votes());
         if !self.case.config.restored.is_empty() && !self.hosts.iter().any(votes) {
-            // It may have the only copy of restored data.
+            // This disk may have the only copy of the restored data.
             return false;
         }
         let harmed = self.hosts.iter().any(|host| host.drive.may_be_harmed());
@@ -325,15 +326,16 @@ impl World<'_> {
         self.hosts.get(id).is_none_or(|host| host.lacks)
     }
 
-    /// Whether a node and those that lack data are no majority, of the voters or of the next ones.
+    /// Whether `node` and the nodes that lack data are together less than a majority, both of the current voters and of
+    /// the next ones.
     fn can_spare(&self, node: usize, lacks: impl Fn(usize) -> bool) -> bool {
         let lacking = |side: &[usize]| side.iter().filter(|id| **id == node || lacks(**id)).count();
         let spares = |side: &Vec<usize>| !side.contains(&node) || lacking(side) <= side.len() / 2;
         self.roster.exists(node) && self.roster.sides().iter().all(spares)
     }
 
-    /// Whether a node may lose data: with it, less than a majority does. Nodes that are down or do
-    /// not vote count as having lost something, and so do those with damage that no start has found yet.
+    /// Whether a node may lose data: the nodes that have lost data, including this one, must be less than a majority.
+    /// Nodes that are down, do not vote, or have undetected damage count as having lost data.
     pub(super) fn may_lose(&self, node: usize) -> bool {
         self.can_spare(node, |id| !self.votes(id) || self.hosts[id].drive.may_be_harmed())
     }
@@ -351,7 +353,7 @@ impl World<'_> {
         }
     }
 
-    /// Whether nothing keeps a node that starts now from meeting all others before it votes.
+    /// Whether a node that starts now is sure to reach all others before it votes.
     pub(super) fn is_calm(&self) -> bool {
         let config = &self.case.config;
         let now_ms = self.net.now_us / 1000;
@@ -360,7 +362,7 @@ impl World<'_> {
             |fault: &Fault| fault.at_ms().is_none_or(|at_ms| meeting_ms.contains(&at_ms));
         let calm = self.faults_on == 0 && !self.case.faults.iter().any(disturbs);
         let stays = config.core.len() == config.nodes && !self.case.changes_members();
-        // A node says nothing to its peers while it waits for some of its syncs.
+        // A node sends nothing to its peers while it waits for certain syncs.
         let is_stalled = self.hosts.iter().any(|host| host.drive.slowed_until_us > self.net.now_us);
         calm && !is_stalled && stays && self.has_wide_links()
     }
@@ -388,14 +390,15 @@ impl World<'_> {
         self.use_disk(node);
     }
 
-    /// A fault comes too late for the sync that an idle process has done by now.
+    /// Performs the periodic sync that an idle process would have done by now, so that a fault that starts now does not
+    /// affect it.
     fn sync_if_idle(&mut self, node: usize) {
         if !self.hosts[node].paused {
             self.hosts[node].drive.catch_up(self.net.now_us);
         }
     }
 
-    /// A machine gets an empty disk, if its node may lose its data.
+    /// Powers a machine off and, if its node may lose its data, gives it an empty disk.
     fn wipe(&mut self, node: usize) {
         let may_lose = self.may_lose(node);
         self.go_down(node, false);
@@ -408,7 +411,8 @@ impl World<'_> {
         }
     }
 
-    /// A node that several faults keep down comes up after the last of them.
+    /// Takes a node down, by killing the process if `tells_peers` is set and by a power failure otherwise. A node that
+    /// several faults keep down comes up when the last of them ends.
     pub(super) fn go_down(&mut self, node: usize, tells_peers: bool) {
         self.down[node] += 1;
         self.sync_if_idle(node);
@@ -416,7 +420,7 @@ impl World<'_> {
         if !tells_peers {
             let mut chance = self.disk_chance(node);
             self.hosts[node].drive.lose_power(&mut chance);
-            // A log that was closed in order is synced.
+            // A log that was closed gracefully is fully synced.
             let ended_us = self.hosts[node].ended_us;
             let lost = self.case.config.disks.everysec && !self.hosts[node].drive.is_closed();
             if lost {
@@ -438,8 +442,8 @@ impl World<'_> {
         }
     }
 
-    /// Data that was written, and perhaps acknowledged, may be lost. What a process had not synced
-    /// before it ended is not synced afterwards.
+    /// If `lost` is set, records that written and perhaps acknowledged data may be lost. Data that a process had not
+    /// synced before it ended is not synced afterwards.
     pub(super) fn note_loss(&mut self, lost: bool, since_us: u64) {
         if lost {
             self.lost = true;
@@ -448,15 +452,15 @@ impl World<'_> {
         }
     }
 
-    /// A node has found damage on its disk.
+    /// Records that a node has detected damage on its disk.
     pub(super) fn note_damage(&mut self, node: usize) {
         self.lost = true;
         self.hosts[node].lose();
         self.forget_majorities();
     }
 
-    /// If so many nodes lack data that they may have had the last copies of a majority, earlier
-    /// claims about majorities no longer hold.
+    /// Forgets earlier claims about majorities if enough nodes lack data that they may have held the last copies of
+    /// what a majority had.
     fn forget_majorities(&mut self) {
         let [voters, _] = self.roster.sides();
         if voters.iter().filter(|id| self.lacks(**id)).count() > voters.len() - self.quorum() {
@@ -464,7 +468,7 @@ impl World<'_> {
         }
     }
 
-    /// Breaks all links between two nodes. With `half` only the first node is told.
+    /// Breaks all links between two nodes. With `half`, only node `a` notices.
     fn cut(&mut self, a: usize, b: usize, half: bool) {
         for end in self.hosts[a].ends() {
             let other = self.net.ends[end].other;

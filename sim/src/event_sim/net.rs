@@ -17,78 +17,79 @@ use std::{
     collections::{BTreeMap, BinaryHeap, VecDeque},
 };
 
-/// Clients that check at the end whether a node serves: one per database.
+/// Number of clients per node that check at the end of a run whether it serves: one per database.
 pub(super) const PROBES: usize = Db::COUNT;
 
-/// The most bytes that arrive at once through a narrow link.
+/// Maximum number of bytes that arrive at once over a bandwidth-limited link.
 const PACKET_SIZE: usize = 1000;
 
 /// An index in [`Net::ends`].
 pub(super) type EndId = usize;
 
-/// An event. Most name the incarnation or attempt that they are for, and are ignored by later ones.
+/// A scheduled event. Most events name the incarnation or attempt that they are for, and are ignored if a later one has
+/// begun.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A node gets a connection that the operating system has accepted.
+    /// A node gets a connection that the operating system has accepted: node, incarnation, and the node's end.
     Accept(usize, u64, EndId),
-    /// A segment arrives.
+    /// A segment arrives at this end, with its sequence number.
     Arrive(EndId, u64, Segment),
     Begin(usize),
-    /// A frame of a busy node arrives beside the link with this end.
+    /// A `Busy` frame arrives alongside the link with this end.
     Busy(EndId, Box<Busy>),
-    /// A stopping node has closed its log.
+    /// A stopping node has closed its log: node and incarnation.
     Closed(usize, u64),
-    /// A log batch has reached the disk.
+    /// A log batch has reached the disk: node and incarnation.
     Disk(usize, u64),
     End(usize),
-    /// The operator looks after a command.
+    /// The operator checks or retries the command with this index.
     Errand(usize),
-    /// A turn is over, and input is waiting.
+    /// The turn of this node has ended, and input is queued for it.
     Free(usize),
-    /// The timeout of a client's step.
+    /// A client's step times out: client and step number.
     GiveUp(usize, u64),
-    /// A part of a checkpoint has reached the disk.
+    /// A part of a checkpoint has reached the disk: node and incarnation.
     Image(usize, u64),
-    /// For the impostor of this fault.
+    /// An input for the impostor of the fault with this index.
     Impostor(usize, Input),
-    /// A heartbeat has passed in the long turn that this node has because of this fault.
+    /// A heartbeat has passed in a long turn: node, and the fault that causes the turn.
     Keepalive(usize, usize),
-    /// Something is due for a subscriber, a publisher or a client that caches keys.
+    /// Something is due for the subscriber, publisher or caching client with this index.
     Party(usize),
     Pump(EndId),
     Refused(Call),
-    /// A process that ended by itself is started again.
+    /// A process that has exited by itself is restarted: node, and the incarnation that ended.
     Respawn(usize, u64),
-    /// The second part of torn requests is due.
+    /// The second part of a torn step is due: client and step number.
     Rest(usize, u64),
-    /// A sender that had to wait may continue.
+    /// The sender at this end, which had to wait, may write again.
     Room(EndId),
-    /// The timeout of a backup.
+    /// A backup times out: client, session, and number of the timeout.
     Silence(usize, u64, u64),
-    /// This leader stops in the middle of the fatal request of this fault.
+    /// A leader crashes or freezes in the middle of a fatal request: node and fault.
     Succumb(usize, usize),
     /// A connection attempt arrives.
     Syn(Call),
-    /// Its answer arrives.
+    /// The answer to a successful connection attempt arrives, with the caller's end.
     SynAck(Call, EndId),
     Timer(usize, u64),
-    /// For a producer or a consumer.
+    /// Something is due for the queue producer or consumer with this index.
     Visit(usize, Cue),
     /// A client's next step may be due.
     Wake(usize),
 }
 
-/// What is due for a visit.
+/// What is due for a queue producer or consumer.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cue {
     Begin,
     Leave(Leaving),
 }
 
-/// An input of the impostor of a fault.
+/// An input for an impostor, a process that wrongly believes it is a member.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Input {
-    /// Its call has reached this host.
+    /// The impostor's connection attempt has reached this host.
     Called(usize),
     Opened(usize, EndId),
     Refused(usize),
@@ -118,7 +119,7 @@ pub(super) enum Caller {
         node: usize,
         incarnation: u64,
         attempt: u64,
-        /// The member that it expects there.
+        /// The member that the caller expects at the dialed address.
         peer: usize,
     },
 }
@@ -138,7 +139,7 @@ pub(super) enum Owner {
         client: usize,
         session: u64,
     },
-    /// A client that makes a backup, and the node.
+    /// A client that makes a backup, and the node that it is connected to.
     BackupClient {
         client: usize,
         session: u64,
@@ -168,33 +169,33 @@ pub(super) enum Owner {
 #[derive(Debug, Default)]
 pub(super) struct End {
     pub(super) owner: Owner,
-    /// The number of its host: nodes first, then clients.
+    /// The number of this end's host. Nodes are numbered first, then clients.
     place: usize,
     pub(super) other: EndId,
-    /// Nothing is read or written here any more.
+    /// Whether this end is closed for both reading and writing.
     pub(super) closed: bool,
-    /// Segments that arrive here vanish, and the sender is not told.
+    /// Whether segments that arrive here are dropped without notifying the sender.
     void: bool,
-    /// The other side is a member that can't prove it.
+    /// Whether the other side is a member that can't prove its membership.
     pub(super) unproved: bool,
-    /// The node here has dialed this route, and has asked for a keepalive connection beside the link.
+    /// The route that the node at this end has dialed, if it has requested a keepalive connection alongside the link.
     pub(super) keepalive: Option<NodeId>,
-    /// Something was read here.
+    /// Whether this end has ever been read from.
     pub(super) was_read: bool,
-    /// Arrived, but not read.
+    /// Bytes that have arrived but have not been read.
     pub(super) inbox: VecDeque<u8>,
-    /// The other side has closed, behind the bytes in the inbox.
+    /// Whether the other side has closed, so that end of file follows the bytes in the inbox.
     pub(super) fin: bool,
-    /// Bytes in flight or held back.
+    /// Number of bytes on their way to this end, including those that a partition holds back.
     in_flight: usize,
     arrives_us: u64,
     held: Vec<(u64, Segment)>,
-    /// The number of segments that were sent to and delivered at this end, and those that arrived
-    /// too early.
+    /// Number of segments sent to this end. `delivered` counts those delivered in order, and `early` holds those that
+    /// arrived out of order.
     sent: u64,
     delivered: u64,
     early: BTreeMap<u64, Segment>,
-    /// The last write was not taken completely.
+    /// Whether the last write was a short write.
     pub(super) short: bool,
     /// Nothing is read before this time.
     pub(super) rests_until_us: u64,
@@ -214,13 +215,14 @@ pub(super) struct Net {
     latency_us: (u64, u64),
     window: usize,
     pub(super) chop: Option<Chop>,
-    /// From host to host: the number of faults that hold messages back, and the extra latency.
+    /// Indexed by sending and receiving host: the number of faults that hold messages back (`blocked`), and the extra
+    /// latency (`slower_us`).
     blocked: Vec<Vec<u32>>,
     slower_us: Vec<Vec<u64>>,
-    /// The nodes whose links to other nodes are narrow, each with its bytes per millisecond.
+    /// The nodes whose links to other nodes have limited bandwidth, each with its limit in bytes per millisecond.
     pub(super) narrow: Vec<(usize, u64)>,
     nodes: usize,
-    /// Hosts without power.
+    /// For each host, whether it is without power.
     pub(super) dark: Vec<bool>,
     pub(super) cut_writes: u64,
     pub(super) cut_reads: u64,
@@ -263,7 +265,8 @@ impl Net {
         self.heap.push(Reverse((at_us.max(self.now_us), self.next, place)));
     }
 
-    /// The next event until `until_us`. Moves the clock to it, or to `until_us`.
+    /// Removes and returns the next event that is due by `until_us`. Advances the clock to that event, or to `until_us`
+    /// if there is none.
     pub(super) fn pop(&mut self, until_us: u64) -> Option<Event> {
         match self.heap.peek() {
             Some(Reverse((at_us, _, _))) if *at_us <= until_us => {
@@ -290,12 +293,12 @@ impl Net {
         (first, first + 1)
     }
 
-    /// The host at the other side: nodes first, then clients.
+    /// Returns the host at the other side of a connection. Nodes are numbered first, then clients.
     pub(super) fn caller(&self, end: EndId) -> usize {
         self.ends[self.ends[end].other].place
     }
 
-    /// A random number below `bound`, from the sequence of an end.
+    /// Returns a random number below `bound`, from this end's own random sequence.
     pub(super) fn draw(&mut self, end: EndId, bound: u64) -> u64 {
         let draws = &mut self.ends[end].draws;
         *draws += 1;
@@ -324,7 +327,7 @@ impl Net {
         self.blocked[from][to] += 1;
     }
 
-    /// One fault less holds messages back. After the last one they go on.
+    /// Removes one of the faults that hold messages back. After the last one, the held segments are sent on.
     pub(super) fn unblock(&mut self, from: usize, to: usize) {
         self.blocked[from][to] -= 1;
         if self.is_blocked(from, to) {
@@ -348,15 +351,15 @@ impl Net {
         }
     }
 
-    /// How the next read or write of an end is cut, if it is.
+    /// Decides whether the next read or write at this end is cut short. If so, returns the limits to apply.
     pub(super) fn cut(&mut self, end: EndId) -> Option<Chop> {
         let chop = self.chop?;
         let whole = chop.whole_percent > 0 && self.draw(end, 100) < chop.whole_percent;
         (!whole).then_some(chop)
     }
 
-    /// Sends as many of `bytes` as the window has room for, or fewer if the write is cut. Returns
-    /// how many.
+    /// Sends as many of `bytes` as the window has room for, or fewer if the write is cut short. Returns the number of
+    /// bytes sent.
     pub(super) fn send(&mut self, from: EndId, bytes: &[u8]) -> usize {
         if self.ends[from].closed {
             return 0;
@@ -372,9 +375,9 @@ impl Net {
         if taken < bytes.len() {
             self.ends[from].short = true;
             if taken < room {
-                // The write was cut though the window has room, so the sender may soon continue.
-                // Not during a partition: there the node would take that for a sign of life. It may
-                // continue when the other side has read.
+                // The write was cut short although the window has room, so let the sender continue soon. During a
+                // partition the node would take that for a sign of life, so there it continues only when the other side
+                // has read.
                 self.cut_writes += 1;
                 let rest_us = 1 + self.draw(from, 2000);
                 if passes {
@@ -389,7 +392,7 @@ impl Net {
         taken
     }
 
-    /// What the connection with this end carries in each direction, if a fault makes it narrow.
+    /// Returns the bandwidth of this end's connection in each direction, if a fault limits it.
     fn bytes_per_ms(&self, end: EndId) -> Option<u64> {
         let places = [self.ends[end].place, self.caller(end)];
         let joins_nodes = places.iter().all(|place| *place < self.nodes);
@@ -424,14 +427,14 @@ impl Net {
         self.schedule(at_us, Event::Arrive(to, number, segment));
     }
 
-    /// A segment has arrived. Returns whether the end's owner must look.
+    /// Handles the arrival of a segment. Returns whether the end's owner has something new to handle.
     pub(super) fn arrive(&mut self, end: EndId, number: u64, segment: Segment) -> bool {
         let (place, other) = (self.ends[end].place, self.ends[end].other);
         if self.is_blocked(self.ends[other].place, place) {
             self.ends[end].held.push((number, segment));
             return false;
         }
-        // These bytes are never confirmed, so they keep filling the sender's window.
+        // These bytes are never acknowledged, so they keep occupying the sender's window.
         if self.ends[end].void || self.dark[place] {
             self.lose(end, number);
             return false;
@@ -453,7 +456,7 @@ impl Net {
         news
     }
 
-    /// Delivers the next segment in order. Returns whether the end's owner must look.
+    /// Delivers the next segment in order. Returns whether the end's owner has something new to handle.
     fn deliver(&mut self, end: EndId, segment: Segment) -> bool {
         let other = self.ends[end].other;
         let here = &mut self.ends[end];
@@ -463,7 +466,7 @@ impl Net {
         if here.closed {
             let number = here.delivered;
             self.lose(end, number);
-            // This side does not know the connection any more.
+            // This side has closed the connection, so it answers with a reset.
             if segment != Segment::Reset && !self.ends[other].closed {
                 self.transmit(end, Segment::Reset);
             }
@@ -502,7 +505,7 @@ impl Net {
         bytes
     }
 
-    /// Closes an end. Bytes already sent still arrive, and the other side is told.
+    /// Closes an end. Bytes already sent still arrive, followed by a FIN.
     pub(super) fn close(&mut self, end: EndId) {
         if !std::mem::replace(&mut self.ends[end].closed, true) {
             self.lose(end, self.ends[end].delivered);
@@ -510,7 +513,7 @@ impl Net {
         }
     }
 
-    /// Closes an end without telling the other side. With `void`, the other side is not told later
+    /// Closes an end without notifying the other side. With `void`, segments that arrive later do not cause a reset
     /// either.
     pub(super) fn vanish(&mut self, end: EndId, void: bool) {
         self.ends[end].closed = true;

@@ -1,4 +1,4 @@
-//! The state of subscribers, publishers and clients that cache keys.
+//! The state of the parties: subscribers, publishers and caching clients.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -7,26 +7,27 @@ use crate::{case::Deed, dialect::values::Reply, oracle::messages::History};
 
 #[derive(Debug, Default)]
 pub(super) struct Parties {
-    /// In the order of the transcripts.
+    /// The clients, in the same order as the transcripts in `history`.
     pub(super) clients: Vec<Client>,
     pub(super) history: History,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Client {
-    /// What it has not sent yet, and when that is due.
+    /// The requests that have not been sent yet, each with the time at which it is due.
     pub(super) deeds: VecDeque<(u64, Deed)>,
     pub(super) leaves_us: Option<u64>,
     pub(super) has_begun: bool,
-    /// Its own end, while it is open.
+    /// The client's end of the connection, while it is open.
     pub(super) end: Option<EndId>,
-    /// How many replies to its first commands are missing. It sends no request before it has all.
+    /// Number of outstanding replies to the commands that set up the connection. The client sends no request until it
+    /// has them all.
     pub(super) greetings: usize,
-    /// The requests without an answer, and how many commands each has.
+    /// The unanswered requests: the number of each, and how many commands it consists of.
     pub(super) open: VecDeque<(usize, usize)>,
-    /// Those that the first open request has so far.
+    /// The replies received so far for the first unanswered request.
     pub(super) replies: Vec<Reply>,
-    /// The keys that it has read.
+    /// The keys that the client has read.
     pub(super) keys: BTreeSet<u8>,
     pub(super) reactions: usize,
     pub(super) received: Vec<u8>,

@@ -1,4 +1,5 @@
-//! The producers and consumers of a run, and what they have seen.
+//! The state of the queue producers and consumers of a run, and what they have observed. A visit is one such client
+//! with its connection.
 
 use std::collections::VecDeque;
 
@@ -11,26 +12,27 @@ use crate::{
 use base::record::NodeId;
 use raft::Term;
 
-/// The name of a consumer's own user begins with this, and ends with the number of its visit.
+/// Prefix of the name of a consumer's own ACL user. The index of the visit follows it.
 pub(super) const USER_PREFIX: &str = "consumer";
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    /// The last reply said that a member is not known to be upgraded.
+    /// Whether the last reply was the error that a member is not known to be upgraded.
     pub(super) is_early: bool,
     pub(super) clients: Vec<QueueClient>,
-    /// Those whose connection a node may still have.
+    /// Indexes of the clients whose connection a node may still have.
     pub(super) connected: Vec<usize>,
     pub(super) requests: Vec<Request>,
-    /// How many elements were sent.
+    /// Number of elements sent so far.
     pub(super) elements: u64,
-    /// By node, as of its last turn.
+    /// The `Standing` of each node, as of its last turn.
     pub(super) standings: Vec<Standing>,
-    /// When one of these changed.
+    /// The times at which one of the `standings` changed.
     pub(super) stirs_us: Vec<u64>,
 }
 
-/// What must stay the same for waits to keep their order, and for a leader to know all subscriptions.
+/// A node's term, leader and peer links. These must stay the same for blocked clients to keep their order, and for a
+/// leader to know all subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Standing {
     pub(super) term: Term,
@@ -41,20 +43,20 @@ pub(super) struct Standing {
 #[derive(Debug, Default)]
 pub(super) struct QueueClient {
     pub(super) node: usize,
-    /// What it has not sent yet.
+    /// The requests that have not been sent yet.
     pub(super) asks: VecDeque<Ask>,
-    /// Its own end, while it is open.
+    /// The client's end of the connection, while it is open.
     pub(super) end: Option<EndId>,
     pub(super) node_end: EndId,
-    /// Number of replies to the login and SELECT that are missing. The client sends no request before it has all.
+    /// Number of outstanding replies to the login and SELECT. The client sends no request until it has them all.
     pub(super) greetings: usize,
     /// Whether the client logs in as a user of its own.
     pub(super) has_user: bool,
-    /// At the end of a run it sends no second pipeline.
+    /// Whether the client has sent a pipeline. In the final phase of a run it sends no further one.
     pub(super) has_asked: bool,
-    /// It sends nothing more, and closes its side behind what it has sent.
+    /// Whether the client is leaving: it sends no new requests, and half-closes the connection after its last bytes.
     pub(super) has_left: bool,
-    /// The requests without a reply, and how many commands each has.
+    /// The unanswered requests: the index of each, and how many commands it consists of.
     pub(super) open: VecDeque<(usize, usize)>,
     pub(super) received: Vec<u8>,
     pub(super) unsent: Vec<u8>,

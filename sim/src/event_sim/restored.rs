@@ -11,7 +11,7 @@ use memory_disk::MemoryDisk;
 
 /// The age of the backups.
 const AGE_MS: u64 = 3_600_000;
-/// The incarnation that wrote their data, on a node of another cluster.
+/// The incarnation that wrote the data in the backups, on a node of another cluster.
 const INCARNATION: u64 = 1;
 
 impl World<'_> {
@@ -35,7 +35,8 @@ impl World<'_> {
     }
 }
 
-/// The directory of a member of a cluster that has formed, after an orderly stop.
+/// Writes the data directory of a member of an already formed cluster, as an older release leaves it after a graceful
+/// shutdown.
 fn write_old_directory<'e>(
     case: &Case,
     node: usize,

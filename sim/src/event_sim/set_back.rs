@@ -1,4 +1,4 @@
-//! A disk that is set back to an earlier snapshot, while the other nodes run on.
+//! Rolls a node's disk back to an earlier snapshot while the other nodes keep running.
 
 use base::record::NodeId;
 use memory_disk::MemoryDisk;
@@ -15,8 +15,8 @@ impl World<'_> {
         }
     }
 
-    /// Restarts a node with its snapshot: if the others have all data, one of them knows that the node had
-    /// more, and nothing keeps that one from saying so.
+    /// Restarts a node from the snapshot of its disk, provided that the others have all data, one of them knows that
+    /// the node's log was longer, and nothing keeps that one from reporting it.
     pub(super) fn set_back(&mut self, fault: usize, node: usize) {
         let is_safe =
             self.may_lose(node) && self.is_calm() && !self.hosts[node].drive.may_be_harmed();

@@ -1,8 +1,7 @@
-//! An orderly stop after SIGTERM, in the same phases as the reactor's:
+//! A graceful shutdown after SIGTERM, in the same phases as in the reactor:
 //!
 //! 1. The node accepts no connections, transfers leadership, and answers outstanding requests.
-//! 2. When that is done, takes too long, or a second SIGTERM arrives, it handles no input and
-//!    closes its log.
+//! 2. When that is done, takes too long, or a second SIGTERM arrives, it handles no input and closes its log.
 //! 3. The process ends, and its connections with it.
 
 use super::{World, net::Event};
@@ -12,12 +11,12 @@ use crate::{
     trace::EventKind,
 };
 
-/// The phase of a stop.
+/// The shutdown phase of a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// It closes its log.
+    /// The node handles no input and is closing its log.
     Closing,
-    /// It got SIGTERM, and still has work to do.
+    /// The node has received SIGTERM and still has work to do.
     Draining,
     #[default]
     Serving,
@@ -35,14 +34,14 @@ impl World<'_> {
         self.away.push(Away { node: id, from_us: self.net.now_us, until_us: None });
     }
 
-    /// The node has started again, and serves once it is connected.
+    /// Records that a node has restarted or resumed. It is expected to serve once it has had time to connect.
     pub(super) fn back(&mut self, id: usize) {
         let until_us = self.net.now_us + self.case.config.join_ms() * 1000;
         let open = self.away.iter_mut().filter(|away| away.node == id && away.until_us.is_none());
         open.for_each(|away| away.until_us = Some(until_us));
     }
 
-    /// What the oracle `handover` needs to know.
+    /// Returns the data for the oracle that checks that the cluster keeps serving while nodes stop.
     pub(super) fn stops(&self) -> Stops {
         let (away, config) = (self.away.clone(), &self.case.config);
         let patience_us = (config.patience_ms() + self.slowed_by_ms) * 1000;
@@ -54,10 +53,10 @@ impl World<'_> {
         let host = &mut self.hosts[id];
         let Some(node) = host.node.as_mut() else { return };
         match host.phase {
-            // It gets the signal when the pause ends.
+            // A paused process receives the signal when it resumes.
             _ if host.paused => host.signalled = true,
             Phase::Closing => {}
-            // A second signal ends it at once.
+            // A second signal ends the draining at once.
             Phase::Draining => self.begin_to_close(id),
             Phase::Serving => {
                 host.phase = Phase::Draining;
@@ -67,7 +66,7 @@ impl World<'_> {
         }
     }
 
-    /// A paused node continues. Returns whether it still handles input.
+    /// Continues the shutdown, if any, of a node that resumes after a pause. Returns whether it still handles input.
     pub(super) fn wake_to_stop(&mut self, id: usize) -> bool {
         let host = &mut self.hosts[id];
         if host.phase == Phase::Closing {
@@ -80,7 +79,7 @@ impl World<'_> {
         self.hosts[id].phase != Phase::Closing
     }
 
-    /// After a turn: a stopping node may have finished its work.
+    /// Starts closing the log, after a turn, if a stopping node has finished its work.
     pub(super) fn maybe_close(&mut self, id: usize) {
         let host = &self.hosts[id];
         let drained = host.node.as_ref().is_some_and(|node| node.is_drained());
@@ -103,8 +102,8 @@ impl World<'_> {
         self.net.schedule(at_us, Event::Closed(id, self.hosts[id].incarnation));
     }
 
-    /// The log is closed, and the process ends. If that took longer than the fault, its supervisor
-    /// starts it again.
+    /// Finishes closing the log and ends the process. If that took longer than the fault lasted, the supervisor
+    /// restarts the process.
     pub(super) fn closed(&mut self, id: usize, incarnation: u64) {
         let host = &mut self.hosts[id];
         let closes =

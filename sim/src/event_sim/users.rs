@@ -1,5 +1,5 @@
-//! Users: in the end all nodes know the same ones, and each as somebody has set it. And a node that starts
-//! serves database 0 only when it has the users that all others had.
+//! Checks for ACL users. At the end all nodes must have the same users, each as some client has set it. A starting node
+//! may serve database 0 only once it has the users that all others had.
 
 use std::collections::BTreeMap;
 
@@ -13,18 +13,18 @@ use crate::{
     oracle::{Failure, Kind},
 };
 
-/// What the node that started last must know before it serves.
+/// The users that the most recently started node must have before it serves.
 #[derive(Debug)]
 pub(super) struct UsersAtStart {
     node: usize,
     since_us: u64,
-    /// By user: the oldest version that another node had.
+    /// For each user, the oldest version that any other node had.
     versions: BTreeMap<Vec<u8>, Version>,
-    /// With users on its own disk it waits for those of the others only for some time.
+    /// When the check ends. A node with users on its own disk waits for those of the others only for a limited time.
     until_us: u64,
-    /// It had them all after its last turn.
+    /// Whether the node had all of `versions` after its last turn.
     has_all: bool,
-    /// When it last gave one up, as it does with what a removed node has written (M11).
+    /// When the node last dropped one of these users, as it does with the writes of a removed node (M11).
     dropped_us: Option<u64>,
 }
 
@@ -40,7 +40,8 @@ fn version_of(node: &Node, user: &[u8]) -> Version {
 }
 
 impl World<'_> {
-    /// A node has started. It may have lost users, so nothing is expected of earlier starts any more.
+    /// Records the users that a node that has just started must get. It may have lost users, so the expectations for
+    /// earlier starts are discarded.
     pub(super) fn note_users_at_start(&mut self, id: usize) {
         let others = (0..self.hosts.len()).filter(|other| *other != id);
         let others =
@@ -61,7 +62,7 @@ impl World<'_> {
         });
     }
 
-    /// After a turn.
+    /// Updates, after a turn, whether the most recently started node has all expected users.
     pub(super) fn follow_users(&mut self, id: usize) {
         let start = self.users_at_start.as_mut().filter(|start| start.node == id);
         let (Some(start), Some(node)) = (start, &self.hosts[id].node) else { return };
@@ -71,7 +72,8 @@ impl World<'_> {
         }
     }
 
-    /// A client has got the reply to this entry of the history.
+    /// Checks that the most recently started node did not serve this entry of the history while it lacked an expected
+    /// user. Called when the client gets the reply.
     pub(super) fn check_users_known(&mut self, index: usize) {
         let (Some(start), entry) = (&self.users_at_start, &self.history[index]) else { return };
         let is_served =
@@ -81,7 +83,7 @@ impl World<'_> {
         if !is_served || !is_strong || !is_due || self.net.now_us > start.until_us {
             return;
         }
-        // The request may have been let in, and its reply sent, while the node still had them.
+        // The request may have been admitted, and its reply sent, while the node still had all users.
         if start.dropped_us.is_some_and(|dropped_us| entry.start_us <= dropped_us) {
             return;
         }
@@ -94,14 +96,15 @@ impl World<'_> {
         }
     }
 
-    /// Whether the nodes that are up hold clients to the same rules.
+    /// Whether all running members have the same users and ACL rules.
     pub(super) fn agrees_on_users(&self) -> bool {
         let mut users = self.members().map(|(_, node)| node.users());
         let first = users.next();
         users.all(|users| Some(users) == first)
     }
 
-    /// What is wrong with the users that nodes know, if anything.
+    /// Returns a failure if a node has a user that no client has set or, if `settled`, if the members disagree on the
+    /// users.
     pub(super) fn wrong_users(&self, settled: bool) -> Option<Failure> {
         if settled && !self.agrees_on_users() {
             let known = self.users().map(|(id, known)| format!("n{id} knows {known:?}"));

@@ -1,4 +1,4 @@
-//! The requests that wait for a disk.
+//! The requests that are queued for a simulated disk.
 
 use base::members::Map;
 use log::Batch;

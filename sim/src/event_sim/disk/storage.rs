@@ -1,4 +1,4 @@
-//! What a node asks of its disk during a turn.
+//! Implements `Storage` for the simulated disk: the requests that a node makes during a turn.
 
 use base::members::Map;
 
@@ -12,7 +12,7 @@ use super::{
     requests::{Job, Part},
 };
 
-/// Parts of a checkpoint that may wait for the disk.
+/// Maximum number of checkpoint parts that may be queued for the disk.
 const PARTS_MAX: usize = 4;
 
 impl Storage for Drive {

@@ -1,4 +1,4 @@
-//! What must hold while the members change.
+//! Invariants that are checked during membership changes.
 
 use super::{hosts, is_quorum};
 use crate::{
@@ -16,14 +16,14 @@ use base::{
 };
 use node::Node;
 
-/// From the errors of nodes that take no such request now.
+/// Prefixes of the errors with which a node rejects requests that it can't serve in its current state.
 const NO_USERS: &str = "LOADING this node does not have the users";
 const JOINING: &str = "LOADING this node is joining";
 const LEAVING: &str = "NOREPLICAS this node is leaving";
 const DISPLACED: &str = "NOREPLICAS this node may not have the data";
 
 impl World<'_> {
-    /// A node keeps every map under which it has said anything (M2).
+    /// Checks that a node has not gone back to a configuration older than one under which it has sent a message (M2).
     pub(super) fn check_spoken(&self, id: usize) -> Result<(), Failure> {
         let (epoch, spoken) = (self.roster.machines[id].epoch, self.roster.machines[id].spoken);
         if epoch >= spoken || self.hosts[id].has_lost {
@@ -32,19 +32,21 @@ impl World<'_> {
         Err(maps::failure(&format!("n{id} is back in epoch {epoch}, and has spoken in {spoken}")))
     }
 
-    /// The map under which a node has done all of its last turn, unless that is the first.
+    /// Returns the configuration that a node had during all of its last turn. Returns `None` if that turn changed it,
+    /// or if it is the initial configuration.
     fn map_of_turn(&self, id: usize) -> Option<&Map> {
         let map = self.node(id)?.map();
         (!map.is_first() && !self.roster.machines[id].has_adopted).then_some(map)
     }
 
-    /// Whether a node can have answered under a map.
+    /// Whether a node can have answered under this configuration.
     fn has_spoken_under(&self, id: usize, map: &Map) -> bool {
         let machine = self.roster.machines.get(id);
         machine.is_some_and(|machine| machine.spoken.max(machine.epoch) >= map.epoch)
     }
 
-    /// A write or read counts only answers that a quorum has given under its node's map (M2, M3).
+    /// Checks that the answers counted for a write or read come from a quorum, and were given under the node's
+    /// configuration (M2, M3).
     pub(in crate::event_sim) fn check_counted(
         &self,
         id: usize,
@@ -64,7 +66,8 @@ impl World<'_> {
         )))
     }
 
-    /// Tombstones go by the answers of all members (M9, M10).
+    /// Checks that a node raises its GC watermark, and so removes tombstones, only after answers from all members (M9,
+    /// M10).
     pub(in crate::event_sim) fn check_informed(
         &self,
         id: usize,
@@ -86,7 +89,7 @@ impl World<'_> {
         )))
     }
 
-    /// A majority of the new voters has the values that a leaver has written in database 2 (M7).
+    /// Checks that a majority of the new voters has the values that a leaving member has written in database 2 (M7).
     fn check_handed_over(&self, before: &Map, map: &Map) -> Result<(), Failure> {
         let lacks = |node: &Node, record: &Record<'_>| {
             let held = node.store().get(record.db, record.key).map(|held| held.version);
@@ -111,7 +114,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// The first node has adopted `map`.
+    /// Records and checks the step from the configuration `before` to `map`, when the first node has adopted `map`.
     pub(super) fn check_step(&mut self, before: &Map, map: &Map) -> Result<(), Failure> {
         for member in &before.members {
             let Some(machine) = self.roster.machines.get_mut(member.id.index()) else { continue };
@@ -139,7 +142,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A member that still has a tombstone, though the members have changed and are all there.
+    /// In a run with membership changes, returns a failure if a member still has a tombstone, although all members are
+    /// up.
     pub(in crate::event_sim) fn kept_tombstone(&self) -> Option<Failure> {
         self.members().filter(|_| self.case.changes_members()).find_map(|(id, node)| {
             let mut records = Db::ALL.into_iter().flat_map(|db| node.store().records(db));
@@ -150,13 +154,13 @@ impl World<'_> {
         })
     }
 
-    /// The members that were removed as dead.
+    /// Returns the members that were removed as dead.
     pub(in crate::event_sim) fn dropped(&self) -> Vec<usize> {
         (0..self.hosts.len()).filter(|id| self.roster.machines[*id].is_dropped).collect()
     }
 
-    /// Whether a node that has a reason for it says in these replies that it joins or leaves, or is
-    /// displaced.
+    /// Whether these replies contain an error that the node may legitimately return: it is joining, leaving or fenced,
+    /// or does not have the users yet.
     pub(in crate::event_sim) fn turns_away(&self, node: usize, replies: &[u8]) -> bool {
         let says = |error| String::from_utf8_lossy(replies).contains(error);
         (self.roster.machines[node].leaves_us.is_some() && says(LEAVING))
@@ -165,7 +169,8 @@ impl World<'_> {
             || says(NO_USERS)
     }
 
-    /// If only the members change, those that stay serve. Returns the time of the slowest request.
+    /// In a run whose only faults are membership changes, checks that the members that stay have served all requests.
+    /// Returns the duration of the slowest request.
     pub(in crate::event_sim) fn longest_pause_ms(&self) -> Result<u64, Failure> {
         let config = &self.case.config;
         let end_us = |entry: &Entry| {
@@ -183,7 +188,7 @@ impl World<'_> {
             let is_behind = |before: &&Entry| {
                 (before.client, before.start_us) == (entry.client, entry.start_us)
             };
-            // In a pipeline it waits for the request before it, at which its client may have hung up.
+            // A pipelined request waits for the one before it, during which the client may have disconnected.
             let ahead = before.replace(entry).filter(is_behind);
             if !must_serve(&entry) || ahead.is_some_and(|ahead| ahead.outcome == Outcome::Unknown) {
                 continue;

@@ -1,6 +1,7 @@
-//! Changes of the members: which machine is which member, where it is, and when it runs.
+//! Tracks membership changes: which machine is which member, what address it has, and when it runs.
 //!
-//! The number of a host is its id. Without changes the first map stays, and lists them all.
+//! The index of a host is its node id. Without membership changes the initial configuration stays in effect and lists
+//! all hosts.
 
 use std::collections::BTreeMap;
 
@@ -22,34 +23,35 @@ use operator::Errand;
 mod checks;
 mod operator;
 
-/// Nodes move to ports from this one on.
+/// The first of the ports that are assigned to nodes that move.
 const MOVED_PORT: u16 = FIRST_PORT + 500;
 
 pub(super) struct Roster {
     pub(super) maps: Maps,
     machines: Vec<Machine>,
     errands: Vec<Errand>,
-    /// By sender and receiver: the epoch of the sender when its last repair pass began.
+    /// For each (sender, receiver), the sender's epoch when its last repair pass began.
     passes: BTreeMap<(usize, usize), u32>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Machine {
-    /// Where it listens. None before a map lists it, and when it is gone for good.
+    /// The address on which the machine listens. `None` before a configuration lists it, and once it is permanently
+    /// gone.
     address: Option<MemberAddress>,
     has_moved: bool,
-    /// Of its node's map after the last turn.
+    /// The epoch of the node's configuration after its last turn.
     epoch: u32,
-    /// That turn has brought it the map.
+    /// Whether the node adopted that configuration in its last turn.
     has_adopted: bool,
-    /// It has adopted a map when it did not vote.
+    /// Whether the node has ever adopted a configuration while it was not voting.
     has_begun_anew: bool,
-    /// The highest epoch under which it has sent a peer anything.
+    /// The highest epoch under which the node has sent anything to a peer.
     spoken: u32,
-    /// When it first ran, and when a map first had it leave.
+    /// When the node first ran (`since_us`), and when a configuration first marked it as leaving (`leaves_us`).
     since_us: Option<u64>,
     leaves_us: Option<u64>,
-    /// It was removed without handing over what it had.
+    /// Whether the member was removed as dead, without handing over its data.
     is_dropped: bool,
 }
 
@@ -79,7 +81,8 @@ impl Roster {
         self.machines[id].has_begun_anew
     }
 
-    /// Whether the turn that is being checked has made a node give up its data as lost.
+    /// Whether the node has adopted a rescue configuration in the turn that is being checked, and so has given up its
+    /// data as lost.
     pub(super) fn is_rescued_now(&self, id: usize, node: &Node) -> bool {
         node.map().stage == Stage::Rescued && self.machines[id].epoch != node.map().epoch
     }
@@ -88,13 +91,13 @@ impl Roster {
         self.machines.iter().position(|machine| machine.address.as_ref() == Some(address))
     }
 
-    /// The machine that is asked instead of one that does not exist.
+    /// Returns `id` if that machine exists, otherwise an existing machine to use instead.
     pub(super) fn stand_in(&self, id: usize) -> usize {
         let all = || (0..self.machines.len()).filter(|id| self.exists(*id));
         if self.exists(id) { id } else { all().cycle().nth(id).unwrap_or(id) }
     }
 
-    /// The voters, and the members that stay.
+    /// Returns the voters of the newest configuration, and the members that stay.
     pub(super) fn sides(&self) -> [Vec<usize>; 2] {
         let map = self.maps.newest();
         [hosts(map.voters()), hosts(map.those(Member::stays))]
@@ -105,7 +108,7 @@ pub(super) fn hosts(ids: impl Iterator<Item = NodeId>) -> Vec<usize> {
     ids.map(NodeId::index).collect()
 }
 
-/// Whether these hosts are a quorum under a map.
+/// Whether the hosts for which `counts` is true are a quorum under this configuration.
 fn is_quorum(map: &Map, counts: impl Fn(usize) -> bool) -> bool {
     let sides = [hosts(map.voters()), hosts(map.candidates())];
     sides.iter().all(|side| side.iter().filter(|id| counts(**id)).count() > side.len() / 2)
@@ -120,14 +123,14 @@ impl World<'_> {
         self.node(id).is_some_and(Node::votes)
     }
 
-    /// The running nodes that the newest map lists.
+    /// Returns the running nodes that the newest configuration lists.
     pub(super) fn members(&self) -> impl Iterator<Item = (usize, &Node)> {
         let ids = self.roster.maps.newest().those(|_| true).map(NodeId::index);
         ids.filter_map(|id| Some((id, self.node(id)?)))
     }
 
-    /// Who a starting node is, as the program finds out: by its directory, by the founders' list, or
-    /// by asking a member. None if it can't start now.
+    /// Determines the identity and the members of a starting node as the binary does: from its directory, from the list
+    /// of founders, or by asking a member. Returns `None` if the node can't start now.
     pub(super) fn place_of(&mut self, id: usize) -> Option<Members> {
         let (me, first) = (NodeId(id as u16), self.roster.maps.first().clone());
         if !self.case.changes_members() {
@@ -142,7 +145,7 @@ impl World<'_> {
                 return None;
             };
             members.set_address(me, &own);
-            // What `--join` tells a node that has moved.
+            // A node that has moved learns the addresses of the others through `--join`.
             for (_, other) in self.members().filter(|_| has_moved) {
                 let other = other.members();
                 members.set_address(other.me(), other.address(other.me()));
@@ -163,7 +166,7 @@ impl World<'_> {
         let mut maps = by_list.then_some(&first).into_iter().chain(maps);
         let listing = maps.find(|map| map.at(&own).is_some_and(|member| member.id == me)).cloned();
         if listing.is_none() {
-            // Only a directory can move, so without one it goes back to where it is listed.
+            // Only a node with a data directory can move. Without one, it goes back to its listed address.
             let listed = self.members().find_map(|(_, node)| node.map().get(me));
             let listed = listed.map_or(&own, |member| &member.address).clone();
             if self.roster.host_at(&listed).is_none() {
@@ -174,7 +177,8 @@ impl World<'_> {
         Members::joining(listing?, &own)
     }
 
-    /// After a turn, in which a node may have `spoken` to a peer.
+    /// Tracks and checks a node's configuration after a turn. `spoken` is whether the node sent anything to a peer in
+    /// that turn.
     pub(super) fn follow_map(&mut self, id: usize, spoken: bool) {
         let Some(node) = self.hosts[id].node.as_deref() else { return };
         let (machine, epoch) = (&mut self.roster.machines[id], node.map().epoch);
@@ -188,7 +192,7 @@ impl World<'_> {
             return;
         }
         if node.watermark().is_none() && !node.map().is_first() {
-            // It may have dropped copies from removed nodes, which it may only while it has no watermark.
+            // The node may have dropped records from removed nodes, which is allowed only while it has no watermark.
             self.version_monotonicity.look(id, self.hosts[id].incarnation, node.store(), None);
         }
         let (map, before) = (node.map().clone(), self.roster.maps.newest().clone());
@@ -211,13 +215,14 @@ impl World<'_> {
         }
     }
 
-    /// A machine is turned off for good.
+    /// Turns a machine off permanently.
     fn scrap(&mut self, id: usize) {
         self.end_incarnation(id, id.is_multiple_of(2));
         self.roster.machines[id].address = None;
     }
 
-    /// A machine dies: if the others are a majority, or with `fatal` if any voter is left.
+    /// Destroys a machine, provided that the intact remaining voters are a majority or, with `fatal`, that at least one
+    /// remains.
     pub(super) fn die(&mut self, node: usize, fatal: bool) {
         let is_whole = |id: usize| self.votes(id) && !self.hosts[id].drive.may_be_harmed();
         let is_enough = |side: &Vec<usize>| {
@@ -232,7 +237,7 @@ impl World<'_> {
         }
     }
 
-    /// A machine gets another address, which the number of the fault makes unique.
+    /// Gives a machine a new address, made unique by the index of the fault.
     pub(super) fn relocate(&mut self, node: usize, fault: usize) {
         let machine = &mut self.roster.machines[node];
         if let Some(own) = &mut machine.address {

@@ -1,5 +1,5 @@
-//! The operator: gives the commands of a case, and in the end does what the handbook says about
-//! machines that are gone.
+//! The simulated operator, who issues the commands of a case and, at the end of the run, deals with lost machines as
+//! the documentation prescribes.
 
 use base::members::{Intent, Map, Stage};
 use node::{Addresses, Node, Origin};
@@ -16,12 +16,12 @@ use crate::{
     oracle::{Failure, Kind},
 };
 
-/// A command that is given to one node after the other, until one confirms it.
+/// An operator command that is sent to one node after another until one replies OK.
 pub(super) struct Errand {
     line: String,
     node: usize,
     until_us: u64,
-    /// The connection of the present attempt, and when that is given up.
+    /// The connection of the current attempt, and the attempt's deadline.
     attempt: Option<(EndId, u64)>,
     reply: String,
 }
@@ -63,7 +63,7 @@ impl World<'_> {
         self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
     }
 
-    /// Waits until all members have a map that needs no further step. Returns the members.
+    /// Waits until all members have a configuration that needs no further step. Returns the members.
     pub(in crate::event_sim) fn complete_changes(&mut self) -> Result<Vec<usize>, Failure> {
         let (quiet_ms, settle_ms) = (self.net.now_us / 1000, self.case.settle_ms());
         let pause_ms = self.case.config.reconnect_ms();
@@ -75,7 +75,8 @@ impl World<'_> {
             if is_idle && self.is_complete() {
                 return Ok(hosts(self.roster.maps.newest().voters()));
             }
-            // A change compares all data under two maps, and one more may follow for the dead.
+            // Allow twice the time: a change compares all data under two configurations, and another change may follow
+            // to remove dead members.
             if now_ms > quiet_ms + 2 * settle_ms {
                 return Err(self.incomplete().after(now_ms - quiet_ms));
             }
@@ -97,9 +98,11 @@ impl World<'_> {
         }
     }
 
-    /// Whether a quorum votes under a map, and under a later one in a log: Raft counts by that before it is committed.
+    /// Whether a quorum votes under `map`, and under every later configuration in a member's log, since Raft uses a
+    /// configuration before it is committed.
     ///
-    /// The election of a disaster recovery start needs all voters. If one is gone before it, the others are no quorum.
+    /// The election after a disaster recovery start needs all voters. If one is lost before that election, the others
+    /// are not a quorum.
     fn has_quorum(&self, map: &Map) -> bool {
         let is_whole = map.voters().all(|id| self.roster.exists(id.index()));
         let counts = if is_whole { Node::votes } else { votes_everywhere };
@@ -108,7 +111,8 @@ impl World<'_> {
         maps.all(|map| is_quorum(map, |id| self.node(id).is_some_and(counts)))
     }
 
-    /// A node that has moved was given `--join` with the members. It asks them while it reaches nobody.
+    /// Gives the newest configuration to nodes that have moved and are behind. Such a node was started with `--join`
+    /// and the members' addresses, and queries them while it reaches no peer.
     fn answer_seeds(&mut self) {
         let maps = self.members().map(|(_, node)| node.map());
         let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
@@ -124,7 +128,7 @@ impl World<'_> {
 
     fn is_complete(&self) -> bool {
         let map = self.roster.maps.newest();
-        // A map in a log may still be committed, though its command has given up.
+        // A configuration in a log may still be committed, even if the command that proposed it has given up.
         let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
         let rests = |node: &Node| has_it(node) && node.votes() && !node.claims().works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
@@ -134,7 +138,7 @@ impl World<'_> {
             })
     }
 
-    /// A removed node that still runs, though it knows where a member is (M11).
+    /// Returns a removed node that is still running, although it knows the address of a member (M11).
     fn untold(&self) -> Option<usize> {
         let finds_member = |node: &Node| {
             let mut found = node.members().addresses().filter_map(|at| self.roster.host_at(at));
@@ -155,7 +159,7 @@ impl World<'_> {
         self.command(number, command.to_string(), 0);
     }
 
-    /// A rescue or a disaster recovery start, if faults explain why no quorum votes.
+    /// Performs a rescue or a disaster recovery start, if the faults explain why no quorum votes.
     fn restore_quorum(&mut self, map: &Map) {
         let (alive, gone): (Vec<usize>, Vec<usize>) =
             hosts(map.those(|_| true)).into_iter().partition(|id| self.roster.exists(*id));

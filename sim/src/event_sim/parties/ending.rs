@@ -1,4 +1,5 @@
-//! The end of a run with parties: a last message goes to each channel, and caches are compared with the leader's keys.
+//! The end of a run with parties (subscribers, publishers and caching clients): a final message is published on each
+//! channel, and the caches are compared with the leader's keys.
 
 use crate::{
     case::{Channel, Deed, Form, Manner, PARTY_DB, Party},
@@ -13,7 +14,8 @@ use data::store::strong::StrongDb;
 use node::LinkId;
 
 impl World<'_> {
-    /// Checks what the parties have heard, and waits for what they are still owed. The cluster must have come to rest.
+    /// Checks what the parties have received, and waits for what they must still receive. The cluster must have
+    /// settled.
     pub(in crate::event_sim) fn end_parties(&mut self) -> Result<(), Failure> {
         if self.case.parties.is_empty() {
             return Ok(());
@@ -34,7 +36,7 @@ impl World<'_> {
         }
     }
 
-    /// Checks what the parties have heard so far.
+    /// Checks what the parties have received so far.
     pub(in crate::event_sim) fn check_parties(&self) -> Result<(), Failure> {
         messages::check(&self.evidence_of_parties())
     }
@@ -56,7 +58,7 @@ impl World<'_> {
         self.plan_party(&Party { at_ms, node, manner: Manner::Resp2, deeds, leaves_ms: None });
     }
 
-    /// Waits until each party is closed or has all its answers, and notes which are open then.
+    /// Waits until each party is disconnected or has all its replies, and records which parties are still connected.
     fn await_answers(&mut self, until_us: u64) -> Result<(), Failure> {
         let is_busy = |client: &Client| client.greetings > 0 || !client.open.is_empty();
         while let Some(id) =
@@ -76,7 +78,8 @@ impl World<'_> {
         Ok(())
     }
 
-    /// A machine that has lost its power tells no client.
+    /// Whether a node still has the client's connection. The client's own end does not show that, since a machine that
+    /// loses power notifies no client.
     fn is_connected(&self, client: &Client) -> bool {
         let Some(there) = client.end.map(|end| self.net.ends[end].other) else { return false };
         match self.net.ends[there].owner {
@@ -85,7 +88,8 @@ impl World<'_> {
         }
     }
 
-    /// What must hold in the end, but may take time. The last messages are among the requests from `first` on.
+    /// Checks the conditions that must hold eventually but may take time. The final messages are among the requests
+    /// from index `first` on.
     fn check_debts(&self, first: usize) -> Result<(), Failure> {
         let (evidence, leader) = (&self.evidence_of_parties(), self.leader());
         let is_last = |request: &&Request| {

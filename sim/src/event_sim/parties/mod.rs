@@ -1,4 +1,4 @@
-//! Subscribers, publishers and clients that cache keys. They note all that they hear, in its order.
+//! Runs the parties: subscribers, publishers and caching clients. Each records everything that it receives, in order.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -20,11 +20,11 @@ use crate::{
 
 mod ending;
 
-/// How many requests a party adds to those of its case, because of what it has heard.
+/// Maximum number of requests that a party sends in reaction to push messages, in addition to those in the case.
 const REACTIONS_MAX: usize = 8;
 
 impl World<'_> {
-    /// Returns the number of the party.
+    /// Creates a party and schedules its requests. Returns its index.
     pub(super) fn plan_party(&mut self, party: &Party) -> usize {
         let (id, at_us) = (self.parties.clients.len(), |after_ms| (party.at_ms + after_ms) * 1000);
         let deeds = party.deeds.iter().map(|(after_ms, deed)| (at_us(*after_ms), *deed));
@@ -40,7 +40,7 @@ impl World<'_> {
         id
     }
 
-    /// Does what is due.
+    /// Connects a party, sends its requests or disconnects it, whichever is due.
     pub(super) fn wake_party(&mut self, id: usize) {
         if !std::mem::replace(&mut self.parties.clients[id].has_begun, true) {
             self.begin_party(id);
@@ -126,7 +126,8 @@ impl World<'_> {
         self.wake_party(id);
     }
 
-    /// None until a request has all its replies. A party that its node turns away leaves.
+    /// Handles one reply. Returns `None` until the request has all its replies. A party that its node rejects
+    /// disconnects.
     fn take_reply(&mut self, id: usize, reply: Reply) -> Option<Heard> {
         if let Reply::Error(error) = &reply
             && self.is_turned_away(self.parties.history.transcripts[id].node, error)
@@ -158,7 +159,7 @@ impl World<'_> {
             || (self.case.config.upgraded && error.contains(NOT_UPGRADED))
     }
 
-    /// Looks up a message in the journal, and reads invalidated keys again.
+    /// Reacts to a push message: looks up a published message in the journal, or reads invalidated keys again.
     fn react(&mut self, id: usize, heard: &Heard) {
         let (keys, history) = (&self.parties.clients[id].keys, &self.parties.history);
         let deeds: Vec<Deed> = match heard {

@@ -1,4 +1,5 @@
-//! The end of a run with queues: those who still wait are fed, and what is left is read.
+//! The end of a run with queues: elements are pushed for the clients that are still blocked, and the remaining elements
+//! are read.
 
 use crate::{
     case::{Ask, Op, QUEUE_DB, Queue, Visit},
@@ -13,7 +14,7 @@ use data::store::strong::StrongDb;
 use node::{LinkId, Node};
 
 impl World<'_> {
-    /// Ends all visits and checks them. The cluster must have come to rest.
+    /// Ends all producers and consumers, and checks their results. The cluster must have settled.
     pub(in crate::event_sim) fn end_queues(&mut self) -> Result<(), Failure> {
         if self.case.queues.is_empty() {
             return Ok(());
@@ -23,8 +24,8 @@ impl World<'_> {
         self.check_queues().and(ended)
     }
 
-    /// Pushes to the empty queues that somebody waits for, until nobody waits. So a wait for a queue that is not empty
-    /// must end by itself, and so must all if there is no leader.
+    /// Pushes to the empty queues on which clients are blocked, until no client is blocked. A client that is blocked on
+    /// a non-empty queue must therefore be released without help, and so must all clients if there is no leader.
     fn feed_waiters(&mut self) -> Result<(), Failure> {
         let until_us = self.net.now_us + self.case.settle_ms() * 1000;
         loop {
@@ -38,7 +39,7 @@ impl World<'_> {
                 open.iter().map(|it| Some(it.ask.wait()?.0)).collect();
             if let Some((waits, (node, leader))) = waits.zip(self.leader()) {
                 let db = StrongDb::new(QUEUE_DB).expect("a strong database");
-                // A stream keeps what it has delivered.
+                // A stream keeps the entries that it has delivered, so always treat it as empty.
                 let is_empty = |queue: &Queue| {
                     *queue == Queue::Stream
                         || leader.store().strong.get(db, queue.key().as_bytes()).is_none()
@@ -55,7 +56,7 @@ impl World<'_> {
     /// Reads each queue once, if there is a leader.
     fn read_rests(&mut self) -> Result<(), Failure> {
         let until_us = self.net.now_us + self.case.settle_ms() * 1000;
-        // Some may not have got as far as their first request.
+        // Some clients may not have sent even their first request yet.
         self.queues.clients.iter_mut().for_each(|client| client.asks.clear());
         for of in Queue::ALL {
             let (ask, first) = (Ask::Rest { of }, self.queues.requests.len());
@@ -91,7 +92,7 @@ impl World<'_> {
         self.members().find(|(_, node)| node.raft().leads().is_some())
     }
 
-    /// The requests without a reply whose connection a node still has, even if their client has left.
+    /// Returns the unanswered requests whose connection a node still has, even if their client has left.
     fn open_requests(&self) -> Vec<&Request> {
         let is_held = |client: &&QueueClient| match self.net.ends[client.node_end].owner {
             Owner::Node { node, link } => self.hosts[node].holds(LinkId(link), client.node_end),
@@ -102,7 +103,7 @@ impl World<'_> {
         open.map(|(at, _)| &self.queues.requests[*at]).collect()
     }
 
-    /// From when on no FLUSHALL can take effect any more, if there was one.
+    /// Returns the time after which no FLUSHALL can take effect, or `None` if none was sent.
     pub(in crate::event_sim) fn flushed_us(&self) -> Option<u64> {
         let flushes = self.history.iter().filter(|entry| entry.op == Op::FlushAll);
         flushes

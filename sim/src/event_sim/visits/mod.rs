@@ -1,4 +1,5 @@
-//! Producers and consumers of queues. Each visit has a connection of its own, and no timeout: a wait may take long.
+//! Runs the producers and consumers of queues. Each of them (a visit) has its own connection, and no timeout, because a
+//! client may stay blocked for long.
 
 use super::{
     World,
@@ -17,11 +18,11 @@ use node::LinkId;
 mod ending;
 mod revocation;
 
-/// The error of a node that has not heard from all members since an upgrade.
+/// Part of the error from a node that has not heard from all members since an upgrade.
 pub(super) const NOT_UPGRADED: &str = "needs all members to be upgraded";
 
 impl World<'_> {
-    /// Returns the number of the visit.
+    /// Creates a client for a visit, and schedules its start and its departure. Returns its index.
     pub(super) fn plan_visit(&mut self, visit: &Visit) -> usize {
         let (id, asks) = (self.queues.clients.len(), visit.asks.iter().cloned().collect());
         let has_user = visit.leaves.is_some_and(|(_, how)| how.is_revocation());
@@ -54,7 +55,8 @@ impl World<'_> {
         }
     }
 
-    /// Connects to a node, or to the next one that listens. Returns that node, the client's end and the node's.
+    /// Connects to the node `first`, or to the next one that is listening. Returns that node, the client's end and the
+    /// node's end.
     pub(super) fn call_any(&mut self, first: usize, owner: Owner) -> Option<(usize, EndId, EndId)> {
         let count = self.case.config.nodes;
         let listens = |node: &usize| {
@@ -68,7 +70,7 @@ impl World<'_> {
         Some((node, here, there))
     }
 
-    /// The host of all visits and parties.
+    /// Returns the host on which all queue, Pub/Sub and caching clients run.
     pub(super) const fn host_of_visits(&self) -> usize {
         self.case.config.nodes + self.case.config.clients
     }
@@ -105,7 +107,7 @@ impl World<'_> {
         self.record(self.host_of_visits(), EventKind::Request, end as u32, &sent);
     }
 
-    /// Reads replies, and sends the next pipeline when it has all.
+    /// Reads replies, and sends the next pipeline once all have arrived.
     pub(super) fn read_visit(&mut self, id: usize) {
         let client = &mut self.queues.clients[id];
         let Some(end) = client.end else { return };
@@ -138,7 +140,7 @@ impl World<'_> {
         let is_early =
             self.case.config.upgraded && String::from_utf8_lossy(&reply).contains(NOT_UPGRADED);
         self.queues.is_early = is_early;
-        // In a transaction some commands may have been turned away, and others carried out.
+        // In a transaction some commands may have been rejected and others executed.
         let is_clear = commands == 1 && answer == Answer::Refused;
         let is_denied = client.has_user && String::from_utf8_lossy(&reply).contains("-NOPERM ");
         if is_early || is_denied || (!is_clear && self.turns_away(client.node, &reply)) {
@@ -184,7 +186,7 @@ impl World<'_> {
         self.write_visit(id);
     }
 
-    /// After a turn of a node: notes its standing, and what it knows of the waits of its clients.
+    /// Records, after a node's turn, its term, leader and peer links, and which of its clients are blocked or released.
     pub(super) fn follow_visits(&mut self, id: usize) {
         let (host, now_us) = (&self.hosts[id], self.net.now_us);
         let is_needed = !self.case.queues.is_empty() || !self.case.parties.is_empty();
@@ -201,7 +203,8 @@ impl World<'_> {
             standings[id] = standing;
             stirs_us.push(now_us);
         }
-        // A leader that has yet to hear of its successor parks a wait too, but that gives it no place in the line.
+        // A leader that does not know of its successor yet also blocks clients, but that gives them no place in the
+        // waiting order.
         let is_current = standings.iter().all(|other| other.term <= standings[id].term);
         connected.retain(|visit| {
             let client = &clients[*visit];

@@ -1,4 +1,4 @@
-//! Consumers whose user is deleted, or loses its keys, while they wait.
+//! Consumers whose ACL user is deleted, or loses access to its keys, while they are blocked.
 
 use node::LinkId;
 
@@ -14,7 +14,8 @@ use crate::{
 };
 
 impl World<'_> {
-    /// An operator revokes the user of a visit, through the next node. The operator does not care for the reply.
+    /// Has an operator revoke the user of a consumer, through the node after the consumer's. The operator ignores the
+    /// reply.
     pub(super) fn revoke(&mut self, id: usize, how: Leaving) {
         let user = &format!("{USER_PREFIX}{id}");
         let mut operator =
@@ -28,7 +29,7 @@ impl World<'_> {
         self.begin_visit(self.queues.clients.len() - 1);
     }
 
-    /// After a turn: no client of the node waits for a key that the node's users deny it.
+    /// Checks, after a turn, that no client of the node is blocked on a key that the node's ACL rules deny it.
     pub(in crate::event_sim) fn check_revoked(&mut self, id: usize) {
         let host = &self.hosts[id];
         let Some(node) = &host.node else { return };
