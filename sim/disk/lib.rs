@@ -1,11 +1,11 @@
-//! A disk in memory that keeps no more than POSIX promises, for tests, fuzzing and simulations.
+//! An in-memory disk that guarantees no more than POSIX does, for tests, fuzzing and simulations.
 //!
-//! Each file has two images: the cache, which reads return, and the medium. A write changes the
-//! cache and marks its sectors as dirty; a sync copies dirty sectors to the medium. A power failure
-//! loses, keeps or tears each dirty sector, and may lose the file's new size. Of the changes of
-//! names since the last sync any prefix may survive. After a failed sync the sectors are clean,
-//! though the medium never got them: they can be read until the power fails. A write may also be
-//! misdirected: it lands in another place, and its own keeps what it had.
+//! Each file has two copies: the cache, which reads return, and the storage medium. A write changes the cache and marks
+//! its sectors as dirty; a sync copies dirty sectors to the medium. A power failure loses, keeps or tears each dirty
+//! sector, and may lose the file's new size. Any prefix of the directory changes since the last directory sync may
+//! survive. After a failed sync the sectors are clean, although they never reached the medium: they can be read until
+//! the power fails. A write may also be misdirected: it lands in the wrong place, and the intended place keeps its old
+//! contents.
 //!
 //! ```text
 //!   write   cache  [a][b][C][D]   medium  [a][b][ ][ ]   dirty {2, 3}
@@ -24,44 +24,43 @@ mod shortcuts;
 
 pub use shortcuts::{backup, open, verify};
 
-/// A disk writes these many bytes as one, or tears them.
+/// Number of bytes that a disk writes as one unit. A power failure can still tear a sector.
 pub const SECTOR_SIZE: usize = 512;
 
 #[derive(Clone, Debug, Default)]
 pub struct MemoryDisk {
     files: BTreeMap<u64, Inode>,
-    /// As the system shows them.
+    /// The directory as the operating system shows it: inode numbers by file name.
     names: BTreeMap<String, u64>,
-    /// As the medium has them.
+    /// The directory as it is stored on the medium.
     named: BTreeMap<String, u64>,
-    /// Changes of names since they were last synced.
+    /// Directory changes since the last directory sync.
     renames: Vec<Rename>,
     next_file: u64,
     changes: u64,
     trouble: Option<Trouble>,
-    /// Where the next write of a segment or a checkpoint lands instead.
+    /// Where the next write to a segment or a checkpoint lands instead of its intended place.
     misdirection: Option<Misdirection>,
-    /// What misdirected writes have replaced or left out: file, offset and the right bytes.
+    /// The ranges that misdirected writes have overwritten or failed to write: inode, offset and the correct bytes.
     misdirected: Vec<(u64, usize, Vec<u8>)>,
-    /// The last misdirected write replaced one of its own length.
+    /// Whether the last misdirected write replaced an earlier write of the same length (its "twin").
     on_twin: bool,
 }
 
-/// An open file. It can be read after it was removed.
+/// An open file. It stays readable after it is removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryFile(u64);
 
-/// A planned failure.
+/// A failure to inject. The numbers count changes as `MemoryDisk::changes` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Trouble {
-    /// The change with this number is made in part, and everything after it fails.
+    /// The change with this number is applied only in part, and every later change fails.
     Crash(u64),
-    /// From the change with this number on the disk is full: writes are made in part, and no file
-    /// can be created.
+    /// The disk is full from the change with this number on: writes are partial, and no file can be created.
     Full(u64),
-    /// Nothing can be read.
+    /// Every read fails.
     ReadFails,
-    /// The first sync of a file from the change with this number on fails. Later ones succeed.
+    /// The first file sync at or after the change with this number fails. Later syncs succeed.
     SyncFails(u64),
 }
 
@@ -70,13 +69,13 @@ pub enum Trouble {
 pub struct Misdirection {
     pub file: String,
     pub offset: u64,
-    /// If not 0, the write replaces an earlier one of its file that is as long and was synced
-    /// together with a later one. Writes are tried that are the first after a sync, at most so
-    /// many; then one lands at `offset`.
+    /// If not 0, the write replaces a "twin": an earlier write to the same file that has the same length and was synced
+    /// together with a later write. Only the first write after a sync can have a twin. After this many such writes
+    /// without one, the next write lands at `offset`.
     pub twins: u32,
 }
 
-/// A write of a file, and how often the file had been synced before it.
+/// A write to a file, with the number of times that the file had been synced before it.
 #[derive(Clone, Copy, Debug)]
 struct Written {
     offset: usize,
@@ -84,15 +83,15 @@ struct Written {
     syncs: u64,
 }
 
-/// So many of a file's last writes are remembered.
+/// Number of recent writes that are remembered for each file.
 const WRITES_KNOWN: usize = 16;
 
 /// What a power failure does to one sector, or to a file's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// As if it had been synced.
+    /// The change survives, as if it had been synced.
     Kept,
-    /// As if it had not been written.
+    /// The change is lost, as if it had not been written.
     Lost,
     /// The first half is new, the rest is old.
     TornAfter,
@@ -104,33 +103,33 @@ pub enum Fate {
 struct Inode {
     cache: Vec<u8>,
     medium: Vec<u8>,
-    /// In order.
+    /// The numbers of the dirty sectors, sorted.
     dirty: Vec<usize>,
     resized: bool,
     syncs: u64,
     writes: VecDeque<Written>,
 }
 
-/// Names, each with its new file, or none if it is removed.
+/// An atomic directory change: file names, each with its new inode, or `None` if the name is removed.
 type Rename = Vec<(String, Option<u64>)>;
 
 impl MemoryDisk {
-    /// The number of changes so far: everything but reading and opening.
+    /// Returns the number of changes so far. Every operation counts except reading and opening.
     pub const fn changes(&self) -> u64 {
         self.changes
     }
 
-    /// Plans a failure, or none.
+    /// Sets the failure to inject, or clears it.
     pub const fn set_trouble(&mut self, trouble: Option<Trouble>) {
         self.trouble = trouble;
     }
 
-    /// Misdirects the next write of a segment or a checkpoint, if its target exists then.
+    /// Misdirects the next write to a segment or a checkpoint, if the target `to` exists at that time.
     pub fn misdirect(&mut self, to: Option<Misdirection>) {
         self.misdirection = to;
     }
 
-    /// Whether a write is still to be misdirected.
+    /// Whether a misdirection is set and has not happened yet.
     pub const fn is_misdirected(&self) -> bool {
         self.misdirection.is_some()
     }
@@ -140,12 +139,12 @@ impl MemoryDisk {
         !self.misdirected.is_empty()
     }
 
-    /// Whether a misdirected write has replaced one of its length since the last call.
+    /// Whether a misdirected write has replaced a write of the same length since the last call.
     pub const fn take_twin(&mut self) -> bool {
         std::mem::replace(&mut self.on_twin, false)
     }
 
-    /// Misdirected writes are not undone any more.
+    /// Forgets past misdirected writes, so that `mend` does not undo them.
     pub fn forget_misdirected(&mut self) {
         self.misdirected.clear();
     }
@@ -169,8 +168,8 @@ impl MemoryDisk {
         mended
     }
 
-    /// Writes `bytes` to the wrong place. Returns false if there is none: no file grows by this but
-    /// the one that is written.
+    /// Writes `bytes` to the wrong place. Returns false if there is no suitable place. Only the file that is being
+    /// written can grow as a result.
     fn write_misdirected(&mut self, file: MemoryFile, offset: usize, bytes: &[u8]) -> bool {
         let named = |id: u64| self.names.iter().find(|(_, held)| **held == id);
         let is_data = named(file.0).is_some_and(|(name, _)| !name.starts_with("identity"));
@@ -204,8 +203,8 @@ impl MemoryDisk {
         true
     }
 
-    /// The power fails. `fate` is called for each dirty sector and size, and `names_kept` tells how
-    /// many of so many changes of names survive.
+    /// Simulates a power failure. `fate` is called for each dirty sector and each changed file size. `names_kept` gets
+    /// the number of unsynced directory changes and returns how many of them survive.
     pub fn lose_power(
         &mut self,
         fate: &mut dyn FnMut() -> Fate,
@@ -222,7 +221,7 @@ impl MemoryDisk {
         self.files.values_mut().for_each(|inode| inode.lose_power(fate));
     }
 
-    /// A file's bytes as the system shows them.
+    /// Returns a file's contents as a read would see them.
     pub fn bytes(&self, name: &str) -> Option<&[u8]> {
         self.names.get(name).and_then(|file| self.files.get(file)).map(|inode| &inode.cache[..])
     }
@@ -291,8 +290,8 @@ impl Inode {
         self.writes.back().is_none_or(|last| last.syncs < self.syncs)
     }
 
-    /// Where an earlier write of this length is that was synced together with a later one, if
-    /// nothing was written since.
+    /// Returns the offset of an earlier write of this length that was synced together with a later write. Returns
+    /// `None` if anything was written since the last sync.
     fn twin(&self, len: usize) -> Option<usize> {
         let last = self.writes.back().filter(|_| self.is_synced())?;
         let mut synced = self.writes.iter().filter(|write| write.syncs == last.syncs);
@@ -416,7 +415,7 @@ impl Disk for MemoryDisk {
             }
             let part = bytes.get(..part).unwrap_or_default();
             self.inode(*file)?.write(offset as usize, part);
-            // It may replace the padding of a misdirected write, which must not come back.
+            // This write may replace the padding of a misdirected write. `mend` must not bring that padding back.
             self.overwrite_misdirected(*file, offset as usize, part);
         }
         changed?;

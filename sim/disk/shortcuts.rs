@@ -1,11 +1,11 @@
-//! Short ways for tests and simulations to fill, open and read a directory.
+//! Convenience functions that let tests and simulations fill, open and read a data directory.
 
 use log::{
     CheckpointWriter, Disk, DiskError, Entry, Home, Mode, OpenError, Opened, Owner, Progress,
     RunInfo, Saved, Seq, Verified,
 };
 
-/// [`log::open`] for an incarnation that syncs each write.
+/// Calls [`log::open`] for an incarnation that syncs each write.
 pub fn open<D: Disk>(
     disk: &mut D,
     home: &Home,
@@ -17,7 +17,7 @@ pub fn open<D: Disk>(
     log::open(disk, (home, &RunInfo::default()), wall_ms, mode, replay, progress)
 }
 
-/// [`log::verify`] without progress.
+/// Calls [`log::verify`] without progress reports.
 pub fn verify<D: Disk>(
     disk: &mut D,
     visit: &mut dyn FnMut(Entry<'_>),
@@ -25,8 +25,8 @@ pub fn verify<D: Disk>(
     log::verify(disk, visit, &mut |_| {})
 }
 
-/// Writes a restored backup: one checkpoint without an owner, for a node without data. Entries about
-/// one replica are left out. Fails if there is a file already.
+/// Writes a restored backup for a node without data: one checkpoint that has no owner. Entries that are specific to one
+/// replica are left out. Fails if the directory already contains a file.
 pub fn backup<'a, D: Disk>(
     disk: &mut D,
     entries: impl Iterator<Item = Entry<'a>>,

@@ -1,4 +1,4 @@
-//! What can happen next in a world.
+//! The events that can happen next in a world (one state of the search).
 
 use super::{
     host::Input,
@@ -9,39 +9,39 @@ use super::{
 };
 use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep, name_of_message};
 
-/// The most events that may follow from one choice without taking time.
+/// Maximum number of instantaneous events that may follow from one choice.
 const PROMPT_MAX: usize = 1_000;
 
-/// One event. Everything that follows from it by itself belongs to it.
+/// One event, including everything that follows from it automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Choice {
-    /// A client sends the operation of this number.
+    /// A client sends the operation with this index.
     Ask(usize),
-    /// A link breaks, with everything in flight on it.
+    /// A link breaks, and everything in flight on it is lost.
     Break(usize),
-    /// A client asks for the change of the members.
+    /// A client requests the membership change.
     Change,
     /// Two hosts connect.
     Connect(usize, usize),
     Crash(usize, Loss),
-    /// The next piece arrives at a side of a link, or the news that the link is closed.
+    /// One side of a link receives the next chunk of bytes, or learns that the link is closed.
     Deliver(usize, Side),
-    /// A question arrives, and the link breaks before the answer does.
+    /// The accepting side of a link receives a request, and the link breaks before the response arrives.
     DeliverOnly(usize),
     /// A host's disk completes its batch.
     Durable(usize),
-    /// A timer fires that is far ahead.
+    /// A host's next timer fires, although it is far in the future.
     Late(usize),
-    /// The peers of a host take it for dead.
+    /// The peers of a host consider it dead.
     Mute(usize),
-    /// A node starts again.
+    /// A node that is down starts.
     Start(usize),
-    /// The timers fire that are near.
+    /// A host's timers that are due within `NEAR` fire.
     Tick(usize),
 }
 
 impl World {
-    /// Everything that can happen.
+    /// Returns every event that can happen next.
     pub(super) fn choices(&self) -> Vec<Choice> {
         let mut choices = Vec::new();
         let (setup, spent) = (&*self.setup, self.spent);
@@ -110,7 +110,7 @@ impl World {
 
     fn may_tick(&self, at: usize) -> bool {
         let mut tickers = self.setup.tickers.iter().take(self.setup.nodes);
-        // The heartbeats of followers take no change further, and would multiply its states.
+        // Followers' heartbeats do not advance a membership change, and would multiply the number of states.
         let leader = self.node(at).and_then(|node| node.raft().leader());
         let is_idle = self.setup.change.is_some() && leader.is_some_and(|id| id.index() != at);
         !is_idle && tickers.any(|role| self.at(*role) == at)
@@ -136,13 +136,13 @@ impl World {
         }
     }
 
-    /// Applies a choice. Fails if that breaks a rule.
+    /// Applies a choice. Fails if that violates an invariant.
     pub(super) fn apply(&mut self, choice: Choice) -> Result<(), String> {
         self.apply_one(choice)?;
         if self.setup.slow_links.is_empty() {
             return Ok(());
         }
-        // A node that is refused dials again at once, so each pair gets one attempt.
+        // A node whose connection is refused redials at once, so each pair gets only one attempt.
         let mut tried = Vec::new();
         for _ in 0..PROMPT_MAX {
             let is_next = |choice: &Choice| self.is_prompt(*choice) && !tried.contains(choice);
@@ -153,7 +153,7 @@ impl World {
         Err("the cluster does not come to rest".to_owned())
     }
 
-    /// Whether this takes no time in a setup with slow links.
+    /// Whether `choice` happens instantly in a setup with slow links.
     fn is_prompt(&self, choice: Choice) -> bool {
         let Choice::Deliver(wire, _) = choice else { return matches!(choice, Choice::Connect(..)) };
         let host = |side| self.wires.get(wire).end(side).host;
@@ -194,7 +194,7 @@ impl World {
             }
             Choice::Start(at) => self.start(at)?,
             Choice::Tick(at) => {
-                // Without a limit they need not be counted.
+                // Ticks need not be counted if they are unlimited.
                 if self.setup.ticks < u8::MAX {
                     self.spent.ticks += 1;
                 }
@@ -206,8 +206,8 @@ impl World {
         Ok(())
     }
 
-    /// Delivers what is no choice: answers, unless the setup makes them one, and pings and
-    /// repair.
+    /// Delivers the messages whose timing is not searched: pings, repair frames, and responses unless the setup makes
+    /// them a choice.
     fn deliver_at_once(&mut self) -> Result<(), String> {
         let answers = self.setup.answers == Pace::AtOnce;
         let other = |wire: &Wire, side| wire.end(side).pieces.front().is_some_and(|p| is_other(p));
@@ -264,7 +264,7 @@ impl World {
     }
 }
 
-/// Whether a piece has only pings, and repair of databases 1 and 2.
+/// Whether `bytes` contains only pings and the repair frames of databases 1 and 2.
 fn is_other(mut bytes: &[u8]) -> bool {
     while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {
         let other = matches!(
@@ -283,7 +283,7 @@ fn is_other(mut bytes: &[u8]) -> bool {
     bytes.is_empty()
 }
 
-/// The names of the frames of a piece, or of the messages in them.
+/// Returns the names of the frames in `bytes`, or of the messages that they carry.
 fn frames(mut bytes: &[u8]) -> String {
     let mut names = Vec::new();
     while let FrameStep::Complete { frame, consumed } = Frame::next(bytes, FRAME_SIZE_MAX) {

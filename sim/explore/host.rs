@@ -1,8 +1,8 @@
 //! A node with its disk and its clock.
 //!
-//! A host never changes: an input leads to another one. Most worlds differ only in the order in which
-//! different hosts got their inputs, so a host remembers where each input has led. That is exact, for it
-//! depends on no hash.
+//! A host is immutable: an input produces a new host. Most worlds differ only in the order in which different hosts got
+//! their inputs, so a host caches the result of each input. The cache is exact, because it compares inputs and not
+//! hashes.
 
 use std::{
     cell::{OnceCell, RefCell},
@@ -24,9 +24,9 @@ use node::{
     turn::{Storage as _, Transport, finish_turn},
 };
 
-/// The wall clock when a world begins.
+/// The wall-clock time at which a world starts.
 const EPOCH_MS: u64 = 1_700_000_000_000;
-/// The most turns that may follow from one input.
+/// Maximum number of turns that may follow from one input.
 const TURNS_MAX: usize = 1_000;
 
 #[derive(Debug, PartialEq)]
@@ -37,13 +37,13 @@ pub(super) enum Input {
     /// The disk completes its batch.
     Durable,
     Open(LinkId, Origin),
-    /// A new client sends a line. If it `hangs_up`, it does so when it is answered.
+    /// A new client sends an inline command. If `hangs_up` is set, it disconnects when it gets the reply.
     Request {
         link: LinkId,
         words: String,
         hangs_up: bool,
     },
-    /// The node starts in a new incarnation, with what is on its disk.
+    /// The node starts a new incarnation from the contents of its disk.
     Start(Box<Members>),
     /// The clock moves to this time.
     Time(Instant),
@@ -52,12 +52,12 @@ pub(super) enum Input {
 #[derive(Debug)]
 pub(super) struct Host {
     machine: Machine,
-    /// What the turns that have led here did.
+    /// The effects of the turns that led to this state.
     pub(super) turns: Vec<Turn>,
-    /// When the next timer fires, if that is not now.
+    /// When the next timer fires, if that is in the future.
     pub(super) next_timer: Option<Instant>,
     fingerprint: OnceCell<u64>,
-    /// By input, and by whether the disk was slow.
+    /// Cached transitions: the input, whether the disk was slow, and the resulting host.
     successors: RefCell<Vec<(Input, bool, Rc<Self>)>>,
 }
 
@@ -67,11 +67,11 @@ struct Machine {
     disk: MemoryLog,
     mono: Instant,
     incarnation: u64,
-    /// Clients that will hang up, sorted.
+    /// The clients that disconnect when they get their reply, sorted.
     clients: Vec<LinkId>,
 }
 
-/// What a turn of a node did to links.
+/// The network effects of one turn of a node.
 #[derive(Debug, Default)]
 pub(super) struct Turn {
     pub(super) sent: Vec<(LinkId, Rc<[u8]>)>,
@@ -98,7 +98,7 @@ impl Transport for Turn {
 }
 
 impl Host {
-    /// With an empty disk, and no node yet.
+    /// Creates a host with an empty disk and no running node.
     pub(super) fn new() -> Rc<Self> {
         let machine = Machine {
             node: None,
@@ -139,12 +139,14 @@ impl Host {
         self.next_timer.is_some_and(|due| due <= self.mono() + NEAR)
     }
 
-    /// The hash of a node leaves out the timers of Raft.
+    /// Returns a hash of the state. It includes whether a timer is near, because the hash of a node omits the Raft
+    /// timers.
     pub(super) fn fingerprint(&self) -> u64 {
         *self.fingerprint.get_or_init(|| fingerprint(&(&self.machine, self.has_near_timer())))
     }
 
-    /// The host when all has happened that follows from an input.
+    /// Returns the host that results from `input`, once all its consequences have run. If `is_slow` is set, the disk
+    /// does not complete batches by itself.
     pub(super) fn after(
         &self,
         input: Input,
@@ -217,14 +219,14 @@ impl Machine {
             timing: setup.timing(),
             access: Access::default(),
             synced: true,
-            // Different in each incarnation, because request numbers begin with it.
+            // The seed differs in each incarnation, because request numbers start from it.
             seed: self.incarnation << 8 | u64::from(members.me().0),
         };
         let now = self.now();
         self.disk.recover(self.node.insert(Node::new(config, now)), now, self.incarnation, false);
     }
 
-    /// Runs turns until the node is at rest.
+    /// Runs turns until the node is idle.
     fn run(&mut self, is_slow: bool) -> Result<Vec<Turn>, String> {
         let (now, mut turns) = (self.now(), Vec::new());
         let Some(node) = &mut self.node else { return Ok(turns) };
@@ -232,7 +234,7 @@ impl Machine {
             let mut turn = Turn::default();
             finish_turn(node, now, &mut turn, &mut self.disk);
             let worked = !is_slow && self.disk.work(node, now);
-            // A removed node is about to stop. Its timer for dialing, without a pause here, would spin.
+            // A removed node is about to stop. Its dial timer has no delay in the search, so it would fire forever.
             let due = !node.is_removed() && node.poll_timeout().is_some_and(|due| due <= now.mono);
             if !worked && due {
                 node.handle_timeout(now);
@@ -254,7 +256,7 @@ impl Machine {
     }
 }
 
-/// A client chooses its database, and reads the reply.
+/// Sends SELECT for a client, and consumes the reply.
 fn select(node: &mut Node, now: Now, link: LinkId, db: Db) {
     const OK: &[u8] = b"+OK\r\n";
     node.handle_bytes(now, link, format!("SELECT {}\r\n", db.number()).as_bytes());
@@ -268,7 +270,8 @@ pub(super) fn fingerprint(state: &impl Hash) -> u64 {
     hasher.finish()
 }
 
-/// Hashes at the end: a node is thousands of small fields, and a streaming hash is slow at those.
+/// A hasher that collects all bytes and hashes them at the end. A node has thousands of small fields, and a streaming
+/// hash is slow for those.
 struct Gathered(Vec<u8>);
 
 impl Hasher for Gathered {

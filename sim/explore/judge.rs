@@ -10,7 +10,7 @@ use node::Node;
 use raft::{Mark, Position, Raft};
 
 impl World {
-    /// Checks this world. `before` is the one before the last step.
+    /// Checks this world. `before` is the world before the last step.
     pub(super) fn judge(&self, before: &Self) -> Result<(), String> {
         let answered = self.outcomes != before.outcomes;
         if answered && !self.outcomes.is_legal(&self.acts, None) {
@@ -31,7 +31,7 @@ impl World {
         self.rafts().all(|raft| raft.term().0 <= self.setup.terms)
     }
 
-    /// A leader has all that was committed up to its term.
+    /// Checks that each leader has every entry that was committed up to its term.
     fn judge_leaders(&self) -> Result<(), String> {
         for raft in self.rafts() {
             if let (Some(term), Some(leader)) = (raft.leads(), raft.leader())
@@ -46,7 +46,8 @@ impl World {
         Ok(())
     }
 
-    /// What is committed stays: the members whose disks lack it, and whose votes count, are no quorum.
+    /// Checks that committed entries cannot be lost: the voting members whose disks lack the last one must not form a
+    /// quorum.
     fn judge_quorums(&self) -> Result<(), String> {
         let (at, Some(map)) = (self.past.committed(), self.maps.values().last()) else {
             return Ok(());
@@ -65,7 +66,7 @@ impl World {
         Ok(())
     }
 
-    /// What is committed is what a read may return.
+    /// Checks that a read which returned the committed value would be linearizable.
     fn judge_committed_value(&self) -> Result<(), String> {
         let Some(value) = self.past.committed_value() else { return Ok(()) };
         if self.outcomes.is_legal(&self.acts, Some(value)) {
@@ -80,7 +81,8 @@ impl World {
         self.hosts().filter_map(Host::node).map(Node::raft)
     }
 
-    /// Whether all faults have struck, a leader of the newest term serves, and all that can connect again vote.
+    /// Whether all faults have happened, a leader of the newest term is serving, and every node that can reconnect is
+    /// voting.
     pub(super) fn has_recovered(&self) -> bool {
         let (setup, spent) = (&self.setup, self.spent);
         let newest = self.rafts().map(Raft::term).max();
@@ -97,7 +99,8 @@ impl World {
     }
 }
 
-/// Whether a log has a committed entry. What a member has committed itself was compared then.
+/// Whether a log contains the committed entry `at`. Entries that the member has committed itself were already compared
+/// when it committed them.
 fn has(raft: &Raft, at: Position) -> bool {
     at.index <= raft.commit() || position(raft, at.index) == Some(at)
 }

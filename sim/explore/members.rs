@@ -1,5 +1,5 @@
-//! One change of the members: the client that asks for it, the node that joins, and the maps on the
-//! way (`docs/reconfiguration.md`). A host's number is the id of its member.
+//! One membership change: the client that requests it, the node that joins, and the configurations that it goes through
+//! (`docs/reconfiguration.md`). A host's index is its member id.
 
 use std::rc::Rc;
 
@@ -12,7 +12,7 @@ use base::members::{Map, MemberAddress, Members};
 use node::Node;
 
 impl World {
-    /// The request, if a client may send it now.
+    /// Returns the command that requests the change, if a client may send it now.
     pub(super) fn change_to_ask(&self) -> Option<String> {
         let is_open = self.operator.is_none() && self.node(self.at(Role::Leader)).is_some();
         let new = || name(self.setup.founders());
@@ -36,7 +36,8 @@ impl World {
         at < self.setup.founders() || self.members_at_start(at).is_some()
     }
 
-    /// A node starts with the first map that lists it. Later ones are in its log.
+    /// Returns the membership that a node starts with: the first configuration that lists it. Later ones are in its
+    /// log.
     pub(super) fn members_at_start(&self, at: usize) -> Option<Members> {
         if at < self.setup.founders() {
             let founders: Vec<String> = (0..self.setup.founders()).map(name).collect();
@@ -46,7 +47,7 @@ impl World {
         self.maps.values().find_map(|map| Members::joining(map.clone(), &address))
     }
 
-    /// An epoch has one map. Remembers the one that a node has.
+    /// Records a node's configuration. Fails if a different configuration was seen for the same epoch.
     pub(super) fn note_map(&mut self, at: usize) -> Result<(), String> {
         let is_new = |map: &&Map| self.maps.get(&map.epoch) != Some(map);
         let Some(map) = self.node(at).map(Node::map).filter(is_new).cloned() else { return Ok(()) };
@@ -54,7 +55,7 @@ impl World {
         other.map_or(Ok(()), |other| Err(format!("epoch {} has two maps", other.epoch)))
     }
 
-    /// Whether all members of the last map of the change have it, and vote.
+    /// Whether all members of the final configuration have adopted it and are voting.
     pub(super) fn has_changed_members(&self) -> bool {
         self.maps.values().filter(|map| !map.is_first() && !map.is_changing()).any(|map| {
             let is_there = |node: &Node| node.votes() && node.map() == map;

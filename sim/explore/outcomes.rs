@@ -1,4 +1,4 @@
-//! What clients asked and were answered, and whether that is linearizable.
+//! The clients' requests and replies, and the check that they are linearizable.
 
 use super::setup::{Act, KEY};
 use data::{
@@ -10,7 +10,7 @@ use data::{
     command::op::Answer,
 };
 
-/// What became of one operation.
+/// The outcome of one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Fate {
     Unasked,
@@ -18,11 +18,11 @@ pub(super) enum Fate {
     Asked {
         at: u8,
     },
-    /// It may have taken effect, or may still do so.
+    /// The operation may have taken effect, or may still do so.
     Doubt {
         at: u8,
     },
-    /// It had no effect, and never will.
+    /// The operation had no effect, and never will.
     Refused,
     Told {
         at: u8,
@@ -31,11 +31,11 @@ pub(super) enum Fate {
     },
 }
 
-/// All operations, in the order of the setup.
+/// The outcomes of all operations, in the order in which the setup lists them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Outcomes {
     pub(super) fates: Vec<Fate>,
-    /// Requests and answers so far. They serve as a clock.
+    /// Number of requests and replies so far, used as a logical clock.
     events: u8,
 }
 
@@ -49,14 +49,14 @@ impl Outcomes {
         self.fates[index] = Fate::Asked { at: self.events };
     }
 
-    /// The client's link broke before the answer came.
+    /// Records that the client's link broke before the reply arrived.
     pub(super) fn lose(&mut self, index: usize) {
         if let Fate::Asked { at } = self.fates[index] {
             self.fates[index] = Fate::Doubt { at };
         }
     }
 
-    /// A client receives bytes, which must be one whole answer.
+    /// Records that a client received `bytes`, which must be one complete reply.
     pub(super) fn hear(&mut self, index: usize, bytes: &[u8]) -> Result<(), String> {
         let Fate::Asked { at } = self.fates[index] else {
             return Err(format!("a second answer: {}", bytes.escape_ascii()));
@@ -72,7 +72,8 @@ impl Outcomes {
         Ok(())
     }
 
-    /// Whether the answers are linearizable, also if a client were to read the value `read` now.
+    /// Whether the replies are linearizable. If `read` is given, a final GET that returns this value is added to the
+    /// history.
     pub(super) fn is_legal(&self, acts: &[Act], read: Option<Option<&[u8]>>) -> bool {
         let mut history = History::<Cell>::new();
         for (act, fate) in acts.iter().zip(&self.fates) {
@@ -94,7 +95,7 @@ impl Outcomes {
         search::check(&history, &Budget::default()) == Verdict::Linearizable
     }
 
-    /// The operations in words.
+    /// Formats the operations and their outcomes for an error message.
     pub(super) fn tell(&self, acts: &[Act]) -> String {
         let one = |(act, fate): (&Act, &Fate)| {
             let words = act.words().replace(&format!(" {KEY}"), "");
@@ -111,7 +112,7 @@ impl Outcomes {
     }
 }
 
-/// Parses one whole reply in RESP.
+/// Parses one complete RESP reply.
 fn parse(bytes: &[u8]) -> Option<Answer<'static>> {
     let line_end = bytes.windows(2).position(|two| two == b"\r\n")?;
     let (kind, line) = bytes[..line_end].split_first()?;

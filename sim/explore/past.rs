@@ -1,5 +1,5 @@
-//! What nodes have shown on the way to a world: leaders, committed entries, and what the key held. No node may
-//! contradict it later.
+//! The facts observed on the path to a world: leaders, committed entries, and the values of the key. No node may
+//! contradict them later.
 
 use std::{collections::BTreeMap, fmt::Debug, rc::Rc};
 
@@ -12,23 +12,23 @@ use raft::{Index, Position, Raft, Term};
 /// The version and the value of the key.
 type Held = (Version, Option<Vec<u8>>);
 
-/// Worlds share it until one of them learns something new.
+/// The observed facts. Worlds share each table until one of them adds to it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Past {
     leaders: Rc<BTreeMap<Term, NodeId>>,
     /// The terms of the committed entries.
     terms: Rc<BTreeMap<Index, Term>>,
-    /// For each of them a term in which it was known to be committed.
+    /// For each committed entry, a term in which it was known to be committed.
     known_in: Rc<BTreeMap<Index, Term>>,
     /// The hashes of entries, committed or not.
     entries: Rc<BTreeMap<Position, u64>>,
-    /// What the key of database 0 holds after an entry.
+    /// The state of the key in database 0 after each entry.
     tables: Rc<BTreeMap<Position, Held>>,
     values: Rc<BTreeMap<Version, Option<Vec<u8>>>>,
 }
 
 impl Past {
-    /// Takes in a node that is at rest. The error says what it contradicts.
+    /// Records the state of an idle node. The error says which earlier fact it contradicts.
     pub(super) fn note(&mut self, node: &Node, db: Db) -> Result<(), String> {
         let raft = node.raft();
         if let Some(leader) = raft.leader() {
@@ -37,7 +37,7 @@ impl Past {
         self.note_log(raft)?;
         let (version, value) = held(node, db);
         agree(&mut self.values, version, value, "the value of")?;
-        // A leader's tables are its whole log, and a follower's what is committed (L2).
+        // A leader's tables reflect its whole log, and a follower's only the committed part (L2).
         let Some(applied) = node.raft_applied() else { return Ok(()) };
         let at = if raft.leads().is_some() { raft.last() } else { applied };
         agree(&mut self.tables, at, held(node, Db::STRONG), "the key after")
@@ -59,25 +59,26 @@ impl Past {
         Ok(())
     }
 
-    /// The last entry that any node has committed.
+    /// Returns the last entry that any node has committed.
     pub(super) fn committed(&self) -> Position {
         let last = self.terms.last_key_value();
         last.map_or_else(Position::default, |(&index, &term)| Position { term, index })
     }
 
-    /// The last entry that was known to be committed in a term up to this one.
+    /// Returns the last entry that was known to be committed in `term` or earlier.
     pub(super) fn committed_by(&self, term: Term) -> Option<Position> {
         let (&index, _) = self.known_in.iter().rfind(|(_, known_in)| **known_in <= term)?;
         Some(Position { term: *self.terms.get(&index)?, index })
     }
 
-    /// The value of the key of database 0 after all that is committed, if any node was seen with just that.
+    /// Returns the value of the key in database 0 after all committed entries, if some node was observed in exactly
+    /// that state.
     pub(super) fn committed_value(&self) -> Option<Option<&[u8]>> {
         self.tables.get(&self.committed()).map(|(_, value)| value.as_deref())
     }
 }
 
-/// The entry of a log at an index, unless a snapshot hides it or the log ends before.
+/// Returns the position of the entry at `index`, or `None` if a snapshot has replaced it or the log ends before it.
 pub(super) fn position(raft: &Raft, index: Index) -> Option<Position> {
     raft.snapshot(index).map(|snapshot| snapshot.last)
 }
@@ -87,7 +88,7 @@ fn held(node: &Node, db: Db) -> Held {
     record.map_or((Version::NONE, None), |record| (record.version, record.value.map(Vec::from)))
 }
 
-/// Remembers a fact. Fails if another one is known in its place.
+/// Records a fact under the key `of`. Fails if a different fact is already recorded there.
 fn agree<K: Clone + Debug + Ord, V: Clone + Debug + PartialEq>(
     facts: &mut Rc<BTreeMap<K, V>>,
     of: K,

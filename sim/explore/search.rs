@@ -1,5 +1,4 @@
-//! Visits all worlds that can be reached, nearest first, so that the way to a failure is a shortest
-//! one.
+//! Visits all reachable worlds breadth-first, so that the path to a failure is a shortest one.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -19,24 +18,24 @@ use node::Node;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// Different worlds.
+    /// Number of distinct worlds.
     pub states: usize,
     pub steps: usize,
-    /// Steps to the furthest world.
+    /// Number of steps to the furthest world.
     pub depth: usize,
-    /// Worlds in which every operation was sent and answered.
+    /// Number of worlds in which every operation was sent and answered.
     pub told: usize,
-    /// Those of them in which the cluster has got over all faults that the setup allows.
+    /// Number of `told` worlds in which the cluster has recovered from all faults that the setup allows.
     pub recovered: usize,
-    /// Those of them in which a change of the members is complete.
+    /// Number of `told` worlds in which a membership change is complete.
     pub changed: usize,
-    /// Nothing is left to search.
+    /// Whether every reachable world was searched.
     pub complete: bool,
-    /// What is wrong, and a shortest way to it.
+    /// The violation that was found, with a shortest path to it.
     pub violation: Option<Violation>,
 }
 
-/// A world that must not be reached.
+/// A failed check, and the steps that lead to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     pub reason: String,
@@ -53,7 +52,7 @@ impl fmt::Display for Violation {
     }
 }
 
-/// The values are hashes already.
+/// An identity hasher, for values that are already hashes.
 #[derive(Default)]
 struct Plain(u64);
 
@@ -71,7 +70,7 @@ impl Hasher for Plain {
     }
 }
 
-/// Searches until `states_max` worlds are found.
+/// Searches a setup. Stops at the first violation, or once `states_max` worlds are found.
 pub fn explore(setup: &Setup, states_max: usize) -> Found {
     let mut found = Found {
         states: 1,
@@ -92,7 +91,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
     };
     let mut seen: HashSet<u64, BuildHasherDefault<Plain>> = HashSet::default();
     seen.insert(first.fingerprint());
-    // By state: the one before it, and the choice that led from there.
+    // For each state: its predecessor, and the choice that led from there.
     let mut ways: Vec<(usize, Choice)> = vec![(0, Choice::Tick(0))];
     let mut open: VecDeque<(usize, usize, World)> = VecDeque::new();
     open.push_back((0, 0, first));
@@ -134,7 +133,7 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
     found
 }
 
-/// Reports a panic as an error. A node panics when it finds an invariant broken.
+/// Runs `act` and turns a panic into an error. A node panics when it finds an invariant broken.
 fn guarded<T>(act: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
@@ -143,7 +142,8 @@ fn guarded<T>(act: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
     })
 }
 
-/// Begins anew, for the first world would have kept all later hosts in memory.
+/// Describes each step of `way`. Builds the initial world again, because keeping it would have kept all later hosts in
+/// memory.
 fn narrate(setup: &Setup, way: &[Choice]) -> Vec<String> {
     let mut world = begin(setup).expect("it began before");
     let mut steps = Vec::new();
@@ -156,9 +156,9 @@ fn narrate(setup: &Setup, way: &[Choice]) -> Vec<String> {
     steps
 }
 
-/// The first world: the cluster has formed, and the first operations are completed.
+/// Builds the initial world: the cluster has bootstrapped, and the setup's `before` operations are complete.
 fn begin(setup: &Setup) -> Result<World, String> {
-    // Partitions begin with the search.
+    // Partitions take effect only when the search starts.
     let free = Setup { stalled: &[], slow_links: &[], reconnects: true, ..*setup };
     let mut world = World::new(free)?;
     run_to_rest(&mut world)?;
@@ -175,7 +175,7 @@ fn begin(setup: &Setup) -> Result<World, String> {
     Ok(world)
 }
 
-/// Lets time pass until a node leads, and all founders vote and have applied its whole log.
+/// Advances time until there is a leader, and all initial members are voting and have applied its whole log.
 fn elect(world: &mut World) -> Result<(), String> {
     let founders = 0..world.setup.founders();
     for _ in 0..10 {
@@ -197,7 +197,7 @@ fn elect(world: &mut World) -> Result<(), String> {
     Err("the cluster does not form".to_owned())
 }
 
-/// Asks for the change of the members, and lets time pass until the map is joint.
+/// Requests the membership change, and advances time until the configuration is joint.
 fn run_to_joint(world: &mut World) -> Result<(), String> {
     world.ask_change()?;
     run_to_rest(world)?;
@@ -212,7 +212,7 @@ fn run_to_joint(world: &mut World) -> Result<(), String> {
     Err("the map does not become joint".to_owned())
 }
 
-/// Lets everything happen that needs no time and is no fault.
+/// Applies all connects, deliveries and disk completions: the events that need no timer and are not faults.
 fn run_to_rest(world: &mut World) -> Result<(), String> {
     for _ in 0..10_000 {
         let calm = |choice: &Choice| {

@@ -1,4 +1,4 @@
-//! Where a search begins, what may happen, and how often.
+//! The parameters of a search: its initial state, which events may happen, and how often.
 
 use base::{
     limits::{Limits, Timing},
@@ -10,10 +10,10 @@ use data::{
     command::op::{Condition, SetReply},
 };
 
-/// The key of all operations; there is one slot.
+/// The key that all operations use. There is only one slot.
 pub(super) const KEY: &str = "k";
-/// A tick moves a clock so far, and may come at any time if a timer is due by then. Later timers fire only where a
-/// setup allows it.
+/// How far a tick advances a clock. A tick may happen at any time if a timer is due within this time. Timers that are
+/// further away fire only if the setup allows it.
 pub(super) const NEAR: Millis = Millis(1_000);
 
 /// An operation on the one key.
@@ -27,7 +27,7 @@ pub enum Act {
 }
 
 impl Act {
-    /// The request, as a client sends it.
+    /// Returns the request as a client sends it.
     pub(super) fn words(self) -> String {
         match self {
             Self::Delete => format!("DEL {KEY}"),
@@ -38,7 +38,7 @@ impl Act {
         }
     }
 
-    /// The operation for the checker.
+    /// Converts the operation for the linearizability checker.
     pub(super) fn asked(self) -> Asked {
         let set = |value: &'static str, condition, reply| Action::Set {
             value: value.as_bytes(),
@@ -56,28 +56,28 @@ impl Act {
     }
 }
 
-/// A node by its part when the search begins.
+/// Identifies a node by its role at the start of the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Role {
     Leader,
-    /// In the order in which they stand.
+    /// One of the other nodes, numbered in the order in which they would start an election.
     Other(u8),
 }
 
 /// An operation, and the node to which its client sends it.
 pub type Ask = (Role, Act);
 
-/// A change of the members. A node that joins is the last of the setup's.
+/// A membership change. The node that joins, if any, is the last node of the setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
     Add,
     Remove(Role),
-    /// Asked for only while the node is down. It may start again all the same.
+    /// Requested only while the node is down. The node may still restart afterwards.
     RemoveDead(Role),
     Replace(Role),
 }
 
-/// When something happens that takes time.
+/// When an event that normally takes time happens in the search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Pace {
     /// At once, which needs fewer states.
@@ -89,67 +89,67 @@ pub enum Pace {
 /// What a node loses when it crashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Loss {
-    /// What was not durable: a process crash, or a power failure with `--fsync always`.
+    /// Whatever was not durable: a process crash, or a power failure with `--fsync always`.
     Undurable,
-    /// The last so many batches: a power failure with `--fsync everysec`. The next incarnation
-    /// knows that something may be missing, but not what.
+    /// This many of the most recent batches: a power failure with `--fsync everysec`. The next incarnation knows that
+    /// something may be missing, but not what.
     Batches(u8),
-    /// The data directory.
+    /// The whole data directory.
     Everything,
 }
 
-/// Where a search begins, what may happen and how often.
+/// The initial state of a search, which events may happen, and how often.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Setup {
-    /// Its name in tests and on the command line.
+    /// The setup's name in tests and on the command line.
     pub name: &'static str,
     pub nodes: usize,
     /// The database of the key: 0 or 1.
     pub db: Db,
-    /// Completed before the search begins.
+    /// Operations that complete before the search starts.
     pub before: &'static [Ask],
-    /// Sent during the search, each once, at any time.
+    /// Operations that are sent during the search, each once, at any time.
     pub asks: &'static [Ask],
-    /// They are sent in this order.
+    /// Whether `asks` are sent in the listed order.
     pub in_order: bool,
-    /// Asked of the first leader, once, at any time.
+    /// A membership change that is requested from the initial leader, once, at any time.
     pub change: Option<Change>,
-    /// The change has got to its joint map before the search begins.
+    /// Whether the change has reached its joint configuration before the search starts.
     pub joint: bool,
-    /// The highest term. The search begins in term 1.
+    /// The highest term that is searched. The search starts in term 1.
     pub terms: u64,
-    /// Who may crash, and what is lost then.
+    /// The nodes that may crash, each with what it loses.
     pub crashers: &'static [(Role, Loss)],
-    /// How often, all together.
+    /// Maximum total number of crashes.
     pub crashes: u8,
-    /// Links, by dialer and accepter, that may break with everything in flight on them.
+    /// Links, as (dialer, accepter), that may break and lose everything in flight.
     pub brittle: &'static [(Role, Role)],
-    /// How often.
+    /// Maximum number of link breaks.
     pub breaks: u8,
-    /// Whom the peers may take for dead while it still counts itself as connected.
+    /// The nodes that their peers may consider dead while they still believe that they are connected.
     pub muters: &'static [Role],
-    /// How often.
+    /// Maximum number of times that one of `muters` is considered dead.
     pub mutes: u8,
-    /// Links, by dialer and accepter, on which no question arrives: a one-way partition.
+    /// Links, as (dialer, accepter), on which no request arrives: a one-way partition.
     pub stalled: &'static [(Role, Role)],
-    /// If any are named, questions take time only on these links, and nodes connect at once.
+    /// If not empty, requests can be delayed only on these links, and nodes connect instantly.
     pub slow_links: &'static [(Role, Role)],
-    /// Nodes connect again when a link has ended, unless one of their links is stalled.
+    /// Whether two nodes reconnect after a link closes. They never do if one of their links is stalled.
     pub reconnects: bool,
-    /// Whose near timers fire, at any time.
+    /// The nodes whose near timers (see `NEAR`) may fire at any time.
     pub tickers: &'static [Role],
-    /// How often, all together.
+    /// Maximum total number of ticks. `u8::MAX` means no limit.
     pub ticks: u8,
-    /// How often a far timer fires.
+    /// Maximum number of times that a timer beyond `NEAR` fires.
     pub lates: u8,
-    /// Whose disks complete batches at any time. Those of the others do so at once.
+    /// The nodes whose disks may complete batches at any time. The other disks complete them instantly.
     pub slow_disks: &'static [Role],
-    /// When answers on a link arrive.
+    /// When responses on a link arrive.
     pub answers: Pace,
 }
 
 impl Setup {
-    /// Nothing happens but requests and elections.
+    /// A setup with only requests and elections, and no faults.
     pub const PLAIN: Self = Self {
         name: "plain",
         nodes: 3,
@@ -180,13 +180,13 @@ impl Setup {
         self.nodes - matches!(self.change, Some(Change::Add | Change::Replace(_))) as usize
     }
 
-    /// Small, so that a node is cheap to copy.
+    /// Returns small limits, so that a node is cheap to clone.
     pub(super) const fn limits() -> Limits {
         Limits { batch_keys_bits: 64, ..Limits::DEFAULT }
     }
 
-    /// Nothing happens by itself: periodic timers are far, and retries are due at once. But a change of
-    /// the members goes on by heartbeats, so then each tick is one.
+    /// Returns timing under which nothing happens by itself: periodic timers are far away, and retries are due at once.
+    /// The exception is a membership change, which advances on heartbeats, so there each tick is a heartbeat.
     pub(super) const fn timing(&self) -> Timing {
         let heartbeat = if self.change.is_some() { NEAR } else { Millis(20_000_000) };
         Timing {

@@ -1,4 +1,4 @@
-//! The setups that are searched: small ones for every day, larger ones for when there is time.
+//! The setups that are searched: small ones for routine runs, and larger ones for long runs.
 
 use super::setup::{Act, Change, Loss, Pace, Role, Setup};
 use base::record::Db;
@@ -9,15 +9,15 @@ const B: Role = Role::Other(1);
 const C: Role = Role::Other(2);
 const D: Role = Role::Other(3);
 
-/// No timer fires, and clients ask in order.
+/// No timer fires, and clients send their requests in order.
 const CALM: Setup = Setup { in_order: true, tickers: &[], ..Setup::PLAIN };
-/// When the leader is gone, A stands at once, and B at any time.
+/// When the leader is gone, A starts an election at once, and B may start one at any time.
 const ELECTION: Setup = Setup { tickers: &[B], ticks: 1, ..CALM };
-/// The others take the leader for dead, at any time.
+/// The other nodes may consider the leader dead at any time.
 const DEPOSED: Setup = Setup { muters: &[L], mutes: 1, ..ELECTION };
-/// And it hears of no election.
+/// Like `DEPOSED`, and the old leader does not learn of the election.
 const CUT_OFF: Setup = Setup { stalled: &[(A, L), (B, L)], reconnects: false, ..DEPOSED };
-/// Only what the first leader says takes time.
+/// The slow links for setups in which only the initial leader's messages can be delayed.
 const FROM_LEADER: &[(Role, Role)] = &[(L, A), (L, B)];
 const QUORUM: Setup = Setup { db: Db::QUORUM, ..CALM };
 
@@ -25,9 +25,9 @@ const QUORUM: Setup = Setup { db: Db::QUORUM, ..CALM };
 pub const SMALL: &[Setup] = &[
     // A write at a leader that is being replaced, and a read at a follower.
     Setup { name: "takeover", asks: &[(L, Act::Increment), (B, Act::Get)], ..CUT_OFF },
-    // Two may succeed, and the old leader takes part.
+    // Either of two candidates may win, and the old leader takes part in the election.
     Setup { name: "rivals", asks: &[(L, Act::Increment)], reconnects: false, ..DEPOSED },
-    // The old leader comes back with what it had to send.
+    // The old leader reconnects with the messages that it still had to send.
     Setup {
         name: "old leader returns",
         asks: &[(L, Act::Increment), (B, Act::Increment)],
@@ -36,14 +36,14 @@ pub const SMALL: &[Setup] = &[
     },
     // A read at a leader that does not know that it has a successor.
     Setup { name: "stale read", asks: &[(B, Act::Set("a")), (L, Act::Get)], ..CUT_OFF },
-    // What a leader shows of its own write.
+    // Checks what a leader reveals of its own write while its disk is slow.
     Setup {
         name: "own write",
         asks: &[(L, Act::Set("a")), (L, Act::SetAbsent("b")), (L, Act::Get)],
         slow_disks: &[L],
         ..CALM
     },
-    // The same of a deletion.
+    // The same check as "own write", for a deletion.
     Setup {
         name: "own deletion",
         before: &[(L, Act::Set("a"))],
@@ -51,7 +51,7 @@ pub const SMALL: &[Setup] = &[
         slow_disks: &[L],
         ..CALM
     },
-    // Reads at followers while a write spreads.
+    // Reads at followers while a write is being replicated.
     Setup {
         name: "follower reads",
         asks: &[(L, Act::Set("a")), (A, Act::Get), (B, Act::Get)],
@@ -67,7 +67,7 @@ pub const SMALL: &[Setup] = &[
         breaks: 1,
         ..CALM
     },
-    // The leader crashes instead.
+    // A request is on its way to the leader, and the leader crashes.
     Setup {
         name: "forwarded to the dead",
         asks: &[(B, Act::Increment)],
@@ -85,7 +85,7 @@ pub const SMALL: &[Setup] = &[
         slow_links: FROM_LEADER,
         ..CALM
     },
-    // A leader crashes and comes back.
+    // A leader crashes and restarts.
     Setup {
         name: "leader restarts",
         asks: &[(L, Act::Increment), (A, Act::Increment)],
@@ -94,7 +94,7 @@ pub const SMALL: &[Setup] = &[
         slow_links: FROM_LEADER,
         ..ELECTION
     },
-    // A voter crashes and comes back while the leader is being replaced.
+    // A voter crashes and restarts while the leader is being replaced.
     Setup {
         name: "voter restarts",
         asks: &[(L, Act::Increment)],
@@ -113,7 +113,7 @@ pub const SMALL: &[Setup] = &[
         reconnects: false,
         ..CALM
     },
-    // A follower loses all that it had, or its last batch, and recovers.
+    // A follower loses all its data, or its last batch, and recovers.
     Setup {
         name: "follower loses data",
         asks: &[(L, Act::Increment)],
@@ -122,7 +122,7 @@ pub const SMALL: &[Setup] = &[
         slow_links: FROM_LEADER,
         ..CALM
     },
-    // The leader does.
+    // The leader loses all its data, or its last batch.
     Setup {
         name: "leader loses data",
         asks: &[(L, Act::Increment), (B, Act::Get)],
@@ -131,7 +131,7 @@ pub const SMALL: &[Setup] = &[
         slow_links: FROM_LEADER,
         ..ELECTION
     },
-    // One of two members does (L11).
+    // One member of a two-node cluster loses all its data (L11).
     Setup {
         name: "pair loses data",
         nodes: 2,
@@ -142,7 +142,7 @@ pub const SMALL: &[Setup] = &[
         tickers: &[L, A],
         ..ELECTION
     },
-    // Of five, one acknowledges a write, and loses it by a power failure before it is committed.
+    // One of five members acknowledges a write, and loses it in a power failure before it is committed.
     Setup {
         name: "acknowledged and forgotten",
         nodes: 5,
@@ -153,7 +153,7 @@ pub const SMALL: &[Setup] = &[
         stalled: &[(L, D)],
         ..CALM
     },
-    // Database 1: two reads while a write spreads.
+    // Database 1: two reads while a write is being replicated.
     Setup {
         name: "quorum reads",
         asks: &[(L, Act::Set("a")), (L, Act::Get), (B, Act::Get)],
@@ -177,12 +177,12 @@ pub const SMALL: &[Setup] = &[
     },
 ];
 
-/// A change takes four heartbeats of the leader.
+/// The base of the membership setups. A change takes four heartbeats of the leader.
 const CHANGE: Setup = Setup { asks: &[(L, Act::Increment)], tickers: &[L], ticks: 4, ..CALM };
-/// C takes the place of B, so the old majority L, B and the new one A, C have nobody in common.
+/// C replaces B, so the old majority (L, B) and the new majority (A, C) have no member in common.
 const REPLACE: Setup = Setup { nodes: 4, change: Some(Change::Replace(B)), joint: true, ..CHANGE };
 
-/// One change of the members.
+/// Setups with one membership change each.
 pub const CHANGES: &[Setup] = &[
     // A key is deleted while a learner copies it.
     Setup {
@@ -194,7 +194,7 @@ pub const CHANGES: &[Setup] = &[
         slow_links: &[(C, L)],
         ..CHANGE
     },
-    // The leader hands over and leaves, while a request is on its way to it.
+    // The leader transfers leadership and leaves, while a request is on its way to it.
     Setup {
         name: "remove the leader",
         change: Some(Change::Remove(L)),
@@ -203,7 +203,7 @@ pub const CHANGES: &[Setup] = &[
         tickers: &[A],
         ..CHANGE
     },
-    // A member that was called dead comes back, before or after the last step.
+    // A member that was declared dead restarts, before or after the last step of the change.
     Setup {
         name: "remove the dead",
         change: Some(Change::RemoveDead(B)),
@@ -214,7 +214,7 @@ pub const CHANGES: &[Setup] = &[
     },
     // A write reaches the old majority first.
     Setup { name: "replace", slow_links: &[(L, A), (L, C)], ticks: 2, ..REPLACE },
-    // A read at the learner lasts until it is a voter.
+    // A read at the learner is still pending when the learner becomes a voter.
     Setup {
         name: "replace and read",
         asks: &[(L, Act::Increment), (C, Act::Get)],
@@ -222,7 +222,7 @@ pub const CHANGES: &[Setup] = &[
         ticks: 2,
         ..REPLACE
     },
-    // A member of the new majority loses its data, and the map with it.
+    // A member of the new majority loses its data, including the configuration.
     Setup {
         name: "replace and lose data",
         crashers: &[(A, Loss::Everything), (C, Loss::Everything)],
@@ -241,7 +241,7 @@ pub const CHANGES: &[Setup] = &[
         tickers: &[L, A],
         ..REPLACE
     },
-    // The leader crashes while it proposes the last map.
+    // The leader crashes while it proposes the final configuration.
     Setup {
         name: "remove and restart",
         change: Some(Change::Remove(B)),
@@ -257,7 +257,7 @@ pub const CHANGES: &[Setup] = &[
     },
 ];
 
-/// Larger limits, which take much time and memory.
+/// Setups with larger limits, which take a lot of time and memory.
 pub const LARGE: &[Setup] = &[
     Setup {
         name: "three clients",

@@ -1,8 +1,8 @@
-//! The links between nodes: a queue of pieces in each direction, and which sides are open.
+//! The links between nodes: a queue in each direction, and which sides are open.
 //!
-//! A piece is what one turn of a node wrote to the link. A link never reorders, duplicates or drops
-//! a single piece. But it can end with everything in flight on it, and one side notices that before
-//! the other.
+//! Each queue item ("piece") is the bytes that one turn of a node wrote to the link. A link never reorders, duplicates
+//! or drops an individual piece. But it can break and lose everything in flight, and one side notices that before the
+//! other.
 
 use std::{collections::VecDeque, rc::Rc};
 
@@ -10,9 +10,9 @@ use node::LinkId;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Side {
-    /// The one that dialed. It sends its stream and questions.
+    /// The side that dialed. It sends its replication stream and its requests.
     Dialer,
-    /// The one that only answers.
+    /// The side that accepted the connection. It only sends responses.
     Accepter,
 }
 
@@ -30,9 +30,9 @@ impl Side {
 pub(super) struct End {
     pub(super) host: usize,
     pub(super) link: LinkId,
-    /// It has not closed the link, nor been told that the other side has.
+    /// Whether this side has neither closed the link nor learned that the other side has.
     pub(super) open: bool,
-    /// In flight to this side.
+    /// The pieces that are in flight to this side.
     pub(super) pieces: VecDeque<Rc<[u8]>>,
 }
 
@@ -50,7 +50,7 @@ impl Wire {
         &mut self.ends[side as usize]
     }
 
-    /// Whether something can arrive at a side: a piece, or the news that the link is closed.
+    /// Whether `side` has something to receive: a piece, or the notice that the link is closed.
     pub(super) fn can_arrive(&self, side: Side) -> bool {
         let end = self.end(side);
         end.open && (!end.pieces.is_empty() || !self.end(side.other()).open)
@@ -85,7 +85,7 @@ impl Wires {
         at
     }
 
-    /// The open end that a host knows by this id.
+    /// Finds the open end that `host` knows as `link`. Returns the index of the link and the side.
     pub(super) fn find(&self, host: usize, link: LinkId) -> Option<(usize, Side)> {
         let is_it = |wire: &Wire, side| {
             let end = wire.end(side);
@@ -97,7 +97,7 @@ impl Wires {
         })
     }
 
-    /// Sends a piece to the other side, unless that has closed.
+    /// Sends a piece to the other side, unless that side is closed.
     pub(super) fn send(&mut self, (index, from): (usize, Side), piece: &Rc<[u8]>) {
         let end = Rc::make_mut(&mut self.all[index]).end_mut(from.other());
         if end.open {
@@ -109,7 +109,7 @@ impl Wires {
         Rc::make_mut(&mut self.all[index]).end_mut(side).pieces.pop_front()
     }
 
-    /// Closes an end. What is in flight to it is lost, and what it has sent may still arrive.
+    /// Closes an end. Data in flight to it is lost, but data that it has sent may still arrive.
     pub(super) fn close(&mut self, index: usize, side: Side) {
         let end = Rc::make_mut(&mut self.all[index]).end_mut(side);
         end.open = false;

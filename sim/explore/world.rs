@@ -1,9 +1,8 @@
-//! The world of a search: real nodes, their disks, the links between them, and clients. It can be
-//! copied and compared.
+//! One state of a search: real nodes, their disks, the links between them, and clients. A world can be cloned and
+//! compared.
 //!
-//! Worlds share the nodes that are the same in them, so a step copies only the nodes that it
-//! concerns. Each node has a clock of its own, which moves only when the search fires a timer, so
-//! few different times occur.
+//! Worlds share identical nodes, so a step clones only the nodes that it affects. Each node has its own clock, which
+//! advances only when the search fires a timer, so few distinct times occur.
 
 use std::{collections::BTreeMap, rc::Rc};
 
@@ -17,7 +16,7 @@ use super::{
 use base::{members::Map, record::NodeId};
 use node::{Addresses, LinkId, Node, Origin};
 
-/// How often each event has happened that a setup limits.
+/// Counts of the events that a setup limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Spent {
     pub(super) crashes: u8,
@@ -30,27 +29,28 @@ pub(super) struct Spent {
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) setup: Rc<Setup>,
-    /// What clients send, also before the search.
+    /// The clients' operations, including those that run before the search.
     pub(super) acts: Rc<[Act]>,
     hosts: Vec<Rc<Host>>,
-    /// By host: a bit for each one that its node wants to be connected to.
+    /// For each host, a bit mask of the hosts that its node wants to connect to.
     wishes: [u8; u8::BITS as usize],
     pub(super) wires: Wires,
-    /// By operation: the link on which its client waits.
+    /// For each operation, the host and link on which its client waits for the reply.
     clients: Vec<Option<(usize, LinkId)>>,
-    /// The link of the client that has asked for the change of the members.
+    /// The host and link of the client that requested the membership change.
     pub(super) operator: Option<(usize, LinkId)>,
     pub(super) outcomes: Outcomes,
     pub(super) spent: Spent,
-    /// The hosts by their roles.
+    /// The host index for each role, the leader first.
     roles: Rc<[usize]>,
-    /// It is not compared, and neither are the maps that were seen on the way here, by epoch.
+    /// The facts observed on the path to this world. The fingerprint excludes them, and also `maps`, which holds the
+    /// configurations seen on the path, by epoch.
     pub(super) past: Past,
     pub(super) maps: Rc<BTreeMap<u32, Map>>,
 }
 
 impl World {
-    /// A world whose nodes have just started, with nothing on their disks.
+    /// Creates a world whose nodes have just started with empty disks.
     pub(super) fn new(setup: Setup) -> Result<Self, String> {
         let acts: Rc<[Act]> = setup.before.iter().chain(setup.asks).map(|(_, act)| *act).collect();
         let mut world = Self {
@@ -96,13 +96,13 @@ impl World {
         }
     }
 
-    /// Makes this host the leader. The others follow in order.
+    /// Assigns `Role::Leader` to this host, and the other roles to the remaining hosts in order.
     pub(super) fn set_leader(&mut self, leader: usize) {
         let others = (0..self.hosts.len()).filter(|at| *at != leader);
         self.roles = [leader].into_iter().chain(others).collect();
     }
 
-    /// A hash of everything that can matter from here on.
+    /// Returns a hash of all state that can affect what happens next.
     pub(super) fn fingerprint(&self) -> u64 {
         let hosts: Vec<u64> = self.hosts().map(Host::fingerprint).collect();
         fingerprint(&(
@@ -116,7 +116,7 @@ impl World {
         ))
     }
 
-    /// A new client sends an operation to a host.
+    /// Sends operation `index` to host `at` from a new client.
     pub(super) fn ask(&mut self, at: usize, index: usize) -> Result<(), String> {
         self.outcomes.ask(index);
         let link = self.free_link(at);
@@ -124,7 +124,7 @@ impl World {
         self.input(at, Input::Request { link, words: self.acts[index].words(), hangs_up: true })
     }
 
-    /// The next piece arrives at one side of a link, or the news that the link is closed.
+    /// Delivers the next piece to one side of a link, or the notice that the link is closed.
     pub(super) fn deliver(&mut self, wire: usize, side: Side) -> Result<(), String> {
         let end = self.wires.get(wire).end(side);
         let (host, link) = (end.host, end.link);
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// One side of a link is told that it is closed.
+    /// Closes one side of a link, and notifies its node.
     pub(super) fn close_end(&mut self, wire: usize, side: Side) -> Result<(), String> {
         let end = self.wires.get(wire).end(side);
         let (host, link, open) = (end.host, end.link, end.open);
@@ -142,13 +142,13 @@ impl World {
         if open { self.input(host, Input::Close(link)) } else { Ok(()) }
     }
 
-    /// A link breaks, with everything in flight on it.
+    /// Breaks a link. Everything in flight on it is lost.
     pub(super) fn break_wire(&mut self, wire: usize) -> Result<(), String> {
         self.close_end(wire, Side::Accepter)?;
         self.close_end(wire, Side::Dialer)
     }
 
-    /// The peers of a host take it for dead, which it does not know yet.
+    /// Makes the peers of a host consider it dead, without the host knowing yet.
     pub(super) fn mute(&mut self, at: usize) -> Result<(), String> {
         for wire in 0..self.wires.len() {
             if self.wires.get(wire).end(Side::Dialer).host == at {
@@ -158,14 +158,15 @@ impl World {
         Ok(())
     }
 
-    /// Moves the clock of a host by a tick, or to its next timer if that is later. So the jitter of near timers makes
-    /// no states.
+    /// Advances the clock of a host by one tick, or to its next timer if that is later. This way the jitter of near
+    /// timers creates no extra states.
     pub(super) fn fire(&mut self, at: usize) -> Result<(), String> {
         let (host, tick) = (self.host(at), self.host(at).mono() + NEAR);
         self.input(at, Input::Time(host.next_timer.map_or(tick, |due| due.max(tick))))
     }
 
-    /// Connects two hosts that want to be, up to the answer to the dialer's hello.
+    /// Opens the links that two hosts want to each other, and runs each handshake up to the response to the dialer's
+    /// Hello.
     pub(super) fn connect(&mut self, a: usize, b: usize) -> Result<(), String> {
         for (from, to) in [(a, b), (b, a)] {
             if !self.wishes(from, to) {
@@ -176,7 +177,7 @@ impl World {
             let wire = self.wires.open((from, here), (to, there));
             self.input(to, Input::Open(there, Origin::Accepted(Addresses::UNKNOWN)))?;
             self.input(from, Input::Open(here, Origin::Dialed(NodeId(to as u16))))?;
-            // Hello, and then Welcome.
+            // Deliver the Hello frame, and then the Welcome frame.
             let place = |world: &Self| world.wires.find(from, here);
             let is_gone = |at| {
                 self.node(from).is_some_and(|node| node.map().get(NodeId(at as u16)).is_none())
@@ -196,7 +197,7 @@ impl World {
         Ok(())
     }
 
-    /// A node crashes, and all others know at once.
+    /// Crashes a node. All other nodes notice at once.
     pub(super) fn crash(&mut self, at: usize, loss: Loss) -> Result<(), String> {
         self.input(at, Input::Crash(loss))?;
         self.wishes[at] = 0;
@@ -218,7 +219,7 @@ impl World {
         Ok(())
     }
 
-    /// A node starts in a new incarnation, with what is on its disk.
+    /// Starts a new incarnation of a node from the contents of its disk.
     pub(super) fn start(&mut self, at: usize) -> Result<(), String> {
         let members = self.members_at_start(at).ok_or_else(|| format!("no map lists n{at}"))?;
         self.input(at, Input::Start(members.into()))
@@ -231,7 +232,7 @@ impl World {
         free.next().unwrap_or(LinkId(u32::MAX))
     }
 
-    /// A node gets an input, and all that follows from it happens.
+    /// Gives a node an input, and carries out all its consequences.
     pub(super) fn input(&mut self, at: usize, input: Input) -> Result<(), String> {
         let is_slow = self.setup.slow_disks.iter().any(|role| self.at(*role) == at);
         let host = self
@@ -246,7 +247,7 @@ impl World {
         self.note_map(at)
     }
 
-    /// Passes on what a turn did.
+    /// Applies the network effects of a turn to the links and clients.
     fn carry_out(&mut self, at: usize, turn: &Turn) -> Result<(), String> {
         for (link, piece) in &turn.sent {
             if let Some(index) = self.clients.iter().position(|c| *c == Some((at, *link))) {

@@ -1,7 +1,8 @@
-//! What tests, fuzz targets and the simulator run the product in. None of it is part of the program.
+//! The environment in which tests, fuzz targets and the simulator run the server's code. None of it is part of the
+//! binary.
 //!
-//! [`cluster`] has real nodes on a network and on [logs](MemoryLog) in memory. [`fuzzing`] has the bodies of
-//! the fuzz targets.
+//! [`cluster`] runs real nodes on an in-memory network with in-memory [logs](MemoryLog). [`fuzzing`] contains the
+//! bodies of the fuzz targets.
 
 pub mod cluster;
 pub mod fuzzing;

@@ -1,5 +1,4 @@
-//! A log in memory. It completes batches when it is told to, and replays them to the node's next
-//! incarnation.
+//! An in-memory log. It completes batches on request, and replays them to the node's next incarnation.
 
 use std::convert::Infallible;
 
@@ -16,30 +15,31 @@ use node::{
 #[derive(Clone, Debug, Default, Hash)]
 pub struct MemoryLog {
     durable: Vec<u8>,
-    /// Where in it each batch begins.
+    /// The offset in `durable` at which each batch starts.
     batches: Vec<usize>,
-    /// The first incarnation that it was replayed to; 0 before that.
+    /// The first incarnation that this log was replayed to, or 0 before that.
     directory_id: u64,
     at_work: Option<(Batch, Vec<u8>, bool)>,
-    /// How much of `durable` survives a power failure.
+    /// Number of bytes of `durable` that survive a power failure.
     synced: usize,
-    /// How much was durable when the mark was set.
+    /// The length of `durable` when `mark` was last called.
     marked: usize,
     loss: Loss,
-    /// It began with a backup.
+    /// Whether the log was restored from a backup.
     restored: bool,
-    /// Where the newest segment begins.
+    /// The offset in `durable` at which the newest segment starts.
     segment: usize,
-    /// The checkpoint that is being written, and whether it is whole.
+    /// The checkpoint that is being written. `saving` is set once all of it has arrived.
     image: Checkpoint,
     saving: bool,
-    /// Old ones stay, as does the log before them, for a disk that goes back to its mark.
+    /// All completed checkpoints. Old ones are kept, as is the log before them, so that the disk can be rolled back to
+    /// `marked`.
     checkpoints: Vec<Checkpoint>,
-    /// Nothing becomes durable.
+    /// While this is set, nothing becomes durable.
     pub stalled: bool,
 }
 
-/// Entries that stand for so many bytes of the log.
+/// The entries that replace the first `replaces` bytes of the log.
 #[derive(Clone, Debug, Default, Hash)]
 struct Checkpoint {
     entries: Vec<u8>,
@@ -75,24 +75,24 @@ impl MemoryLog {
         Some(batch)
     }
 
-    /// The process ends. What is not durable is lost.
+    /// Simulates the end of the process. Whatever is not durable is lost.
     pub fn crash(&mut self) {
         (self.at_work, self.saving) = (None, false);
     }
 
-    /// Everything that is durable survives a power failure from now on.
+    /// Makes everything that is durable survive a power failure.
     pub fn sync(&mut self) {
         self.synced = self.durable.len();
     }
 
-    /// The power fails, and takes what was not synced, as with `--fsync everysec`.
+    /// Simulates a power failure that loses whatever was not synced, as with `--fsync everysec`.
     pub fn lose_power(&mut self) {
         self.crash();
         self.cut(self.synced);
         self.loss = self.loss.max(Loss::Tail);
     }
 
-    /// The power fails, and takes the last so many batches.
+    /// Simulates a power failure that loses the last `count` batches.
     pub fn lose_batches(&mut self, count: usize) {
         let kept = self.batches.len().saturating_sub(count);
         self.synced = self.batches.get(kept).copied().unwrap_or(self.durable.len());
@@ -106,7 +106,7 @@ impl MemoryLog {
         (self.synced, self.segment) = (self.synced.min(size), self.segment.min(size));
     }
 
-    /// Those of the newest checkpoint, and of the log after it.
+    /// Returns the entries of the newest checkpoint, and of the log after it.
     fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
         let (image, replaced) =
             self.checkpoints.last().map_or((&[][..], 0), |last| (&last.entries, last.replaces));
@@ -115,28 +115,28 @@ impl MemoryLog {
         })
     }
 
-    /// The disk was damaged, and anything may be missing.
+    /// Records that the disk was damaged, so that anything may be missing.
     pub fn damage(&mut self) {
         self.loss = Loss::More;
     }
 
-    /// Sets a mark at the end of what is durable.
+    /// Remembers the current end of the durable data, for `lose` and `set_back`.
     pub const fn mark(&mut self) {
         self.marked = self.durable.len();
     }
 
-    /// Loses everything after the mark. The next incarnation is told.
+    /// Discards everything after the position saved by `mark`. The next incarnation is told of the loss.
     pub fn lose(&mut self) {
         self.cut(self.marked);
         self.loss = Loss::More;
     }
 
-    /// The same, as with a copy of the disk from that time: nothing tells the next incarnation.
+    /// Like `lose`, but the next incarnation is not told, as if an older copy of the disk had been put back.
     pub fn set_back(&mut self) {
         self.cut(self.marked);
     }
 
-    /// What a backup has of everything that is durable, for a cluster of several nodes.
+    /// Returns a backup of everything that is durable, for a cluster of several nodes.
     pub fn backup(&self, slots: u32) -> Vec<u8> {
         let mut backup = Vec::new();
         let (mut replay, mut tables) = (Replay::new(false), Tables::new(slots, 0));
@@ -176,8 +176,8 @@ impl MemoryLog {
         *self = Self::default();
     }
 
-    /// Replays everything to a node, and begins an incarnation. `disaster` says that an operator
-    /// wants a disaster recovery start.
+    /// Replays everything to a node, and starts an incarnation. `disaster` is whether an operator has requested a
+    /// disaster recovery start.
     pub fn recover(&mut self, node: &mut Node, now: Now, incarnation: u64, disaster: bool) {
         self.entries().for_each(|entry| node.recover(entry));
         if self.directory_id == 0 {

@@ -10,16 +10,16 @@ pub struct AccessOptions {
     pub password: Option<Password>,
     /// See [`Node::reset_default_user`].
     pub resets_default_user: bool,
-    /// With these, a node must prove to be a member ([`Access::members_prove`]).
+    /// The TLS options. With TLS, a node must prove that it is a member ([`Access::members_prove`]).
     pub tls: Option<TlsOptions>,
-    /// The listeners must have its port.
+    /// The options of the Sentinel port. The listeners must include that port.
     pub sentinel: Option<SentinelOptions>,
-    /// The same.
+    /// The options of the cluster port. The listeners must include that port.
     pub cluster: Option<ClusterOptions>,
 }
 
 impl AccessOptions {
-    /// Gives the node its credentials and its further ports, before the log is replayed.
+    /// Gives the node its credentials and its additional ports, before the log is replayed.
     pub(super) fn prepare(&self, node: &mut Node, seed: [u8; 32]) {
         node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
         if self.resets_default_user {
@@ -37,7 +37,7 @@ impl AccessOptions {
         self.cluster.as_ref().map(|options| options.port)
     }
 
-    /// What the node must know of it.
+    /// Returns the access settings that the node needs, including those that TLS implies.
     pub(super) fn of_node(&self) -> Access {
         let members_prove = self.access.members_prove || self.tls.is_some();
         let asks_certificates = self.tls.as_ref().is_some_and(TlsOptions::asks_clients);

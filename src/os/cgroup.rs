@@ -1,13 +1,13 @@
 //! The memory limit of this process's control group, as a container or a systemd unit sets it.
 //!
-//! A machine has version 1 of control groups, or version 2, or both. The limits of the groups above count too.
+//! A machine has cgroup version 1, version 2, or both. The limits of ancestor groups count too.
 
 use std::{
     fs,
     path::{Component, Path, PathBuf},
 };
 
-/// The lowest limit in bytes. Version 1 shows a huge number where there is none.
+/// Returns the lowest limit in bytes. Version 1 reports a huge number if there is no limit.
 pub(super) fn memory_limit() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     memory_limit_in(Path::new("/sys/fs/cgroup"), &groups)
@@ -29,7 +29,7 @@ fn memory_limit_in(mounts: &Path, groups: &str) -> Option<u64> {
     }
     for folder in folders(&mounts.join("memory"), group_of("memory")) {
         limits.extend(read(&folder, "memory.limit_in_bytes"));
-        // It includes the groups above, which a container does not see.
+        // The hierarchical limit includes ancestor groups, which a container cannot see.
         let stat = read(&folder, "memory.stat").unwrap_or_default();
         let inherited =
             stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "));
@@ -39,8 +39,8 @@ fn memory_limit_in(mounts: &Path, groups: &str) -> Option<u64> {
     limits.iter().filter_map(|text| text.trim().parse().ok()).min()
 }
 
-/// The folder of a group, and those above it up to the mount. A container often has its own group mounted there, so
-/// the beginning of the group's path may be missing.
+/// Returns the directory of a group and its ancestors up to the mount point. A container often has its own group
+/// mounted there, so the start of the group's path may be missing.
 fn folders(mount: &Path, group: &str) -> Vec<PathBuf> {
     let parts = Path::new(group).components().filter(|part| matches!(part, Component::Normal(_)));
     let parts: Vec<Component<'_>> = parts.collect();

@@ -1,5 +1,5 @@
-//! The system's clocks and randomness, as the integers that a node takes as arguments. Nothing else in
-//! the library reads them.
+//! The system's clocks and randomness, converted to the integers that a node takes as arguments. Nothing else in the
+//! library reads them.
 
 use std::io;
 use std::time::{Instant as StdInstant, SystemTime, UNIX_EPOCH};
@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 use base::time::{Instant, Now};
 
-/// Both clocks of one reactor. The monotonic one counts from the reactor's start.
+/// The monotonic and wall clocks of one reactor. The monotonic clock counts from the reactor's start.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Clock {
     origin: StdInstant,
@@ -20,7 +20,7 @@ impl Clock {
         Self { origin: StdInstant::now() }
     }
 
-    /// Both clocks, read once a turn.
+    /// Reads both clocks. Called once per turn.
     pub(super) fn now(&self) -> Now {
         Now { mono: self.mono(), wall_ms: wall_ms() }
     }
@@ -31,7 +31,7 @@ impl Clock {
     }
 }
 
-/// The monotonic clock that limits long requests, in microseconds.
+/// Reads the monotonic clock that enforces the time limit of long requests, in microseconds.
 pub(super) fn micros() -> u64 {
     let time = clock_gettime(ClockId::Monotonic);
     time.tv_sec as u64 * 1_000_000 + time.tv_nsec as u64 / 1000
@@ -42,14 +42,14 @@ pub(super) fn seed() -> io::Result<u64> {
     SysRng.try_next_u64().map_err(io::Error::other)
 }
 
-/// A seed from which passwords may be made.
+/// Returns a seed that is strong enough for generating passwords.
 pub(super) fn password_seed() -> io::Result<[u8; 32]> {
     let mut seed = [0; 32];
     SysRng.try_fill_bytes(&mut seed).map_err(io::Error::other)?;
     Ok(seed)
 }
 
-/// A wall clock before 1970 is broken and reads as 1970.
+/// Returns the Unix time in milliseconds. A clock before 1970 is broken, and reads as 0.
 fn wall_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64)
 }

@@ -1,16 +1,16 @@
-//! The clocks of each node. They show the time of the cluster unless they are set.
+//! The monotonic and wall clocks of each node. They follow the cluster's simulated time unless a test skews them.
 
 use base::time::{Instant, Now};
 
-/// The wall clock when a cluster begins.
+/// The wall-clock time at which a cluster starts.
 const EPOCH_MS: u64 = 1_700_000_000_000;
 const MILLION: u64 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Clocks {
-    /// What the monotonic clock shows when the cluster begins.
+    /// The reading of the monotonic clock when the cluster starts.
     pub(super) origin_us: u64,
-    /// Both run faster than the time of the cluster by so many millionths.
+    /// How much faster than the cluster's time both clocks run, in parts per million.
     pub(super) gain_ppm: u64,
     pub(super) wall_offset_ms: i64,
 }
@@ -24,7 +24,7 @@ impl Clocks {
         }
     }
 
-    /// The first time at which the monotonic clock has reached this reading.
+    /// Returns the earliest cluster time at which the monotonic clock has reached `mono`.
     pub(super) fn time_of(&self, mono: Instant) -> Instant {
         let passed = mono.as_micros().saturating_sub(self.origin_us);
         let gained = passed.saturating_mul(self.gain_ppm) / (MILLION + self.gain_ppm);

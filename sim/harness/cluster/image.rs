@@ -1,8 +1,8 @@
-//! What replicas must agree on.
+//! A dump of the state that all replicas must agree on.
 
 use node::Node;
 
-/// Everything that replicas must agree on, in order.
+/// Returns the encoded records and versions that all replicas must agree on, sorted.
 pub(super) fn image(node: &Node) -> Vec<Vec<u8>> {
     let store = node.store();
     store.check();

@@ -1,4 +1,4 @@
-//! Sets the clocks of a node, and lets it make way for one that joins at another port.
+//! Skews the clocks of a node, and replaces a node with one that joins on another port.
 
 use super::{Cluster, places::Place};
 use base::{
@@ -12,7 +12,7 @@ impl Cluster {
         self.hosts[node].clocks.wall_offset_ms = offset_ms;
     }
 
-    /// Gives the monotonic clock of a node that is down another origin, and lets both its clocks gain.
+    /// Sets the origin of the monotonic clock of a node that is down, and makes both its clocks run fast by `gain_ppm`.
     pub fn set_drift(&mut self, node: usize, origin_us: u64, gain_ppm: u64) {
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
@@ -24,9 +24,9 @@ impl Cluster {
     }
 }
 
-/// Places.
+/// Addresses, and the replacement of nodes.
 impl Cluster {
-    /// A node that is down is gone for good. Returns the address of the one that is to take its place.
+    /// Permanently retires a node that is down. Returns the address of its replacement.
     pub fn make_way(&mut self, node: usize) -> MemberAddress {
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
@@ -34,13 +34,13 @@ impl Cluster {
         MemberAddress::parse(&host.place.name()).expect("a name of a test cluster")
     }
 
-    /// Starts that one with an empty disk, and with a map that lists its address.
+    /// Starts the replacement from `make_way` with an empty disk, and with a configuration that lists its address.
     pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
         self.hosts[node].place.joined = Some(Members::joining(map, address).expect("it is listed"));
         self.start(node);
     }
 
-    /// Starts a node that is down with an empty disk, as the founder that was first in its place.
+    /// Starts a node that is down with an empty disk, as the initial member that originally had this index.
     pub fn found(&mut self, node: usize) {
         self.hosts[node].place = Place::of_founder(node);
         self.start(node);

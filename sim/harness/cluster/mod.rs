@@ -1,9 +1,8 @@
-//! A cluster in memory: real nodes, and a network that does what it is told.
+//! An in-memory cluster: real nodes on a network that the test controls.
 //!
-//! Links are queues of bytes. [`Cluster::settle`] and [`Cluster::advance`] deliver them in order,
-//! in pieces of a chosen size. Nothing is random, so a script always has the same result. A
-//! partition holds bytes back, a cut loses those in flight, and a crash loses what is not on the
-//! node's disk.
+//! Links are queues of bytes. [`Cluster::settle`] and [`Cluster::advance`] deliver them in order, in chunks of a chosen
+//! size. Nothing is random, so a script always has the same result. A partition holds bytes back, a cut loses the bytes
+//! in flight, and a crash loses whatever is not on the node's disk.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -34,7 +33,7 @@ use node::{
     Access, Addresses, ClusterOptions, LinkId, Node, NodeConfig, Origin, turn::finish_turn,
 };
 
-/// The most turns without time passing. A cluster that needs more never comes to rest.
+/// Maximum number of turns without time passing. A cluster that needs more is assumed never to become idle.
 const TURNS_MAX: usize = 1_000_000;
 
 /// One side of a link.
@@ -49,13 +48,13 @@ enum End {
 struct Pipe {
     to: End,
     bytes: VecDeque<u8>,
-    /// The sender will send no more. The other side is told after the last byte.
+    /// Whether the sender has half-closed the link. The receiver is notified after the last byte.
     finished: bool,
-    /// The link is closed. The other side is told after the last byte.
+    /// Whether the link is closed. The receiver is notified after the last byte.
     closed: bool,
-    /// The bytes that it still takes.
+    /// Number of bytes that the pipe still accepts.
     room: usize,
-    /// The sender has dialed this route, and has asked for a keepalive connection beside the link.
+    /// The route that the sender dialed, if it has asked for a keepalive connection alongside the link.
     keepalive: Option<NodeId>,
 }
 
@@ -66,7 +65,7 @@ impl Pipe {
     }
 }
 
-/// A node's place, with its disk.
+/// A simulated machine: its node, if that is up, and its disk and clocks.
 #[derive(Debug)]
 struct Host {
     node: Option<Node>,
@@ -86,18 +85,19 @@ struct Client {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Setup {
-    /// Of each cluster.
+    /// Number of nodes in each cluster.
     pub nodes: usize,
-    /// So many clusters run side by side, and can be made shards of the first. Their nodes are numbered in a row.
+    /// Number of clusters that run side by side. The others can be added to the first as shards. Nodes are numbered
+    /// consecutively across all clusters.
     pub clusters: usize,
     pub slots: u32,
     pub limits: Limits,
     pub timing: Timing,
-    /// The most bytes that are delivered at once.
+    /// Maximum number of bytes that are delivered at once.
     pub piece: usize,
-    /// Nodes are told that durable data is synced.
+    /// Whether nodes are told that durable data is also synced.
     pub synced: bool,
-    /// Each node has one, from [`FIRST_CLUSTER_PORT`] on.
+    /// Whether each node has a cluster port. They are numbered from [`FIRST_CLUSTER_PORT`].
     pub has_cluster_ports: bool,
 }
 
@@ -122,11 +122,11 @@ pub struct Cluster {
     setup: Setup,
     hosts: Vec<Host>,
     clients: Vec<Client>,
-    /// By the side that sends.
+    /// One pipe for each direction of each link, keyed by the sending side.
     pipes: BTreeMap<End, Pipe>,
-    /// Pairs (from, to) between which nothing moves.
+    /// Pairs of nodes (from, to) between which nothing is delivered.
     stalled: BTreeSet<(usize, usize)>,
-    /// The sides of single links from which nothing moves.
+    /// The sending sides of individual links from which nothing is delivered.
     held: BTreeSet<End>,
     /// Nodes to which no other node can connect, though they can connect to others.
     shielded: BTreeSet<usize>,
@@ -163,7 +163,7 @@ impl Cluster {
         self.hosts[node].node.as_ref()
     }
 
-    /// How many nodes there are, also those that are down.
+    /// Returns the number of nodes, including those that are down.
     pub const fn len(&self) -> usize {
         self.hosts.len()
     }
@@ -178,23 +178,23 @@ impl Cluster {
         self.restart(node);
     }
 
-    /// While a node's disk is stalled, nothing becomes durable there.
+    /// Stalls or resumes a node's disk. Nothing becomes durable on a stalled disk.
     pub fn stall_disk(&mut self, node: usize, stalled: bool) {
         self.hosts[node].disk.stalled = stalled;
     }
 
-    /// Sets a mark at the end of what is durable on a node's disk.
+    /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `set_disk_back`.
     pub fn mark_disk(&mut self, node: usize) {
         self.hosts[node].disk.mark();
     }
 
-    /// The disk of a node that is down loses everything after the mark.
+    /// Discards everything after the position saved by `mark_disk` from the disk of a node that is down.
     pub fn lose_tail(&mut self, node: usize) {
         assert!(self.hosts[node].node.is_none(), "node {node} is up");
         self.hosts[node].disk.lose();
     }
 
-    /// The same, and the node can't tell.
+    /// Like `lose_tail`, but the node is not told that data is missing.
     pub fn set_disk_back(&mut self, node: usize) {
         self.hosts[node].disk.set_back();
     }
@@ -204,7 +204,7 @@ impl Cluster {
         self.restart_as(node, false);
     }
 
-    /// The same, for a disaster recovery start.
+    /// Like `restart`, but as a disaster recovery start.
     pub fn restart_cold(&mut self, node: usize) {
         self.restart_as(node, true);
     }
@@ -222,7 +222,7 @@ impl Cluster {
             timing: self.setup.timing,
             access: Access::default(),
             synced: self.setup.synced,
-            // As in a real process, each start has another one. A cursor of SCAN relies on that.
+            // As in a real process, each start gets a different seed. SCAN cursors rely on that.
             seed: self.mono.as_micros() << 16 | node as u64,
         };
         let (port, mut node) = ((FIRST_CLUSTER_PORT + node) as u16, Node::new(config, now));
@@ -233,12 +233,12 @@ impl Cluster {
         host.node = Some(node);
     }
 
-    /// The next incarnation of a node that is down is numbered by the wall clock alone.
+    /// Makes the next incarnation of a node that is down take its number from the wall clock alone.
     pub fn forget_incarnation(&mut self, node: usize) {
         self.hosts[node].incarnation = 0;
     }
 
-    /// A node crashes. It loses what is not durable, and its links break.
+    /// Crashes a node. It loses whatever is not durable, and its links break.
     pub fn crash(&mut self, node: usize) {
         self.hosts[node].node = None;
         self.hosts[node].disk.crash();
@@ -248,42 +248,41 @@ impl Cluster {
         }
     }
 
-    /// Everything durable on a node survives power failures from now on.
+    /// Syncs a node's disk, so that everything that is durable survives power failures.
     pub fn sync(&mut self, node: usize) {
         self.hosts[node].disk.sync();
     }
 
-    /// A node's power fails, and takes what was not synced.
+    /// Simulates a power failure at a node, which loses whatever was not synced.
     pub fn lose_power(&mut self, node: usize) {
         self.crash(node);
         self.hosts[node].disk.lose_power();
     }
 
-    /// The disk of a node that is down is damaged, and repaired.
+    /// Marks the disk of a node that is down as damaged and repaired.
     pub fn damage(&mut self, node: usize) {
         self.hosts[node].disk.damage();
     }
 
-    /// A node that is down gets a backup of another one instead of its own data.
+    /// Replaces the data of a node that is down with a backup of node `from`.
     pub fn restore(&mut self, node: usize, from: usize) {
         assert!(self.hosts[node].node.is_none(), "node {node} is up");
         let backup = self.hosts[from].disk.backup(self.setup.slots);
         self.hosts[node].disk.restore(backup);
     }
 
-    /// Nothing moves from one node to the other until [`Cluster::heal`]. The other direction still
-    /// works.
+    /// Stops delivery from one node to the other until [`Cluster::heal`]. The other direction still works.
     pub fn stall(&mut self, from: usize, to: usize) {
         self.stalled.insert((from, to));
     }
 
-    /// No other node can connect to this one until [`Cluster::heal`], as behind a firewall or after a
-    /// move that they have not heard of.
+    /// Prevents other nodes from connecting to this one until [`Cluster::heal`], as if it were behind a firewall or had
+    /// moved without their knowledge.
     pub fn shield(&mut self, node: usize) {
         self.shielded.insert(node);
     }
 
-    /// All partitions end.
+    /// Ends all partitions.
     pub fn heal(&mut self) {
         self.held.clear();
         self.shielded.clear();
@@ -301,7 +300,7 @@ impl Cluster {
         ends.into_iter().for_each(|end| self.cut_link(end));
     }
 
-    /// A node that is up, and its time, for inputs that only a real driver has.
+    /// Returns a running node and its time, so that a test can give it inputs that only a real driver has.
     pub fn drive(&mut self, node: usize) -> Option<(&mut Node, Now)> {
         let now = self.now(node);
         Some((self.hosts[node].node.as_mut()?, now))
@@ -336,26 +335,26 @@ impl Cluster {
         client
     }
 
-    /// A client sends bytes; they arrive when the cluster settles.
+    /// Sends bytes from a client. They arrive when the cluster settles.
     pub fn send(&mut self, client: usize, bytes: &[u8]) {
         if let Some(pipe) = self.pipes.get_mut(&End::Client(client)) {
             pipe.bytes.extend(bytes);
         }
     }
 
-    /// A client has sent its last byte and goes on reading.
+    /// Shuts down the sending side of a client's connection. The client keeps reading.
     pub fn half_close(&mut self, client: usize) {
         if let Some(pipe) = self.pipes.get_mut(&End::Client(client)) {
             pipe.finished = true;
         }
     }
 
-    /// What a client has received since it was last asked.
+    /// Removes and returns the bytes that a client has received.
     pub fn take_received(&mut self, client: usize) -> Vec<u8> {
         std::mem::take(&mut self.clients[client].received)
     }
 
-    /// How many bytes a client has received since it was last asked.
+    /// Returns the number of bytes that a client has received since the last `take_received`.
     pub fn peek_received(&self, client: usize) -> usize {
         self.clients[client].received.len()
     }
@@ -372,7 +371,7 @@ impl Cluster {
         self.take_received(client)
     }
 
-    /// Lets everything happen that needs no time.
+    /// Runs everything that can happen without time passing.
     pub fn settle(&mut self) {
         for _ in 0..TURNS_MAX {
             if !(self.deliver() | self.run_due() | self.run_disks()) {
@@ -382,8 +381,8 @@ impl Cluster {
         panic!("the cluster does not come to rest");
     }
 
-    /// Lets one thing happen that needs no time: a piece arrives on one link, or one disk completes
-    /// a batch. Returns whether there was anything to do for this choice.
+    /// Runs one event that takes no time, selected by `choice`: a chunk arrives on one link, or one disk completes a
+    /// batch. Returns whether there was anything to do for this choice.
     pub fn nudge(&mut self, choice: usize) -> bool {
         let (links, hosts) = (self.pipes.len(), self.hosts.len());
         let choice = choice % (links + hosts);
@@ -393,7 +392,7 @@ impl Cluster {
         }
     }
 
-    /// Lets time pass, timer by timer.
+    /// Advances time by `span`, firing timers in order.
     pub fn advance(&mut self, span: Millis) {
         let end = self.mono + span;
         self.settle();
@@ -408,7 +407,7 @@ impl Cluster {
         self.settle();
     }
 
-    /// Lets time pass until `done`, but at most `span`. Returns whether it is.
+    /// Advances time until `done` returns true, but by at most `span`. Returns the last result of `done`.
     pub fn advance_until(&mut self, span: Millis, mut done: impl FnMut(&Self) -> bool) -> bool {
         self.settle();
         for _ in 0..span.0 / 10 {
@@ -434,7 +433,7 @@ impl Cluster {
         link
     }
 
-    /// Delivers one piece on every link. Returns whether there was any.
+    /// Delivers one chunk on every link. Returns whether anything was delivered.
     pub fn deliver(&mut self) -> bool {
         let ends: Vec<End> = self.pipes.keys().copied().collect();
         let mut moved = false;
@@ -492,7 +491,7 @@ impl Cluster {
         false
     }
 
-    /// The other side of `end`'s link is gone.
+    /// Notifies `end` that the other side of its link is gone.
     fn tell_closed(&mut self, end: End) {
         match end {
             End::Client(client) => self.clients[client].closed = true,
@@ -568,7 +567,7 @@ impl Cluster {
     }
 }
 
-/// Where a client's connection leads from and to.
+/// Returns the source and destination addresses of a client's connection.
 fn addresses(client: usize, port: usize) -> Addresses {
     let local = |port: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, port as u16));
     Addresses { from: local(40_000 + client % 20_000), to: local(port) }

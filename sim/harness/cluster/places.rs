@@ -4,13 +4,13 @@ use base::members::Members;
 
 const FIRST_PORT: usize = 9000;
 pub const FIRST_CLUSTER_PORT: usize = 19000;
-/// Between the port of a node and that of its successor.
+/// The difference between the port of a node and that of its replacement.
 const PORT_STEP: u16 = 1000;
 
 #[derive(Clone, Debug)]
 pub(super) struct Place {
     pub(super) port: u16,
-    /// What it was told when it joined. Its log has the later maps.
+    /// The membership that the node received when it joined. Later configurations are in its log.
     pub(super) joined: Option<Members>,
 }
 

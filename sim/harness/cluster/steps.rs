@@ -1,4 +1,4 @@
-//! For a driver that chooses what happens next, and when time passes.
+//! Single-stepping, for a driver that chooses what happens next and when time passes.
 
 use super::{Cluster, End, Host, Pipe};
 use base::time::Instant;
@@ -11,7 +11,7 @@ pub struct Wire(End);
 /// Something that can happen now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// So many bytes can arrive, or with none the end of the link. A client is no node.
+    /// Up to `size` bytes arrive, or the end of the link if `size` is 0. `from` or `to` is `None` for a client.
     Deliver { wire: Wire, from: Option<usize>, to: Option<usize>, size: usize },
     /// The disk of this node completes a batch or a checkpoint.
     Disk(usize),
@@ -30,7 +30,7 @@ impl Cluster {
         self.mono
     }
 
-    /// Lets time pass while nothing happens.
+    /// Advances the time without running anything.
     pub fn skip_to(&mut self, time: Instant) {
         self.mono = self.mono.max(time);
     }
@@ -41,7 +41,7 @@ impl Cluster {
         self.hosts.iter().filter_map(due).min()
     }
 
-    /// The wires between nodes, each with its sender and its receiver.
+    /// Returns each direction of each link between nodes, with its sender and its receiver.
     pub fn wires(&self) -> impl Iterator<Item = (Wire, usize, usize)> {
         self.pipes.iter().filter_map(|(end, pipe)| Some((Wire(*end), end.node()?, pipe.to.node()?)))
     }
@@ -51,12 +51,12 @@ impl Cluster {
         self.cut_link(end);
     }
 
-    /// The same for the connection of a client.
+    /// Breaks a client's connection. Bytes in flight are lost.
     pub fn cut_client(&mut self, client: usize) {
         self.cut_link(End::Client(client));
     }
 
-    /// Adds all steps that are possible.
+    /// Appends all currently possible steps to `steps`.
     pub fn list_steps(&self, steps: &mut Vec<Step>) {
         for (end, pipe) in self.pipes.iter().filter(|(end, pipe)| self.can_deliver(**end, pipe)) {
             let (from, to, size) = (end.node(), pipe.to.node(), pipe.bytes.len());

@@ -1,4 +1,4 @@
-//! What a node's turn sees of the network in memory.
+//! The in-memory network as a node's turn sees it, and ways for tests to manipulate it.
 
 use super::{Cluster, End, Pipe};
 use base::members::{MemberAddress, Members};
@@ -10,14 +10,15 @@ use node::{LinkId, Node, turn::Transport};
 pub(super) struct Wires<'a> {
     pub(super) cluster: &'a mut Cluster,
     pub(super) node: usize,
-    /// Each with its port, if it is for no member.
+    /// The dials requested in this turn, each with its port if the target is not a member.
     pub(super) dials: Vec<(NodeId, Option<u16>)>,
-    /// That of the next dial.
+    /// The port for the next dial.
     pub(super) route: Option<u16>,
 }
 
 impl Wires<'_> {
-    /// Each with the node that listens there, or with a number above all nodes.
+    /// Returns the requested dials, each with the index of the node that listens at the target, or `usize::MAX` if none
+    /// does.
     pub(super) fn take_dials(self, members: &Members) -> Vec<(NodeId, usize)> {
         let find = |(peer, route): (NodeId, Option<u16>)| {
             let port = route.or_else(|| members.map().get(peer).map(|it| it.address.port()));
@@ -28,18 +29,18 @@ impl Wires<'_> {
 }
 
 impl Cluster {
-    /// The node of the first cluster that leads in the highest term.
+    /// Returns the leader with the highest term in the first cluster.
     pub fn leader(&self) -> Option<usize> {
         self.leader_beside(0)
     }
 
-    /// The same for the cluster of this node.
+    /// Returns the leader with the highest term in the cluster of `node`.
     pub fn leader_beside(&self, node: usize) -> Option<usize> {
         let terms = self.fellows(node).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
         terms.max().map(|(_, at)| at)
     }
 
-    /// The members of a node's cluster.
+    /// Returns the indexes of all nodes in the cluster of `node`.
     pub const fn fellows(&self, node: usize) -> std::ops::Range<usize> {
         let first = node - node % self.setup.nodes;
         first..first + self.setup.nodes
@@ -83,7 +84,7 @@ impl Cluster {
         self.turn(from);
     }
 
-    /// Puts bytes on the first or the second link from one node to another, as if that node had sent them.
+    /// Injects bytes into the first or second link from one node to another, as if the first node had sent them.
     pub fn forge(&mut self, (from, to): (usize, usize), link: usize, bytes: &[u8]) {
         let is_of = |end: End, node| matches!(end, End::Node(at, _) if at == node);
         let mut pipes =
@@ -91,7 +92,7 @@ impl Cluster {
         pipes.nth(link).into_iter().for_each(|(_, pipe)| pipe.bytes.extend(bytes));
     }
 
-    /// Nothing moves on one of the links from one node to another, if there are so many, until [`Cluster::heal`].
+    /// Stops delivery on the link with index `link` from one node to another, if it exists, until [`Cluster::heal`].
     pub fn hold(&mut self, (from, to): (usize, usize), link: usize) {
         let is_of = |end: End, node| matches!(end, End::Node(at, _) if at == node);
         let mut pipes =
@@ -99,12 +100,12 @@ impl Cluster {
         self.held.extend(pipes.nth(link).map(|(end, _)| *end));
     }
 
-    /// Time passes, and nothing else happens.
+    /// Advances the time by `span` without running anything.
     pub fn pass(&mut self, span: Millis) {
         self.mono = self.mono + span;
     }
 
-    /// A node gets no turn until it is given back, as in long work. Its links stay open.
+    /// Takes a node out, so that it gets no turns until `thaw`, as if it were in a long request. Its links stay open.
     pub fn freeze(&mut self, node: usize) -> Option<Node> {
         self.hosts[node].node.take()
     }
@@ -113,7 +114,8 @@ impl Cluster {
         self.hosts[node].node = frozen;
     }
 
-    /// Delivers a frame of a node in a long turn, on each of its keepalive connections that no partition stalls.
+    /// Delivers a `Busy` frame from a node in a long turn, on each of its keepalive connections that is not
+    /// partitioned.
     pub fn send_busy(&mut self, from: usize, frame: &Busy) {
         let receiver = |(end, pipe): (&End, &Pipe)| {
             let (End::Node(sender, _), End::Node(to, _)) = (*end, pipe.to) else { return None };
@@ -129,7 +131,7 @@ impl Cluster {
         }
     }
 
-    /// From now on a client takes only so many more bytes.
+    /// Limits how many more bytes a client accepts.
     pub fn set_room(&mut self, client: usize, room: usize) {
         let mut pipes = self.pipes.iter_mut().filter(|(_, pipe)| pipe.to == End::Client(client));
         let Some((&End::Node(node, link), pipe)) = pipes.next() else { return };
@@ -171,7 +173,7 @@ impl Transport for Wires<'_> {
         let Some(pipe) = self.cluster.pipes.get_mut(&end) else { return };
         pipe.closed = true;
         let to = pipe.to;
-        // What the other side still sends goes nowhere.
+        // Anything that the other side still sends is discarded.
         self.cluster.pipes.remove(&to);
     }
 }

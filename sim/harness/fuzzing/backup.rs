@@ -1,14 +1,14 @@
-//! Arbitrary bytes as a backup.
+//! Fuzzes the backup reader with arbitrary bytes.
 
 use std::io;
 
 use log::{Entry, archive};
 use node::backup::{BackupReader, Keys, Piece, Replay};
 
-/// What is read as a backup is the same when it is written and read again.
+/// Checks that any input that parses as a backup is unchanged by writing it and reading it again.
 pub fn backup(data: &[u8]) {
     strong_parts(data);
-    // A fuzzer finds no checksums, so the bytes are also put behind a valid one.
+    // A fuzzer cannot find valid checksums, so the bytes are also wrapped in a block that has one.
     let sealed = written(|writer| match data.split_first() {
         Some((size, payload)) => writer.write_block((*size).into(), payload),
         None => Ok(()),
@@ -27,14 +27,15 @@ pub fn backup(data: &[u8]) {
     }
 }
 
-/// The parts of the strong databases among some entries are refused, or have the keys that were checked.
+/// Checks the strong-database parts among `entries`: each is either rejected, or contains the keys that the reader
+/// validated.
 fn strong_parts(mut entries: &[u8]) {
     let (mut reader, mut replays) = (BackupReader::default(), [false, true].map(Replay::new));
     while let Ok(Some(entry)) = Entry::split_first(&mut entries) {
         let Entry::Strong(part) = entry else { continue };
         let replayed = replays.each_mut().map(|replay| replay.take(part, &mut |_| {}));
         if let Ok(Piece::Keys(keys)) = reader.take(part) {
-            // The keys of a piece are those of the change that it completes.
+            // For a piece of a large value, the keys are those of the change that it completes.
             assert!(keys == Keys::of(part) || Keys::of(part).changes().next().is_none());
             assert_eq!(replayed, [Ok(()); 2]);
         }

@@ -1,4 +1,4 @@
-//! A client's bytes, whole and in pieces: the replies must be the same however they are cut.
+//! Fuzzes a client connection. The replies must be the same however the input is split into chunks.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,16 +19,16 @@ use data::{
 };
 use node::conn::{After, Connection, Done, Host, Request, Submission, Ticket};
 
-/// The real commands for the strong databases, and a map for the other two.
+/// A minimal store: the real commands for the strong databases, and a `BTreeMap` for the other two.
 struct Store {
     tables: Tables,
     lua: Engine,
     map: BTreeMap<(Db, Vec<u8>), Vec<u8>>,
-    /// The replies of each run that are not given yet.
+    /// For each submitted batch of requests, the replies that the connection has not received yet.
     runs: VecDeque<(Ticket, After, Replies)>,
 }
 
-/// Runs one input. Its first byte chooses the cuts.
+/// Runs one input. Its first byte chooses the chunk size.
 pub fn connection(data: &[u8]) {
     in_any_dialect(data);
     as_text(data);
@@ -41,7 +41,7 @@ fn in_any_dialect(data: &[u8]) {
     assert_eq!(whole, talk(bytes, 1));
 }
 
-/// The same after PROTO TEXT, where `*` has no meaning.
+/// Like `in_any_dialect`, but after PROTO TEXT, where `*` has no special meaning.
 fn as_text(data: &[u8]) {
     let Some((cut, bytes)) = data.split_first() else { return };
     let pinned = [b"PROTO TEXT\n", bytes].concat();
@@ -49,13 +49,13 @@ fn as_text(data: &[u8]) {
     assert_eq!(whole, talk(&pinned, usize::from(*cut) + 1));
     assert_eq!(whole, talk(&pinned, 1));
     assert!(whole.ends_with(b"\n"), "replies end with a line's end");
-    // Unless the input itself asks for RESP.
+    // The text checks do not apply if the input itself switches to RESP.
     let stays = !whole.windows(6).any(|bytes| bytes == b"\n+OK\r\n");
     assert!(!stays || std::str::from_utf8(&whole).is_ok(), "plain replies are text");
     assert!(!stays || !whole.contains(&b'\r'), "plain replies are lines that end with LF");
 }
 
-/// All replies to `input`, sent in pieces of `piece` bytes by a client that reads in pieces too.
+/// Returns all replies to `input`. The client writes and reads in chunks of `piece` bytes.
 fn talk(input: &[u8], piece: usize) -> Vec<u8> {
     let mut connection = Connection::new();
     let mut workspace = Workspace::default();
@@ -92,7 +92,7 @@ fn take(connection: &mut Connection, piece: usize, replies: &mut Vec<u8>) {
 }
 
 impl Store {
-    /// Gives all replies, also those of requests that have waited for them.
+    /// Hands all pending replies to the connection, including those of requests that were waiting for earlier replies.
     fn resume(&mut self, connection: &mut Connection, workspace: &mut Workspace) {
         connection.resume(&LIMITS, workspace, self);
         while let Some((ticket, after, replies)) = self.runs.pop_front() {

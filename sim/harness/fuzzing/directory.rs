@@ -12,7 +12,7 @@ use base::record::{Ballot, Db, NodeId, Record, Version};
 use log::{CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq};
 use memory_disk::{MemoryDisk, Trouble, open, verify};
 
-/// More entries than any input can hold.
+/// An upper bound on the number of entries that any input can hold.
 const ENTRIES_MAX: usize = 100_000;
 
 /// Runs one input.
@@ -40,7 +40,7 @@ pub fn log(data: &[u8]) {
     }
 }
 
-/// Opens, appends nothing, and returns the bytes of all entries.
+/// Opens the log without appending anything, and returns all entries, encoded.
 fn replay(disk: &mut MemoryDisk, mode: &Mode) -> Result<Vec<Vec<u8>>, OpenError> {
     let mut shown = Vec::new();
     let mut show = |entry: Entry<'_>| {

@@ -1,12 +1,13 @@
-//! Arbitrary bytes as the payload of RESTORE.
+//! Fuzzes the payload of RESTORE with arbitrary bytes.
 
 use data::rdb;
 
 const SIZE_MAX: u64 = 1 << 20;
 
-/// A value that is read keeps its limit, and is the same when it is written and read again.
+/// Checks that a loaded value respects the size limit, and is unchanged by dumping and loading it again.
 pub fn dump(data: &[u8]) {
-    // A fuzzer finds no checksums, so the bytes are also sealed with a version of Redis and one of Valkey.
+    // A fuzzer cannot find valid checksums, so the bytes are also given a valid trailer, once with an RDB version of
+    // Redis and once with one of Valkey.
     let body = || data[..data.len().saturating_sub(10)].to_vec();
     for payload in [data.to_vec(), rdb::seal(body(), 12), rdb::seal(body(), 80)] {
         let Ok(Ok(value)) = rdb::load(&payload, SIZE_MAX) else { continue };

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as a script, and as the input of each parser that scripts have.
+//! Fuzzes Lua with arbitrary bytes, as a script and as the input of each parser that scripts can call.
 
 use base::{
     limits::Limits,
@@ -14,7 +14,7 @@ use data::{
     tx::{Context, Mode, Replies, Requests, Stop, Tx},
 };
 
-/// Whether `b` is `a` after encoding and decoding, which round numbers and cut deep tables.
+/// Lua code that tests whether `b` equals `a`, allowing for encodings that round numbers and truncate deep tables.
 const SAME: &str = "local function same(a, b, depth)
       if type(a) == 'number' then return a == b or a ~= a or math.abs(a - b) <= math.abs(a) * 1e-13 or b == 2 * b end
       if type(a) ~= 'table' then return a == b end
@@ -33,7 +33,7 @@ const STRUCT: &str = "local values = {pcall(struct.unpack, ARGV[1], ARGV[2])}
     local packs, packed = pcall(struct.pack, ARGV[1], unpack(values, 2))
     local is_fixed, size = pcall(struct.size, ARGV[1])
     return not (values[1] and is_fixed) or packs and #packed == size and values[#values] == size + 1";
-/// The result of each function on patterns, as one text.
+/// Lua code that calls each pattern-matching function and returns all results as one string.
 const PATTERNS: &str = "local pattern, text = ... local all = ''
     local function note(ok, ...)
       for i = 1, ok and select('#', ...) or 0 do all = all .. tostring((select(i, ...))) .. ',' end
@@ -45,11 +45,12 @@ const PATTERNS: &str = "local pattern, text = ... local all = ''
     note(pcall(function() for a, b in text:gmatch(pattern) do note(true, a, b) end end))
     return all";
 
-/// The first byte chooses what the rest is. Nothing may crash or go on without end, what is decoded must
-/// survive encoding, and patterns must match as in Lua's own library.
+/// Runs one input. The first byte chooses how the rest is used. Nothing may crash or run forever, decoded values must
+/// survive re-encoding, and patterns must match as in Lua's own library.
 ///
 /// # Panics
-/// If not.
+///
+/// If any of these checks fails.
 pub fn lua(data: &[u8]) {
     let Some((choice, rest)) = data.split_first() else { return };
     let limits = Limits { script_steps_max: 2_500, script_memory_max: 1 << 20, ..Limits::DEFAULT };
@@ -68,7 +69,7 @@ pub fn lua(data: &[u8]) {
         3 => {
             let script = format!("return (function(...) {PATTERNS} end)(unpack(ARGV))");
             let reply = run(script.as_bytes(), &two);
-            // Lua's own ends a pattern at a zero, and has no limit of depth.
+            // Lua's own library ends a pattern at a NUL byte, and has no depth limit.
             if !is_over(&reply) && !two[0].contains(&0) && two[0].len() < 200 {
                 let (own, [pattern, text]) = (mlua::Lua::new(), two.map(mlua::BString::from));
                 let all: mlua::BString =
@@ -81,12 +82,12 @@ pub fn lua(data: &[u8]) {
     }
 }
 
-/// The reply in RESP3 to a script whose one key is `k`, and does not exist.
+/// Runs a script whose only key is `k`, which does not exist. Returns the reply in RESP3.
 pub fn eval(engine: &mut Engine, text: &[u8], arguments: &[&[u8]]) -> Vec<u8> {
     eval_by(None, engine, text, arguments)
 }
 
-/// Like [`eval`], with the default time limit by a clock.
+/// Like [`eval`], but enforces the default time limit using `clock`.
 pub fn eval_by(
     clock: Option<Clock>,
     engine: &mut Engine,
@@ -117,7 +118,7 @@ pub fn eval_by(
     replies.bytes(0, 1).to_vec()
 }
 
-/// Carries out requests as a leader does, and adds their replies. Returns the changes.
+/// Executes requests as a leader does, and appends their replies to `replies`. Returns the encoded changes.
 pub fn carry_out(
     requests: &Requests,
     (tables, lua): (&mut Tables, &mut Engine),

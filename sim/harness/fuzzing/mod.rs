@@ -1,7 +1,7 @@
-//! The bodies of the fuzz targets, which `cargo test` runs on their seeds too.
+//! The bodies of the fuzz targets. `cargo test` also runs them on their seed inputs.
 //!
-//! The targets of parsers include their file by its path, so that they build only what they fuzz. Such a
-//! file uses nothing else of this crate.
+//! The parser targets include their file by path, so that they build only what they fuzz. Such a file must not use
+//! anything else from this crate.
 
 mod backup;
 mod connection;

@@ -1,9 +1,10 @@
-//! Operations, partitions, crashes and restarts on a cluster in memory, compared with a map.
+//! Runs operations, partitions, crashes and restarts on an in-memory cluster, and compares the result with a simple
+//! key-value model.
 //!
-//! This is about database 2, and about all replicas becoming equal. Time passes between operations
-//! and all clocks are right, so a later write wins wherever it was accepted, and a map tells what
-//! every replica must have in the end. A crash loses nothing while all replicas agree. Otherwise it
-//! may lose what only that node had: any state since the last agreement may survive, or none.
+//! This tests database 2, and that all replicas converge. Time passes between operations and all clocks are correct, so
+//! a later write wins wherever it was accepted, and the model predicts what every replica must hold in the end. A crash
+//! loses nothing while all replicas agree. Otherwise it may lose what only that node had: any state since the last
+//! agreement may survive, or none.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,25 +15,24 @@ use base::{
     time::Millis,
 };
 
-/// Operations of one run: enough for every fault to meet every other.
+/// Maximum number of operations in one run: enough for every fault to combine with every other.
 const STEPS_MAX: usize = 200;
-/// A cluster without faults agrees within this time: several repair passes, and the longest pause
-/// before dialing.
+/// The time within which a cluster without faults must converge: several repair passes, plus the longest redial delay.
 const PATIENCE: Millis = Millis(120_000);
 
 type Key = u8;
 type Value = Option<u16>;
 
-/// What a key may hold.
+/// The values that a key may hold.
 #[derive(Clone, Debug, Default)]
 struct Expected {
     /// The state that the last operation left.
     latest: Value,
     /// States that a crash may have brought back.
     others: BTreeSet<Value>,
-    /// States since the last agreement.
+    /// States since all replicas last agreed.
     recent: BTreeSet<Value>,
-    /// Every state there ever was.
+    /// Every state that the key was ever given.
     ever: BTreeSet<Value>,
 }
 
@@ -43,8 +43,8 @@ impl Expected {
         self.latest = value;
     }
 
-    /// A node was lost. It may have been the only one with some state since the last agreement, or
-    /// with any.
+    /// Records the loss of a node. It may have been the only one that held some state since the last agreement, or that
+    /// held the key at all.
     fn lose(&mut self) {
         self.others.extend(&self.recent);
         self.others.insert(None);
@@ -68,7 +68,7 @@ struct Model {
     next_value: u16,
 }
 
-/// Runs the operations in `data`, and checks that every replica ends like the map.
+/// Runs the operations in `data`, and checks that every replica ends up matching the model.
 pub fn model(data: &[u8]) {
     let mut bytes = data.iter().copied();
     let mut draw = || bytes.next().unwrap_or(0);
@@ -170,13 +170,13 @@ impl Model {
         }
     }
 
-    /// A node restarts with its disk. Nothing is lost.
+    /// Restarts a node with its disk intact, so nothing is lost.
     fn bounce(&mut self, node: usize) {
         if self.cluster.node(node).is_some() {
             self.cluster.crash(node);
             self.cluster.restart(node);
             self.clients[node] = None;
-            // Its first versions are ahead of the clock, by up to as much as its bound was.
+            // The restarted node's first versions can be ahead of the clock, by as much as its logged clock bound was.
             self.cluster.advance(Millis(300));
         }
     }
@@ -187,7 +187,7 @@ impl Model {
         }
     }
 
-    /// All replicas hold the same: nothing older can come back.
+    /// Checks and adopts the values that all replicas agree on. No older state can come back after that.
     fn learn(&mut self) {
         let Some(node) = self.cluster.node(0) else { return };
         for (key, expected) in &mut self.keys {
@@ -208,7 +208,7 @@ impl Model {
         let agreed = self.cluster.advance_until(PATIENCE, Cluster::agrees);
         assert!(agreed, "replicas differ after {PATIENCE:?} without faults");
         self.learn();
-        // What the stores hold is what clients see.
+        // Check that clients see what the stores hold.
         for node in 0..self.cluster.len() {
             for (key, latest) in self.keys.clone().iter().map(|(key, e)| (*key, e.latest)) {
                 let reply = self.ask(node, &format!("GET k{key}\n")).expect("all nodes are up");
@@ -221,7 +221,8 @@ impl Model {
         (0..self.cluster.len()).all(|node| self.cluster.node(node).is_some())
     }
 
-    /// None if the node is down, or takes no such request before it has met its peers.
+    /// Sends a request and returns the reply. Returns `None` if the node is down, or refuses the request because it has
+    /// not yet reached its peers.
     fn ask(&mut self, node: usize, request: &str) -> Option<String> {
         self.cluster.node(node)?;
         if self.clients[node].is_none() {
@@ -235,7 +236,7 @@ impl Model {
     fn reply_to(&mut self, client: usize, request: &str) -> Option<String> {
         let mut reply = self.cluster.ask(client, request.as_bytes());
         if reply.is_empty() {
-            // The node waits for the users of its peers, at most this long.
+            // The node waits at most this long to receive the ACL users from its peers.
             self.cluster.advance(Timing::DEFAULT.request);
             reply = self.cluster.take_received(client);
         }

@@ -1,5 +1,5 @@
-//! Frames between members: what is read can be written again, and nothing that a peer sends breaks
-//! a node.
+//! Fuzzes the frames between members. Decoded frames must encode to the same bytes, and nothing that a peer sends may
+//! break a node.
 
 use crate::MemoryLog;
 use base::{
@@ -57,7 +57,7 @@ fn round_trip(mut bytes: &[u8]) {
     }
 }
 
-/// What a list's iterator yields before the first malformed entry is how the list begins.
+/// Checks that the items of a frame's list, up to the first malformed one, encode to a prefix of that list.
 fn list_round_trip(frame: Frame<'_>) {
     let mut again = Vec::new();
     let out = &mut again;
@@ -117,7 +117,7 @@ pub(super) fn node() -> Node {
     Node::new(config, Now::default())
 }
 
-/// The first frames of a well-behaved peer.
+/// Appends the handshake frames of a well-behaved peer to `input`.
 fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
     if dialed {
         let (incarnation, generation, pos, wall_ms) = (9, 0, 0, 1_000);
@@ -141,7 +141,7 @@ fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
     Frame::Begin { generation: 1, pos: 0 }.encode(input);
 }
 
-/// Takes everything and keeps nothing.
+/// A transport that accepts and discards everything.
 pub(super) struct Void;
 
 impl Transport for Void {

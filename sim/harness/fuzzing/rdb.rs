@@ -1,10 +1,10 @@
-//! Arbitrary bytes as an RDB file.
+//! Fuzzes the RDB file reader with arbitrary bytes.
 
 use std::io::BufReader;
 
 use data::rdb;
 
-/// Keys and errors don't depend on the parts in which an RDB file arrives.
+/// Checks that the keys and errors do not depend on the chunk size in which the file is read.
 pub fn rdb(data: &[u8]) {
     let read = |part_size| {
         let mut keys = Vec::new();

@@ -1,5 +1,4 @@
-//! Arbitrary bytes for the parser of requests, whole and in pieces: it must find the same requests and
-//! errors however they are cut.
+//! Fuzzes the request parser. It must find the same requests and errors however the input is split into chunks.
 
 use base::{
     buffer::OutBuf,
@@ -10,7 +9,7 @@ use base::{
     },
 };
 
-/// Small limits, so that a fuzzer's short inputs meet them.
+/// Small limits, so that a fuzzer's short inputs reach them.
 pub(crate) const LIMITS: Limits = Limits {
     args_max: 16,
     line_size_max: 64,
@@ -20,13 +19,13 @@ pub(crate) const LIMITS: Limits = Limits {
     ..Limits::DEFAULT
 };
 
-/// Runs one input, in which `*` begins an array. Its first byte chooses the cuts.
+/// Runs one input in the dialects in which `*` starts an array. Its first byte chooses the chunk size.
 pub fn resp(data: &[u8]) {
     compare_cuts(data, Dialect::Detect);
     compare_cuts(data, Dialect::Resp);
 }
 
-/// The same where every request is a line.
+/// Like `resp`, but in the text dialect, where every request is a line.
 pub fn text(data: &[u8]) {
     compare_cuts(data, Dialect::Text);
 }
@@ -38,7 +37,7 @@ fn compare_cuts(data: &[u8], dialect: Dialect) {
     assert_eq!(whole, parse(bytes, dialect, 1));
 }
 
-/// What the parser finds in `input`, which arrives in pieces of `piece` bytes.
+/// Returns what the parser finds in `input` when it arrives in chunks of `piece` bytes.
 fn parse(input: &[u8], dialect: Dialect, piece: usize) -> Vec<String> {
     let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
     let (mut found, mut start, mut end) = (Vec::new(), 0, piece.min(input.len()));
@@ -75,7 +74,7 @@ fn parse(input: &[u8], dialect: Dialect, piece: usize) -> Vec<String> {
     }
 }
 
-/// The bytes that are left of a refused array. Nothing if its end can't be found.
+/// Returns the number of remaining bytes of a rejected array, or `None` if its end cannot be found.
 fn skipped(mut skip: Skip, input: &[u8], piece: usize) -> Option<usize> {
     let (mut start, mut end) = (0, 0);
     loop {
@@ -88,7 +87,7 @@ fn skipped(mut skip: Skip, input: &[u8], piece: usize) -> Option<usize> {
     }
 }
 
-/// Written as an array, the arguments are the same for the parser of pipelines.
+/// Checks that the pipeline parser reads the same arguments after they are written as a RESP array.
 fn read_back(args: Args<'_>) {
     let (mut out, mut workspace) = (OutBuf::new(), Workspace::new());
     let mut writer = ReplyWriter::new(&mut out, Style::Resp);

@@ -1,10 +1,10 @@
-//! Messages between shards: nothing that a guest or its host sends breaks a node.
+//! Fuzzes the messages between shards. Nothing that the forwarding node or the serving node sends may break the other.
 
 use crate::cluster::{Cluster, Setup};
 use base::time::Millis;
 
 /// Runs one input. Its first byte chooses the sender and the link. Of the two links from one node to the other, one
-/// carries its questions and one its answers.
+/// carries its requests and one its responses.
 pub fn shard(data: &[u8]) {
     let Some((mode, messages)) = data.split_first() else { return };
     let mut cluster = Cluster::new(Setup { nodes: 1, clusters: 2, slots: 4, ..Setup::default() });

@@ -45,7 +45,7 @@ pub fn strong(data: &[u8]) {
     is_read_by_strong(data);
 }
 
-/// The same. Returns false if the input is known to be malformed, so that a test can tell a seed that is out of date.
+/// Like `strong`, but returns false if the input is known to be malformed, so that a test can detect an outdated seed.
 pub fn is_read_by_strong(data: &[u8]) -> bool {
     let Some((mode, rest)) = data.split_first() else { return false };
     match mode % 8 {
@@ -69,7 +69,7 @@ fn reads_back<T: PartialEq>(
     true
 }
 
-/// Each request gets a reply, and the changes give a follower the leader's tables.
+/// Checks that each request gets a reply, and that applying the changes gives a follower the leader's tables.
 fn requests(bytes: &[u8]) -> bool {
     let decode =
         |bytes: &[u8]| Requests::decode(bytes, |rules| User::with_permissions(rules).map(Arc::new));
@@ -86,7 +86,7 @@ fn requests(bytes: &[u8]) -> bool {
     true
 }
 
-/// Whatever was applied can be undone.
+/// Checks that all applied changes can be undone.
 fn changes(bytes: &[u8]) -> bool {
     let mut again = Vec::new();
     Change::all(bytes).flatten().for_each(|change| change.encode(&mut again));
@@ -114,7 +114,7 @@ fn parts(bytes: &[u8]) -> bool {
     node.store().strong.records().next().is_some()
 }
 
-/// The cluster is in its first term, and the follower has a write under way.
+/// Injects messages into a cluster that is in its first term, while a follower has a write in progress.
 fn messages(mode: u8, bytes: &[u8]) -> bool {
     let mut cluster = Cluster::new(Setup { slots: 4, limits: LIMITS, ..Setup::default() });
     cluster.advance(Millis(100));
@@ -129,7 +129,7 @@ fn messages(mode: u8, bytes: &[u8]) -> bool {
         5 => (0..2).for_each(|link| cluster.forge((follower, leader), link, &frames)),
         _ => cluster.forge((leader, follower), usize::from(mode - 6), &frames),
     }
-    // Members that were lied to may never agree, so the cluster need not come to rest.
+    // Members that received forged messages may never agree, so do not wait for the cluster to become idle.
     for step in 0..600 {
         cluster.nudge(step);
     }

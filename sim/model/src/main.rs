@@ -1,8 +1,8 @@
 //! Explicit-state models of databases 1 and 2 under the rules of `docs/reconfiguration.md`.
 //!
-//! [`quorum`] and [`watermark`] are the models. Each runs in a [`world`], and [`search`] goes through
-//! its [`scenarios`]. They share no code with the server, and take it as given that an epoch has one
-//! map: Raft sees to that (`sim/raft`).
+//! [`quorum`] and [`watermark`] are the models. Each runs in a [`world`], and [`search`] explores its [`scenarios`].
+//! The models share no code with the server. They assume that each epoch has exactly one configuration, which Raft
+//! guarantees (`sim/raft`).
 
 mod map;
 mod protocol;
@@ -44,7 +44,8 @@ fn main() -> ExitCode {
     if surprises == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-/// `wanted` is a rule, as `M7`, or one clause, as `M7Quorum`.
+/// Returns the runs that each disable one clause of a rule. `wanted` selects a rule, such as `M7`, or one clause, such
+/// as `M7Quorum`.
 fn without(wanted: Option<&str>) -> Vec<(Scenario, Option<Rule>)> {
     let mut runs = Vec::new();
     for scenario in RULES {
@@ -59,7 +60,7 @@ fn without(wanted: Option<&str>) -> Vec<(Scenario, Option<Rule>)> {
     runs
 }
 
-/// Returns whether the outcome is the expected one.
+/// Runs a scenario and prints the outcome. Returns whether it is the expected one.
 fn report(scenario: Scenario, without: Option<Rule>) -> bool {
     let Scenario { model, maps, budget, search, .. } = scenario;
     let Outcome { explored, changed, counterexample } = scenario.run(without);

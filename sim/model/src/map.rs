@@ -1,4 +1,4 @@
-//! Nodes, sets of them, and maps with their quorums (`docs/reconfiguration.md#the-map`).
+//! Nodes, sets of nodes, and cluster configurations (`Map`) with their quorums (`docs/reconfiguration.md#the-map`).
 
 use std::ops::{BitAnd, BitOr, Index, IndexMut, Sub};
 
@@ -115,23 +115,25 @@ impl Sub for Set {
     }
 }
 
-/// The position of a map in the list of a scenario, from 0.
+/// The index of a configuration in a scenario's list, from 0.
 pub(crate) type Epoch = u8;
 
 #[derive(Clone, Copy)]
 pub(crate) struct Map {
     pub(crate) listed: Set,
     pub(crate) voters: Set,
-    /// The second majority of a joint map: those who stay. In a steady map the voters again.
+    /// In a joint configuration, the members that stay, which must form the second majority. Otherwise the same as
+    /// `voters`.
     pub(crate) staying: Set,
-    /// In a joint map: those who don't stay.
+    /// In a joint configuration, the members that leave.
     pub(crate) leaving: Set,
-    /// Said to be dead. They may run all the same.
+    /// The members that are declared dead. They may still be running.
     pub(crate) dead: Set,
 }
 
 impl Map {
-    /// `ABC` are voters, `ABC+D` has a learner, `ABC>ABD` is joint, and in `ABc>ABD` C is dead.
+    /// Parses a configuration. `ABC` lists voters, `ABC+D` adds a learner, `ABC>ABD` is joint, and in `ABc>ABD` C is
+    /// dead.
     pub(crate) fn parse(text: &str) -> Self {
         let capitals = text.to_uppercase();
         let listed = Set::named(&capitals);

@@ -14,8 +14,8 @@ pub(crate) trait Value: Copy + Debug + Eq + Hash {}
 
 impl<T: Copy + Debug + Eq + Hash> Value for T {}
 
-/// The state of all nodes in one part of the protocol. [`crate::world`] adds links, faults, the
-/// spread of maps, and recoveries.
+/// The state of all nodes in one part of the protocol. [`crate::world`] adds links, faults, the propagation of
+/// configurations, and recovery.
 pub(crate) trait Protocol: Copy + Hash {
     /// What a node does by itself, or for a client.
     type Action: Value;
@@ -37,9 +37,9 @@ pub(crate) trait Protocol: Copy + Hash {
         question: Self::Question,
     ) -> Option<Self::Answer>;
     fn on_answer(&mut self, at: At<'_>, from: Node, answer: Self::Answer);
-    /// Completes all for which the node has enough answers.
+    /// Completes every operation for which the node has enough responses.
     fn settle(&mut self, at: At<'_>) -> Verdict;
-    /// The answers of these members count no more.
+    /// Makes `node` discard the responses that it has counted from `members`.
     fn void(&mut self, node: Node, members: Set);
 
     fn on_map(&mut self, _at: At<'_>) {}
@@ -49,7 +49,7 @@ pub(crate) trait Protocol: Copy + Hash {
     fn copy(&mut self, at: At<'_>, disk: Self::Disk);
     fn restart_recovery(&mut self, _at: At<'_>) {}
 
-    /// Whether the map after the newest chosen one is chosen too.
+    /// Whether the configuration after the newest chosen one can be chosen too.
     fn chooses_next(&mut self, setup: &Setup, cluster: &Cluster) -> bool;
     fn check(&self, _setup: &Setup, _cluster: &Cluster) -> Verdict {
         Ok(())
@@ -58,10 +58,10 @@ pub(crate) trait Protocol: Copy + Hash {
 
 #[derive(Clone, Copy, Default, Hash)]
 pub(crate) struct Cluster {
-    /// The newest map that any node can learn.
+    /// The newest configuration that any node can learn.
     pub(crate) chosen: Epoch,
     pub(crate) epochs: ByNode<Epoch>,
-    /// New nodes too.
+    /// The nodes that are recovering, including new nodes.
     pub(crate) recovering: Set,
     /// The node that has lost its disk, if any.
     pub(crate) lost: Set,
@@ -69,7 +69,7 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
-    /// Each chosen map with the members that would still answer under it.
+    /// Returns each chosen configuration that can still reach a quorum, with the members that would respond under it.
     pub(crate) fn electorates(&self, setup: &Setup) -> impl Iterator<Item = (Map, Set)> {
         (0..=self.chosen).filter_map(|epoch| {
             let map = setup.map(epoch);
@@ -79,7 +79,7 @@ impl Cluster {
     }
 }
 
-/// The node at which something happens.
+/// The context of an event: the node at which it happens, and the cluster around it.
 #[derive(Clone, Copy)]
 pub(crate) struct At<'a> {
     pub(crate) me: Node,
@@ -109,14 +109,14 @@ impl At<'_> {
         self.map().is_quorum(others | Set::only(self.me))
     }
 
-    /// Whether the last step of a change waits for reports under this node's map.
+    /// Whether the last step of a membership change is waiting for repair reports under this node's configuration.
     #[inline]
     pub(crate) fn is_syncing(self) -> bool {
         self.epoch() == self.cluster.chosen && self.setup.is_before_last_step(self.epoch())
     }
 }
 
-/// The sender of a message, as it was then.
+/// The sender of a message, and its state when it sent it.
 #[derive(Clone, Copy, Hash)]
 pub(crate) struct Sender {
     pub(crate) node: Node,

@@ -1,7 +1,8 @@
-//! Databases 1 and 2 (M7): a key of each, without deletions.
+//! A model of databases 1 and 2 (M7), with one key in each and no deletions.
 //!
-//! Database 1 is linearizable if no operation ends with a version below one that was shown before it
-//! began. A write of database 2 must stay on some member, unless its node is dead or a disk is lost.
+//! Database 1 is linearizable if no operation ends with a version below one that a client saw before the operation
+//! started. A write to database 2 must remain on some member, unless the node that accepted it is dead or a disk is
+//! lost.
 
 use crate::{
     map::{ByNode, Node, Set},
@@ -14,17 +15,17 @@ pub(crate) struct Quorum {
     tables: ByNode<Table>,
     operations: ByNode<Option<Operation>>,
     passes: ByNode<Option<Pass>>,
-    /// Whose passes the coordinator knows to be complete.
+    /// The nodes whose repair passes the coordinator knows to be complete.
     reported: Set,
-    /// The coordinator hears of a loss as late as it can: with a report.
+    /// Whether the coordinator knows of the disk loss. It learns of it as late as possible: with a report.
     loss_reported: bool,
     /// The highest version of database 1 that a client has seen.
     shown: Version,
-    /// The writes of database 2 that must last.
+    /// A bit for each write to database 2 that must survive.
     acknowledged: u8,
 }
 
-/// A clock that is as slow as it may be, and the id of the write.
+/// A logical clock that advances as slowly as allowed, and the id of the write.
 type Version = (u8, u8);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -50,7 +51,8 @@ struct Operation {
     answered: Set,
 }
 
-/// Repair passes show no more than they must: the table as it was when the first could begin.
+/// A node's repair passes. They transfer only the required minimum: the table as it was when the first pass could
+/// start.
 #[derive(Clone, Copy, Hash)]
 struct Pass {
     table: Table,
@@ -250,7 +252,7 @@ impl Protocol for Quorum {
         }
         let members = setup.map(cluster.chosen).listed;
         let held = members.iter().fold(0, |held, node| held | self.tables[node].local);
-        // A node that has lost its disk has forgotten that it leaves, and nothing can remind it.
+        // A node that has lost its disk has forgotten that it is leaving, and nothing can remind it.
         let excused = cluster.lost.iter().fold(0, |held, node| held | self.tables[node].local);
         if self.acknowledged & !(held | excused) != 0 {
             return Err("I4: no member has an acknowledged write of database 2");

@@ -1,4 +1,5 @@
-//! What is searched: small scenarios that need a rule, and large ones with all faults together.
+//! The scenarios that are searched: small ones that each depend on certain rules, and large ones that combine all
+//! faults.
 
 use crate::{
     quorum::Quorum,
@@ -19,7 +20,7 @@ pub(crate) struct Scenario {
     pub(crate) maps: &'static str,
     pub(crate) budget: &'static str,
     pub(crate) search: Search,
-    /// Without any one of these the search finds a counterexample.
+    /// The rules that this scenario depends on. Without any one of them the search finds a counterexample.
     pub(crate) needs: &'static [Rule],
 }
 
@@ -96,10 +97,10 @@ const CHANGES: [&str; 8] = [
     JOIN_AND_REPLACE,
     "ABC ABC+DE ABC>ABCDE ABCDE",
     "ABCDE ABCde>ABC ABC",
-    // Learners become a majority, or all.
+    // Learners become a majority of the voters, or all of them.
     "ABC+DE ABC>ADE ADE",
     "ABC+DEF abc>DEF DEF",
-    // A change is aborted for another one.
+    // A change is aborted in favor of another one.
     "ABC+D ABC>ABD ABC+DE ABC+D>ACE ACE",
     // Two changes in a row.
     "ABC+D ABc>ABD ABD ABD+E AbD>ADE ADE",
@@ -111,7 +112,7 @@ const FAULTS: [(Model, &str); 2] = [
     (Model::Watermark, "write delete delay delay restart loss"),
 ];
 
-/// Each model through each change.
+/// Returns a scenario for each combination of model and membership change.
 pub(crate) fn large(walks: u64) -> impl Iterator<Item = Scenario> {
     let through =
         move |(model, budget)| CHANGES.map(|maps| scenario(model, maps, budget).walks(walks));

@@ -1,4 +1,4 @@
-//! Breadth-first search of all states, and seeded walks for scenarios that have too many.
+//! Breadth-first search of all states, and seeded random walks for scenarios that have too many states.
 
 use std::{
     collections::{HashSet, VecDeque},
@@ -19,15 +19,15 @@ const PHASE_STEPS: u64 = 10;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Search {
     Exhaustive,
-    /// So many walks, with seeds from 0.
+    /// This many random walks, with seeds counting from 0.
     Walks(u64),
 }
 
 #[derive(Default)]
 pub(crate) struct Outcome {
-    /// States, or walks.
+    /// Number of states or walks that were explored.
     pub(crate) explored: u64,
-    /// Those of them in which the last map is chosen.
+    /// Number of those states or walks in which the last configuration is chosen.
     pub(crate) changed: u64,
     pub(crate) counterexample: Option<Counterexample>,
 }
@@ -103,7 +103,8 @@ fn walk<P: Protocol>(setup: &Setup, seed: u64, outcome: &mut Outcome) -> Option<
     None
 }
 
-/// An even choice would spend all faults at once, and leave no node behind.
+/// The weights with which a walk picks steps. A uniform choice would use up all faults at once, and would never let a
+/// node fall behind.
 struct Bias {
     slow: Set,
     /// Decides which kinds of steps are frequent.
@@ -132,7 +133,7 @@ impl Bias {
     }
 }
 
-/// Leaves out steps as long as the rest is still a counterexample.
+/// Removes steps from a trace for as long as the rest is still a counterexample.
 fn shrink<P: Protocol>(setup: &Setup, mut trace: Vec<StepOf<P>>) -> Counterexample {
     let without = |trace: &[StepOf<P>], index| [&trace[..index], &trace[index + 1..]].concat();
     while let Some((_, shorter)) =
@@ -144,7 +145,7 @@ fn shrink<P: Protocol>(setup: &Setup, mut trace: Vec<StepOf<P>>) -> Counterexamp
     Counterexample { broken, steps: trace.iter().map(|step| format!("{step:?}")).collect() }
 }
 
-/// Takes those steps that are possible. Returns them if they break an invariant.
+/// Replays the steps of `trace` that are possible. If they break an invariant, returns its name and the steps taken.
 fn replay<P: Protocol>(
     setup: &Setup,
     trace: &[StepOf<P>],
@@ -168,7 +169,8 @@ fn fingerprint(state: &impl Hash) -> u64 {
     mixer.finish()
 }
 
-/// A hasher for many small fields, and a generator, from the folded multiplication of wyhash.
+/// A hasher for many small fields that also serves as a random number generator. It uses the folded multiplication of
+/// wyhash.
 #[derive(Default)]
 struct Mixer(u64);
 

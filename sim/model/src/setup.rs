@@ -1,63 +1,63 @@
-//! What is fixed during a search: the maps, the bounds, and the rule that is taken out.
+//! The fixed parameters of a search: the configurations, the bounds, and the rule that is disabled.
 
 use crate::map::{Epoch, Map, Set};
 
 /// A clause of a rule of `docs/reconfiguration.md`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// The map goes before all that is said under it.
+    /// A node receives a configuration before any message that was sent under it.
     M2MapFirst,
-    /// The map outlasts a restart.
+    /// The configuration survives a restart.
     M2Durable,
-    /// A new map voids the answers so far,
+    /// A new configuration invalidates the responses counted so far.
     M3VoidCounted,
-    /// and what the node has read of its own copy.
+    /// A new configuration invalidates what the node has read from its own replica.
     M3VoidOwn,
-    /// The map before the last step has two majorities.
+    /// The configuration before the last step is joint: it needs two majorities.
     M4Joint,
-    /// A quorum has completed repair passes,
+    /// The last step waits until a quorum has completed repair passes.
     M7Quorum,
-    /// and so has every leaver that is not dead,
+    /// The last step also waits for the passes of every leaving member that is not dead.
     M7Leavers,
-    /// even if it is a learner,
+    /// The last step waits for a leaving member even if it is a learner.
     M7Learners,
-    /// begun under that map,
+    /// A repair pass counts only if it started under the configuration before the last step.
     M7SameMap,
-    /// by a node that was not recovering.
+    /// A repair pass counts only if its node was not recovering when it started.
     M7Recovered,
-    /// A leaver takes no writes under a joint map.
+    /// A leaving member accepts no writes under a joint configuration.
     M7NoWrites,
-    /// Those whom a recovery has not heard are no majority of the voters,
+    /// A recovery ends only when the nodes that have not responded are not a majority of the voters.
     M8Voters,
-    /// nor of those who stay.
+    /// A recovery ends only when the nodes that have not responded are not a majority of the members that stay.
     M8Staying,
-    /// A recovery starts over with each new map,
+    /// A recovery starts over with each new configuration.
     M8StartOver,
-    /// takes a new donor,
+    /// A recovery that starts over picks a new donor.
     M8NewDonor,
-    /// and drops the records that were written by nodes that are gone.
+    /// A recovery that starts over drops the records written by nodes that are no longer members.
     M8DropGone,
-    /// What a member said before it lost data is void.
+    /// The responses that a member sent before it lost data are invalid.
     M8VoidLost,
     /// The removal of a tombstone waits for learners.
     M9Learners,
-    /// A new map voids all marks.
+    /// A new configuration invalidates all marks (the clocks up to which peers have applied writes).
     M10VoidMarks,
-    /// A mark counts only between nodes with the same map,
+    /// A mark counts only between nodes with the same configuration.
     M10SameMap,
-    /// after a repair pass under it.
+    /// A mark counts only after a repair pass under that configuration.
     M10AfterPass,
-    /// A watermark covers those that were gone when it was computed, and none that joined later.
+    /// A watermark covers the members that had already left when it was computed, but none that joined later.
     M10NoLaterMembers,
-    /// Nodes that the map does not list are neither asked nor heard.
+    /// A node exchanges no messages with nodes that its configuration does not list.
     M11Unlisted,
 }
 
-/// How often each may still happen in a run. All other steps are unbounded.
+/// How many more times each kind of event may happen in a run. All other steps are unbounded.
 #[derive(Clone, Copy, Default, Hash)]
 pub(crate) struct Budget {
     pub(crate) writes: u8,
-    /// Of database 2.
+    /// Writes to database 2.
     pub(crate) local_writes: u8,
     pub(crate) reads: u8,
     pub(crate) delays: u8,
@@ -67,7 +67,7 @@ pub(crate) struct Budget {
 }
 
 impl Budget {
-    /// Each word allows one event, as in `write write read loss`.
+    /// Parses a budget. Each word allows one event, as in `write write read loss`.
     fn parse(text: &str) -> Self {
         let mut budget = Self::default();
         for word in text.split_whitespace() {
@@ -87,7 +87,7 @@ impl Budget {
 }
 
 pub(crate) struct Setup {
-    /// All members of the first one begin with it, and have caught up.
+    /// The configurations in order. All members of the first one start with it, and are caught up.
     maps: Vec<Map>,
     pub(crate) budget: Budget,
     without: Option<Rule>,
@@ -115,13 +115,13 @@ impl Setup {
         (self.maps.len() - 1) as Epoch
     }
 
-    /// Whether the next map has other voters or fewer members, and so has to wait for M7.
+    /// Whether the next configuration has different voters or fewer members, and so has to wait for M7.
     pub(crate) fn is_before_last_step(&self, epoch: Epoch) -> bool {
         let (map, next) = (self.map(epoch), self.map(self.last().min(epoch + 1)));
         map.voters != next.voters || !next.listed.has_all(map.listed)
     }
 
-    /// The members of this map, and those that are gone.
+    /// Returns the members of this configuration and of all earlier ones.
     #[inline]
     pub(crate) fn ever_listed(&self, epoch: Epoch) -> Set {
         (0..=epoch).fold(Set::NONE, |all, epoch| all | self.map(epoch).listed)

@@ -1,7 +1,8 @@
-//! The GC watermark (M9, M10): one key that is written once and deleted once, by any nodes.
+//! A model of the GC watermark (M9, M10), with one key that is written once and deleted once, by any nodes.
 //!
-//! Only one clock reading matters, which is above both versions. So a mark is a bit, a node writes
-//! only until it has promised that reading, and a watermark is the set of writers that it covers.
+//! Only one clock value matters, which is above both versions. So a mark (the clock up to which a node has applied a
+//! peer's writes) is one bit, a node writes only until it has promised that clock value, and a watermark is the set of
+//! writers that it covers.
 
 use crate::{
     map::{ByNode, Node, Set},
@@ -18,7 +19,7 @@ pub(crate) struct Watermark {
     promised: Set,
     has_donor: Set,
     deleted: bool,
-    /// Some node has removed the tombstone.
+    /// Whether some node has removed the tombstone.
     collected: bool,
 }
 
@@ -46,11 +47,11 @@ impl Replica {
 
 #[derive(Clone, Copy, Default, Hash)]
 struct Marks {
-    /// Who has completed a repair pass to this node.
+    /// The nodes that have completed a repair pass to this node.
     passed: Set,
-    /// This node's row: whose versions it has applied.
+    /// This node's row of marks: the nodes whose writes it has applied.
     applied: Set,
-    /// Who has told a full row.
+    /// The nodes that have reported a full row of marks.
     full: Set,
 }
 
@@ -62,7 +63,7 @@ pub(crate) enum Action {
     RemoveTombstone,
 }
 
-/// A heartbeat, behind a repair pass or behind the sender's stream.
+/// A heartbeat that follows either a repair pass or the sender's replication stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Heartbeat {
     pass: bool,
@@ -78,7 +79,7 @@ impl Watermark {
     }
 }
 
-/// The others whose marks a node needs.
+/// Returns the other nodes whose marks this node needs.
 fn awaited(at: At<'_>) -> Set {
     let all = if at.setup.obeys(Rule::M9Learners) { at.map().listed } else { at.map().voters };
     all - Set::only(at.me)
@@ -105,7 +106,7 @@ impl Protocol for Watermark {
         if self.promised.has(at.me) {
             return;
         }
-        // Versions have no incarnations here, so a node writes only in its first.
+        // Versions carry no incarnation in this model, so a node writes only in its first incarnation.
         let lost = at.cluster.lost.has(at.me);
         if !lost && left.writes > 0 {
             offer(Action::Write);
@@ -139,7 +140,7 @@ impl Protocol for Watermark {
         let Replica { record, covered } = self.replicas[at.me];
         let (promised, full) = (self.promised.has(at.me), self.has_full_row(at));
         offer(Heartbeat { pass: true, record, promised, full, covered });
-        // After a loss a node passes on what it was shown before its promise counts.
+        // After a disk loss, a node's promise counts only once it has passed on the records that it received.
         if promised && !at.cluster.lost.has(at.me) {
             offer(Heartbeat { pass: false, record: self.streams[at.me], promised, full, covered });
         }
@@ -207,7 +208,8 @@ impl Protocol for Watermark {
         self.replicas[node]
     }
 
-    /// The first source is the donor. It also tells what was deleted of all that the node holds.
+    /// Merges the disk of a recovery source. The first source is the donor, which also determines which of the node's
+    /// own records were deleted.
     fn copy(&mut self, at: At<'_>, mut disk: Replica) {
         let own = &mut self.replicas[at.me];
         if !self.has_donor.has(at.me) {
@@ -226,7 +228,7 @@ impl Protocol for Watermark {
         }
     }
 
-    /// Of M7 the watermark needs only that a quorum knows the joint map.
+    /// The only part of M7 that the watermark needs is that a quorum knows the joint configuration.
     fn chooses_next(&mut self, setup: &Setup, cluster: &Cluster) -> bool {
         let informed =
             (Set::ALL - cluster.recovering).filter(|node| cluster.epochs[node] == cluster.chosen);

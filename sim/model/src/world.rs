@@ -1,8 +1,8 @@
-//! What all models share: links, faults, the spread of maps (M2, M3, M11) and recovery (M8).
+//! What all models share: links, faults, the propagation of configurations (M2, M3, M11) and recovery (M8).
 //!
-//! A question and its answer are one step, unless one of them is delayed. A delayed message arrives
-//! at any later time, or is lost when the next one takes its link. Any question may be asked again
-//! or never, and a node learns any chosen map at any time.
+//! A request and its response are one step, unless one of them is delayed. A delayed message arrives at any later time,
+//! or is lost when the next message uses its link. Any request may be repeated or never sent, and a node may learn any
+//! chosen configuration at any time.
 
 use crate::{
     map::{ByNode, Epoch, Map, Node, Set},
@@ -36,7 +36,7 @@ struct Message<P: Protocol> {
     from: Sender,
     to: Node,
     body: Body<P>,
-    /// The sender has restarted since, so an answer reaches nobody.
+    /// Whether the sender has restarted since, so that a response would reach nobody.
     orphaned: bool,
 }
 
@@ -62,7 +62,7 @@ impl<P: Protocol> Message<P> {
 pub(crate) struct World<P: Protocol> {
     protocol: P,
     cluster: Cluster,
-    /// Who has answered a recovery.
+    /// For each recovering node, the nodes that have responded to it.
     sources: ByNode<Set>,
     delayed: [Option<Message<P>>; 2],
     left: Budget,
@@ -96,7 +96,7 @@ impl<P: Protocol> World<P> {
         for me in setup.ever_listed(self.cluster.chosen).iter() {
             let at = self.at(setup, me);
             let newer = at.epoch() + 1..=self.cluster.chosen;
-            // To learn of one's removal is to fall silent, which any node may do anyway.
+            // A node that learns of its own removal just goes silent, which any node may do anyway.
             let newer = newer.filter(|epoch| setup.map(*epoch).listed.has(me));
             steps.extend(newer.map(|epoch| Step::Learn(me, epoch)));
             if !peers(at).has(me) {
@@ -161,7 +161,7 @@ impl<P: Protocol> World<P> {
         At { me, setup, cluster: self.cluster }
     }
 
-    /// A map is chosen as early as it may be. Nobody has to learn it, so that leaves out no run.
+    /// Chooses each configuration as early as allowed. No node has to learn it, so this excludes no run.
     fn choose_maps(&mut self, setup: &Setup) {
         while !self.has_changed_members(setup) && self.protocol.chooses_next(setup, &self.cluster) {
             self.cluster.chosen += 1;
@@ -230,7 +230,8 @@ impl<P: Protocol> World<P> {
         reply.map_or(Ok(()), |reply| self.send(setup, (me, from.node), reply, delay))
     }
 
-    /// Word of a loss goes before all else. Returns false if the sender is known to be over.
+    /// Processes the news of a disk loss, which precedes all other messages. Returns false if the message is from an
+    /// incarnation that is known to have ended.
     fn admit_incarnation(&mut self, setup: &Setup, me: Node, from: Sender) -> bool {
         let Cluster { lost, aware_of_loss, .. } = self.cluster;
         if aware_of_loss.has(me) {
@@ -279,7 +280,7 @@ impl<P: Protocol> World<P> {
     }
 }
 
-/// With whom a node talks. If it is not among them itself, with nobody.
+/// Returns the nodes that this node talks to. If it is not in the set itself, it talks to nobody.
 fn peers(at: At<'_>) -> Set {
     if at.setup.obeys(Rule::M11Unlisted) {
         at.map().listed

@@ -1,7 +1,7 @@
-//! A node's settings, and the checks that need more than one of them.
+//! A node's settings, and the checks that involve more than one of them.
 //!
-//! Invariants: a node with peers has a fixed port, which they know. A node that other machines can reach is
-//! protected from them, or its operator has said that it need not be.
+//! Invariants: a node with peers has a fixed port, which they know. A node that other machines can reach requires
+//! authentication, unless its operator has declared the network trusted.
 
 mod password;
 mod protection;
@@ -17,33 +17,32 @@ use base::members::{MemberAddress, Members, MembersError};
 /// When a write counts as durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fsync {
-    /// Once it is synced (`fdatasync`): it survives a power failure.
+    /// Once it is synced (`fdatasync`), so that it survives a power failure.
     #[default]
     Always,
-    /// Once it is written (`write`): it survives the end of the process. It is synced within about a
-    /// second.
+    /// Once it is written (`write`), so that it survives the end of the process. It is synced within about a second.
     EverySec,
 }
 
-/// Where a node is, and who the others are.
+/// The addresses of a node and of its peers, before validation.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Place<'a> {
-    /// 0 if the system is to pick one.
+    /// The node's port, or 0 to let the system pick one.
     pub port: u16,
-    /// Where it listens besides localhost. Port 0 is the one above.
+    /// The addresses to listen on besides localhost. Port 0 in an address stands for `port`.
     pub listen: &'a [SocketAddr],
-    /// Where its peers reach it: by default at localhost and the port.
+    /// The address at which peers reach this node. The default is localhost with `port`.
     pub advertise: Option<&'a str>,
     pub peers: &'a [String],
     pub protection: Protection,
 }
 
-/// The addresses and the members of a node, checked.
+/// The validated addresses and members of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
     port: u16,
     listen: Vec<SocketAddr>,
-    /// None for a single node whose port the system will pick, because its name has the port.
+    /// `None` for a single node whose port the system will pick, because a member's name includes its port.
     members: Option<Members>,
 }
 
@@ -89,22 +88,22 @@ impl Config {
         }
     }
 
-    /// 0 if the system is to pick one.
+    /// Returns the node's port, or 0 if the system is to pick one.
     pub const fn port(&self) -> u16 {
         self.port
     }
 
-    /// Where the node listens besides localhost. Port 0 is its own one.
+    /// Returns the addresses to listen on besides localhost. Port 0 in an address stands for the node's port.
     pub fn listen(&self) -> &[SocketAddr] {
         &self.listen
     }
 
-    /// The members, once the node listens on `port`.
+    /// Returns the members, given the `port` on which the node actually listens.
     pub fn into_members(self, port: u16) -> Members {
         self.members.unwrap_or_else(|| Members::single(port))
     }
 
-    /// This node and its peers, if it has any.
+    /// Returns the initial members: this node and its peers. `None` if it has no peers.
     pub fn founders(&self) -> Option<&Members> {
         self.members.as_ref().filter(|members| members.len() > 1)
     }
@@ -118,9 +117,9 @@ pub enum ConfigError {
         far: String,
     },
     Members(MembersError),
-    /// A member that is not on loopback, where alone this node listens.
+    /// This member's address is not on loopback, but the node listens only on loopback.
     NotReachable(String),
-    /// Other machines can reach this address, and this does not protect it enough.
+    /// Other machines can reach this address, and the given protection is not sufficient.
     Open(IpAddr, Protection),
     /// A node with peers has port 0.
     PortUnknownToPeers,
@@ -225,7 +224,7 @@ mod tests {
         let error = Config::new(Place { advertise: None, ..place })
             .expect_err("localhost is no name for it");
         assert!(error.to_string().contains("localhost:9000 means another node on each"), "{error}");
-        // Three nodes of one machine may serve clients of others.
+        // Nodes that all run on one machine may still serve clients on other machines.
         assert!(Config::new(Place { advertise: None, peers: &peers(), ..place }).is_ok());
     }
 

@@ -7,9 +7,9 @@ use std::{
 
 use crate::text_file::{self, FileError};
 
-/// Bytes of a password: far more than a good one has, and less than any other kind of file.
+/// Maximum size of a password in bytes: far more than a good one needs, and less than any other kind of file.
 const SIZE_MAX: usize = 512;
-/// A cluster's secret begins with this, and is so long.
+/// The prefix and the length of a cluster secret.
 const SECRET: (&str, usize) = ("quorate-", 80);
 
 /// The password of a user, which is never shown.
@@ -17,10 +17,11 @@ const SECRET: (&str, usize) = ("quorate-", 80);
 pub struct Password(String);
 
 impl Password {
-    /// Reads a file that holds nothing but the password, in one line. Warns of white space around it.
+    /// Reads a file that holds only the password, on one line. Warns if there is white space around it.
     ///
     /// # Errors
-    /// Also if every user of the machine may read it.
+    ///
+    /// If the file cannot be read, does not hold a valid password, or is readable by every user of the machine.
     pub fn read(path: &Path) -> Result<Self, PasswordError> {
         let text = text_file::read_private(path)?;
         let password = text.trim_end_matches('\n');
@@ -56,7 +57,7 @@ impl fmt::Debug for Password {
     }
 }
 
-/// Why a file gives no password.
+/// Why a password could not be read from a file.
 #[derive(Debug)]
 pub enum PasswordError {
     File(FileError),

@@ -1,15 +1,15 @@
-//! What a node needs before other machines may reach it.
+//! The authentication that a node needs before other machines may reach it.
 
 use std::{fmt, net::IpAddr};
 
-/// What protects a node from strangers on its network.
+/// What protects a node from untrusted parties on its network.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Protection {
-    /// Nodes prove to be members, by the cluster's secret or by certificates.
+    /// Whether nodes must prove that they are members, with the cluster secret or with certificates.
     pub members: bool,
-    /// Clients need a password or a certificate.
+    /// Whether clients need a password or a certificate.
     pub clients: bool,
-    /// There are no strangers: the network is private already.
+    /// Whether the operator has declared the network private, so that no authentication is needed.
     pub trusts_network: bool,
 }
 
@@ -20,7 +20,7 @@ impl Protection {
     }
 }
 
-/// Says what is missing for a node that listens on `ip`.
+/// Writes the error message that explains what protection a node that listens on `ip` lacks.
 pub(super) fn explain(ip: IpAddr, has: Protection, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     writeln!(f, "other machines can reach {ip}, and whoever does could read and change all data.")?;
     if !has.members {

@@ -1,4 +1,4 @@
-//! Without faults: what was written comes back, in order, once; and who may open what.
+//! Tests without faults: entries are replayed in order and exactly once, and only the right node may open a directory.
 
 use super::{MemoryDisk, entry, home, number, put, reopen, replay};
 use base::record::NodeId;
@@ -51,7 +51,7 @@ fn incarnations_rise_even_if_the_clock_goes_back() {
     assert_eq!([start(100), start(100), start(7), start(500)], [100, 101, 102, 500]);
 }
 
-/// The message of a start that is refused.
+/// Opens the directory, expects a refusal, and returns its message.
 fn refused(disk: &mut MemoryDisk, home: &Home) -> String {
     match open(disk, home, 1, &Mode::Repair { suffix: String::new() }, &mut |_| {}, &mut |_| {}) {
         Err(OpenError::Refused(finding)) => finding.to_string(),
@@ -131,7 +131,7 @@ fn a_backup_belongs_to_the_node_that_opens_it_first() {
 /// A directory in which a checkpoint completes just after the files were listed.
 struct Busy {
     disk: MemoryDisk,
-    /// Saves a checkpoint before the open that makes this 0.
+    /// Decremented by each `open`. A checkpoint is saved just before the `open` that brings it to 0.
     countdown: u32,
 }
 
@@ -208,7 +208,7 @@ fn a_live_directory_can_be_read_while_checkpoints_complete() {
     }
 }
 
-/// Bitmaps and arrays of small numbers look like heads of frames in many places.
+/// Bitmaps and arrays of small numbers look like frame headers at many offsets.
 #[test]
 fn a_large_frame_that_a_kill_cut_short_is_a_torn_end() {
     let sparse = [&[0, 0, 1, 0, 8][..], &[0; 59]].concat();
@@ -227,7 +227,7 @@ fn a_large_frame_that_a_kill_cut_short_is_a_torn_end() {
     }
 }
 
-/// Heads of large frames at every byte: a search that checksummed them all would never end.
+/// The file is full of headers of large frames. A search that checksummed all of them would never finish.
 #[test]
 fn crafted_bytes_cost_bounded_work() {
     let mut disk = MemoryDisk::default();

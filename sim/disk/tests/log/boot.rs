@@ -1,4 +1,4 @@
-//! What may be lost of an incarnation that acknowledged writes before they were synced.
+//! Tests which data counts as lost after an incarnation that acknowledged writes before they were synced.
 
 use super::{entry, home};
 use log::{
@@ -8,7 +8,7 @@ use log::{
 use quorate_disk::MemoryDisk;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// Runs an incarnation that writes something. Returns whether its start says that data was lost.
+/// Runs an incarnation that writes one entry. Returns whether its startup reported data loss.
 fn live(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool {
     let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
     let who = (&home(), &run_info);
@@ -23,10 +23,11 @@ fn live(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool 
 
 #[test]
 fn a_machine_that_went_down_takes_what_only_the_system_had() {
-    // The last incarnation, the next one, and whether that has lost something.
+    // Each case: the previous incarnation (everysec, boot id, clean shutdown), the next boot id, and whether loss is
+    // reported.
     let cases = [
         ((true, "a", false), "b", true),
-        // Nobody remembers how far its log was.
+        // The boot id is the same, but there is no record of where the log ended.
         ((true, "a", false), "a", true),
         ((true, "a", true), "b", false),
         ((false, "a", false), "b", false),
@@ -72,7 +73,7 @@ fn a_loss_is_remembered_until_the_node_has_recovered() {
     assert!(live(&mut disk, true, "c", false), "that says nothing about later incarnations");
 }
 
-/// Incarnations of one directory, and what the machine remembers of the last log.
+/// Successive incarnations on one directory. `seen` is the extent of the last log, as the machine remembers it.
 struct Incarnations {
     disk: MemoryDisk,
     everysec: bool,
@@ -80,8 +81,8 @@ struct Incarnations {
 }
 
 impl Incarnations {
-    /// Runs an incarnation that writes so many frames and syncs so many of them. Returns what its
-    /// start found to be missing of the last log.
+    /// Runs an incarnation that writes `frames` frames and syncs the first `synced` of them. Returns what its startup
+    /// found to be missing from the previous log.
     fn live(&mut self, (frames, synced): (u64, u64), clean: bool) -> Loss {
         let run_info = RunInfo {
             everysec: self.everysec,
@@ -106,7 +107,7 @@ impl Incarnations {
         opened.report.lacks
     }
 
-    /// Takes the last frames away, and nothing of the one before them.
+    /// Removes the last `frames` frames, cutting exactly at a frame boundary.
     fn cut(&mut self, frames: usize) {
         let name =
             self.disk.names().expect("a healthy disk").into_iter().rfind(|n| n.starts_with("log-"));
@@ -122,8 +123,8 @@ impl Incarnations {
 
 #[test]
 fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
-    // Whether syncs are everysec, how the last incarnation ended, what was cut off, and what is
-    // found to be lost.
+    // Each case: whether the sync policy is everysec, whether the previous incarnation shut down cleanly, the number of
+    // frames cut off, and the expected loss.
     let cases = [
         (true, false, 0, Loss::None),
         (true, false, 1, Loss::Tail),
@@ -131,7 +132,7 @@ fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
         (true, false, 4, Loss::More),
         (false, false, 3, Loss::None),
         (false, false, 4, Loss::More),
-        // The first is the mark of a stop in order.
+        // The first frame that is cut off only records the graceful shutdown.
         (false, true, 1, Loss::None),
         (false, true, 2, Loss::More),
         (true, true, 2, Loss::More),
@@ -140,7 +141,7 @@ fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
         let mut incarnations = Incarnations { disk: MemoryDisk::default(), everysec, seen: None };
         assert_eq!(incarnations.live((5, 2), clean), Loss::None);
         if clean {
-            // What the directory itself remembers is enough.
+            // After a clean shutdown, the record in the directory itself is enough.
             incarnations.seen = None;
         }
         incarnations.cut(frames);
@@ -155,15 +156,14 @@ fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
     incarnations.live((5, 5), false);
     incarnations.seen = None;
     assert_eq!(incarnations.live((1, 0), false), Loss::Tail);
-    // One that ended before the machine knew of it had not acknowledged anything.
+    // An incarnation that ended before the machine recorded it cannot have acknowledged anything.
     let before = incarnations.seen;
     assert_eq!(incarnations.live((0, 0), false), Loss::None);
     incarnations.seen = before;
     assert_eq!(incarnations.live((0, 0), false), Loss::None);
 }
 
-/// Opens the directory, writes a frame and crashes. Returns the incarnation, and the history that it
-/// began with.
+/// Opens the directory, writes a frame and crashes. Returns the incarnation number and the history found at startup.
 fn die(disk: &mut MemoryDisk) -> (u64, History) {
     let who = (&home(), &RunInfo::default());
     let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});

@@ -1,5 +1,5 @@
-//! Crashes at every change of the disk, with everything that may then be lost; and again during the
-//! start that follows.
+//! Injects a crash at every disk change, with each kind of loss that can follow, and then again during the next
+//! startup.
 
 use log::{Mode, OpenError};
 use quorate_disk::{Fate, MemoryDisk, Trouble};
@@ -9,7 +9,7 @@ use super::{
     world::{Loss, SCRIPTS, Step, World},
 };
 
-/// Small enough that scripts leave segments because they are full, too.
+/// Small enough that the scripts also rotate segments because they are full.
 const SEGMENT_SIZE: u64 = 1500;
 
 #[derive(Debug, Default)]
@@ -20,7 +20,7 @@ struct Tally {
     opens: u64,
 }
 
-/// Crashes one script everywhere.
+/// Runs one script with a crash at each possible point.
 fn exhaust(script: &[Step], tally: &mut Tally) {
     let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
     for at in 1..=whole.disk.changes() + 1 {
@@ -40,7 +40,7 @@ fn exhaust(script: &[Step], tally: &mut Tally) {
     }
 }
 
-/// Opens with a crash at each change that opening makes.
+/// Opens the log repeatedly, with a crash at each disk change that opening makes.
 fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
     for at in disk.changes() + 1.. {
         let mut crashed = disk.clone();
@@ -56,7 +56,7 @@ fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
             tally.inner += 1;
             check(world, disk, tally);
         }
-        // A sync that fails in a start: the next start sees in the cache what was not made to last.
+        // If a sync fails during startup, the next startup sees data in the cache that is not durable.
         let mut failed = disk.clone();
         failed.set_trouble(Some(Trouble::SyncFails(at)));
         if replay(&mut failed, &Mode::Normal).is_err() {
@@ -68,7 +68,8 @@ fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
     }
 }
 
-/// Opens for good: what came back is right, lasts, and the log goes on behind it.
+/// Opens the log without faults. Checks that the replayed entries are correct and durable, and that more can be
+/// appended.
 fn check(world: &World, mut disk: MemoryDisk, tally: &mut Tally) {
     let (opened, shown) = reopen(&mut disk);
     world.expect(&shown);
@@ -94,7 +95,7 @@ fn exhaust_script(index: usize) {
 #[test]
 fn no_crash_with_padding_or_a_sync_aside_loses_what_was_synced() {
     use Step::{Append, Close, Pad, Reopen, Rotate, Sync, SyncAside};
-    // An empty frame is small enough to be padded, and the next one overwrites some of that.
+    // An empty frame is small enough to be padded, and the next frame overwrites part of the padding.
     let padded = [Pad(400), Append(2), Sync, Append(0), Sync, Append(0), Sync];
     for rest in [&[Append(1), SyncAside, Reopen][..], &[Rotate(1), Sync], &[Close]] {
         exhaust(&[&padded, rest].concat(), &mut Tally::default());
@@ -121,8 +122,8 @@ fn no_crash_in_restarts_loses_what_was_synced() {
     exhaust_script(3);
 }
 
-/// A sync fails, the process ends and starts again, and what it finds in the system's cache is not
-/// on the disk. What that start replays must survive a power failure.
+/// A sync fails and the process restarts, so it finds data in the page cache that is not on the disk. Whatever that
+/// startup replays must survive a power failure.
 #[test]
 fn a_failed_sync_fools_no_start() {
     for script in SCRIPTS {
@@ -140,8 +141,8 @@ fn a_failed_sync_fools_no_start() {
     }
 }
 
-/// What the next incarnation writes is a mark for everything before it. So that must be durable
-/// too, even if the last sync of an earlier incarnation failed.
+/// The frames that the next incarnation writes mark all earlier frames as synced. So those must be durable too, even if
+/// the last sync of an earlier incarnation failed.
 #[test]
 fn a_failed_sync_leaves_no_hole() {
     for script in SCRIPTS {
@@ -173,7 +174,7 @@ fn a_full_disk_is_an_error_and_with_room_again_nothing_is_missing() {
             disk.set_trouble(Some(Trouble::Full(at)));
             let mut world = World::play(disk, script, SEGMENT_SIZE);
             let mut disk = std::mem::take(&mut world.disk);
-            // Starts fail as long as there is no room, and change nothing for the worse.
+            // Startup may fail while the disk is full, but must not damage anything.
             disk.set_trouble(Some(Trouble::Full(0)));
             match replay(&mut disk, &Mode::Normal) {
                 Ok(_) => {}
@@ -198,7 +199,7 @@ fn what_cannot_be_read_is_no_damage() {
     check(&world, world.disk.clone(), &mut Tally::default());
 }
 
-/// Each planted bug of the disk makes a test above fail.
+/// Checks that each planted disk bug makes one of the tests above fail.
 mod planted {
     use super::*;
     use base::probe::{Mutant, plant};

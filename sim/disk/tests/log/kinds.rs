@@ -1,15 +1,15 @@
-//! Entries of all kinds, across incarnations, checkpoints, repairs and backups; and directories
-//! that an older version wrote.
+//! Tests every kind of entry across incarnations, checkpoints, repairs and backups, and directories that an older
+//! version wrote.
 
 use super::{MemoryDisk, entry, home, number};
 use base::record::{Ballot, Db, NodeId, Version};
 use log::{CheckpointWriter, Entry, Mode, OpenError, Opened, Seq, Verified};
 use quorate_disk::{backup, open, verify};
 
-/// Entries as bytes, one each.
+/// Encoded entries, one byte string per entry.
 type Encoded = Vec<Vec<u8>>;
 
-/// What database 0 adds, in an order that means something.
+/// Returns the kinds of entries that are specific to database 0, in a sequence whose order matters.
 fn strong() -> Encoded {
     let ballot = Ballot::new(7, NodeId(1));
     let version = Version::accepted(ballot, 3);
@@ -129,7 +129,7 @@ fn a_directory_keeps_its_id() {
     };
     assert_eq!(directory_ids[0], (100, 100), "one that was deleted and made again is another");
 
-    // Without its identity a directory gets another id.
+    // A directory whose identity file is damaged gets a new id.
     let mut bytes = disk.bytes("identity").expect("an identity").to_vec();
     bytes[30] ^= 1;
     disk.put("identity", &bytes);
@@ -137,8 +137,8 @@ fn a_directory_keeps_its_id() {
     assert_eq!((opened.incarnation, opened.directory_id, opened.report.lost()), (100, 100, true));
 }
 
-/// What format 1 was: entry 7 in a checkpoint, entries 14 and 21 in frames 2 and 3 of the log, all
-/// of incarnation 1 and written by the last version that knew no other format.
+/// A directory in format 1, as file names and hex contents: entry 7 in a checkpoint, and entries 14 and 21 in frames 2
+/// and 3 of the log. All are of incarnation 1, and were written by the last version that supported only this format.
 const OLD: [(&str, &str); 3] = [
     (
         "checkpoint-0000000000000002",
@@ -206,7 +206,7 @@ fn a_directory_of_the_older_format_is_read_and_goes_on_in_the_newer() {
     assert_eq!(verified(&mut disk).findings, []);
 }
 
-/// The header is written again with what no mark covers: as it was.
+/// Startup rewrites the header along with the frames that are not marked as synced. The bytes must stay the same.
 #[test]
 fn a_segment_of_the_older_format_stays_one() {
     let mut disk = old();
@@ -226,7 +226,7 @@ fn a_repair_knows_frames_of_the_older_format() {
     for name in ["checkpoint-0000000000000002", "log-0000000000000002"] {
         let mut disk = old();
         let mut bytes = disk.bytes(name).expect("a file").to_vec();
-        // Neither the header nor the seed that it held.
+        // Destroy the header, including the checksum seed that it held.
         bytes[..40].fill(0xee);
         disk.put(name, &bytes);
         assert!(matches!(start(&mut disk, &Mode::Normal), Err(OpenError::Damage(_))), "{name}");

@@ -1,4 +1,4 @@
-//! The log on a disk in memory: without faults, with a crash at every change, and with damage at every byte.
+//! Tests the log on an in-memory disk: without faults, with a crash at every change, and with damage at every byte.
 
 use log::Appender;
 use quorate_disk::MemoryDisk;

@@ -1,6 +1,5 @@
-//! Writes that land in another place than they were meant for: never a hole in what is shown, never
-//! a
-//! shorter log below a mark that is left.
+//! Tests writes that land in the wrong place. The replayed entries must never have a gap, and the log must never be cut
+//! below a surviving mark (the highest frame that a later frame records as synced).
 
 use log::{
     Disk, Entry, Mode, OpenError, Seq,
@@ -16,7 +15,7 @@ use super::{
 
 const SEGMENT_SIZE: u64 = 1500;
 
-/// Frames of one size in one segment: one that lands on another leaves those behind it whole.
+/// Writes frames of equal size to one segment, so a frame that lands on another leaves the following frames intact.
 const EVEN: &[Step] = &[Step::Append(7), Step::Append(7), Step::Sync, Step::Append(7)];
 
 fn names(disk: &MemoryDisk) -> Vec<String> {
@@ -25,7 +24,7 @@ fn names(disk: &MemoryDisk) -> Vec<String> {
     names
 }
 
-/// Where frames begin in a file, and places where none does.
+/// Returns the offsets at which frames start in a file, plus a few offsets at which none does.
 fn places(bytes: &[u8]) -> Vec<u64> {
     let mut places = vec![0, 512, 777];
     let mut at = HEADER_SIZE;
@@ -36,7 +35,7 @@ fn places(bytes: &[u8]) -> Vec<u64> {
     places
 }
 
-/// The highest mark of any whole frame of the last segment, wherever it stands.
+/// Returns the highest mark in any intact frame of the last segment, at whatever offset the frame is.
 fn mark(disk: &MemoryDisk) -> Seq {
     let names = names(disk);
     let last = names.iter().rfind(|name| name.starts_with("log-")).expect("a segment");
@@ -51,7 +50,8 @@ fn mark(disk: &MemoryDisk) -> Seq {
     whole.max().unwrap_or_default().max(first.previous())
 }
 
-/// The entries of all frames of segments that stand where they should, and that a mark covers.
+/// Returns the entries of all segment frames in `spoilt` that are at their correct offset and are marked as synced.
+/// `sound` is the same disk without the damage.
 fn intact(sound: &MemoryDisk, spoilt: &MemoryDisk) -> Replayed {
     let (mut entries, mark) = (Vec::new(), mark(spoilt));
     for name in names(spoilt).iter().filter(|name| name.starts_with("log-")) {
@@ -70,8 +70,8 @@ fn intact(sound: &MemoryDisk, spoilt: &MemoryDisk) -> Replayed {
     entries
 }
 
-/// Misdirects a write of each step to each place, and ends the incarnation after each later step.
-/// Returns how often that was damage, and how often it was taken for a torn end or did no harm.
+/// Misdirects a write of each step to each offset, and ends the incarnation after each later step. Returns how often
+/// that was reported as damage, and how often it was treated as a torn end or did no harm.
 fn misdirect_each_write(script: &[Step], segment_size: u64) -> (u64, u64) {
     let (mut damaged, mut other) = (0, 0);
     for (nth, _) in script.iter().enumerate() {
@@ -95,7 +95,8 @@ fn misdirect_each_write(script: &[Step], segment_size: u64) -> (u64, u64) {
     (damaged, other)
 }
 
-/// Whether it was damage; nothing if no write was misdirected.
+/// Checks the log after a misdirected write. Returns whether it was reported as damage, or `None` if no write was
+/// misdirected.
 fn check(world: &World, what: &str) -> Option<bool> {
     let mut disk = world.disk.clone();
     Loss::All(Fate::Kept, usize::MAX).befall(&mut disk);
@@ -141,9 +142,8 @@ fn no_misdirected_write_is_believed() {
     assert!(damaged > 300 && other > 50, "{damaged} are damage, {other} are not");
 }
 
-/// Writes of these lengths, 0 for a sync, into a file of which a write shall land on a twin. Where
-/// it
-/// landed, if it did.
+/// Makes writes of the given lengths (0 means a sync) to a file in which one write is to be misdirected onto an earlier
+/// write of the same length. Returns the offset at which it landed, if it did.
 fn landed(lengths: &[usize]) -> Option<usize> {
     let mut disk = MemoryDisk::default();
     let file = disk.create("log-1").expect("a file");

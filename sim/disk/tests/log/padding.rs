@@ -1,4 +1,4 @@
-//! Zeros behind the last frame.
+//! Tests the zero padding after the last frame of a segment.
 
 use super::{put, reopen};
 use log::{
@@ -8,7 +8,7 @@ use log::{
 };
 use quorate_disk::MemoryDisk;
 
-/// A log of 600 frames, and how often its file has grown.
+/// Writes a log of 600 frames. Returns the disk and the number of times that the file grew.
 fn written(padding: u64, closed: bool) -> (MemoryDisk, usize) {
     let (mut disk, mut sizes) = (MemoryDisk::default(), Vec::new());
     let mut appender = reopen(&mut disk).0.appender;
@@ -37,7 +37,7 @@ fn a_padded_segment_seldom_grows_and_ends_like_any_other() {
     assert_eq!(reopen(&mut written(8192, false).0).1.len(), 600);
 }
 
-/// The reader has zeros in its buffer, and finds frames further on which say that these are synced.
+/// The reader has padding in its buffer, and then finds later frames which say that this range is synced.
 #[test]
 fn frames_that_replace_padding_while_it_is_read_are_no_damage() {
     let (mut disk, name) = (written(0, false).0, Kind::Segment.name(Seq(1)));

@@ -1,5 +1,5 @@
-//! Bits rot in files that were synced long ago: never a wrong entry, never a shorter log below a
-//! mark; and what a repair can save.
+//! Tests bit rot in files that were synced long ago, and what a repair can save. Replay must never return a wrong
+//! entry, or cut the log below a mark (the highest frame that a later frame records as synced).
 
 use log::{Fault, Mode, OpenError, Seq, recovered};
 use quorate_disk::{Fate, MemoryDisk, Trouble, verify};
@@ -11,7 +11,7 @@ use super::{
 
 const SEGMENT_SIZE: u64 = 1500;
 
-/// The world after a script, and its disk with everything synced.
+/// Plays a script. Returns the resulting world, and its disk with everything synced.
 fn played(script: usize) -> (World, MemoryDisk) {
     let mut world = World::play(MemoryDisk::default(), SCRIPTS[script], SEGMENT_SIZE);
     let mut disk = std::mem::take(&mut world.disk);
@@ -29,7 +29,7 @@ fn files(disk: &MemoryDisk) -> Vec<(String, Vec<u8>)> {
     names.into_iter().map(bytes).collect()
 }
 
-/// How many entries are at or below the highest mark.
+/// Returns the number of entries at or below the highest mark.
 fn marked(world: &World, disk: &MemoryDisk) -> usize {
     let synced = verify(&mut disk.clone(), &mut |_| {}).expect("healthy").synced;
     world.count_up_to(synced)
@@ -39,7 +39,8 @@ fn repair() -> Mode {
     Mode::Repair { suffix: "7".to_owned() }
 }
 
-/// Each flipped byte is damage, or a cut above all marks, or nothing.
+/// Flips a bit in each byte in turn. The result must be reported damage, a log that is cut above all marks, or no
+/// change.
 fn flip_everything(script: usize) {
     let (world, disk) = played(script);
     let (_, whole) = reopen(&mut disk.clone());
@@ -87,7 +88,7 @@ fn no_flipped_byte_far_from_syncs_is_believed() {
     flip_everything(2);
 }
 
-/// Whole sectors of zeros, and files that end too early.
+/// Zeroes whole sectors, and truncates files.
 #[test]
 fn lost_sectors_and_short_files_are_damage() {
     for script in 0..SCRIPTS.len() {
@@ -102,7 +103,7 @@ fn lost_sectors_and_short_files_are_damage() {
                 holed.put(&name, &zeros);
                 let changed = zeros != bytes;
                 if let Ok((_, shown)) = replay(&mut holed, &Mode::Normal) {
-                    // There a hole may swallow a frame and the mark on it.
+                    // In the last segment, a hole may erase both a frame and the mark that covers it.
                     assert!(!changed || name == last, "hole in {name} at {at}");
                     assert_eq!(shown, whole[..shown.len()]);
                 }
@@ -117,7 +118,7 @@ fn lost_sectors_and_short_files_are_damage() {
     }
 }
 
-/// Damages one file at several places and repairs it; then crashes the repair everywhere.
+/// Damages each file at several offsets and repairs it. Then repeats the repair with a crash at each possible point.
 #[test]
 fn a_repair_keeps_what_is_intact_wherever_it_is_interrupted() {
     for script in 0..SCRIPTS.len() {
@@ -144,7 +145,7 @@ fn repair_and_crash(disk: &MemoryDisk, whole: &Replayed, name: &str) {
     let salvaged = opened.report.salvaged.expect("a report");
     assert_eq!(salvaged.aside, [format!("{name}.damaged-7")]);
     assert!(saved.iter().all(|entry| whole.contains(entry)));
-    // One frame of a script has three entries, one of a checkpoint all of them.
+    // A frame of a script holds up to three entries, but a frame of a checkpoint holds all of them.
     assert!(saved.len() + 3 >= whole.len() || name.starts_with("checkpoint"));
     let (opened, again) = reopen(&mut repaired);
     assert!(opened.report.lost() && again == saved);
@@ -204,7 +205,7 @@ fn missing_segments_are_damage() {
         let (_, disk) = played(script);
         let names = files(&disk).into_iter().map(|(name, _)| name);
         let names: Vec<String> = names.filter(|name| name != "identity").collect();
-        // Nobody can know that the last one is missing.
+        // A missing last segment cannot be detected.
         for name in &names[..names.len() - 1] {
             let mut disk = disk.clone();
             disk.remove(name).expect("healthy");
@@ -234,8 +235,8 @@ fn verify_finds_all_damage_and_counts_the_rest() {
     assert!(bad.last <= good.last && bad.synced > Seq(0));
 }
 
-/// A torn end that was cut off, and came back because the disk did not keep its word, lies behind
-/// the frame at which the next segment begins.
+/// A torn end that was truncated can reappear if the disk did not honor the sync. It then lies past the frame at which
+/// the next segment starts.
 #[test]
 fn what_was_cut_off_may_come_back() {
     let (world, disk) = played(0);
@@ -251,7 +252,7 @@ fn what_was_cut_off_may_come_back() {
     }
 }
 
-/// The planted bug that takes damage for a torn end is caught above.
+/// Checks that a test above catches the planted bug that treats damage as a torn end.
 #[test]
 #[should_panic(expected = "a log below its mark")]
 fn damage_as_tail() {

@@ -1,16 +1,17 @@
-//! Numbered entries, and a start that returns their numbers. `sim/disk/tests` uses them too.
+//! Test helpers: numbered entries, and functions that open the log and return the replayed numbers. Used by the tests
+//! in `sim/disk/tests`.
 
 use base::record::{Db, NodeId, Record, Version};
 use log::{Entry, Home, Mode, OpenError, Opened};
 use quorate_disk::{MemoryDisk, open};
 
-/// Whose directory it is, in all tests.
+/// Returns the owner of the directory in all tests.
 pub(super) fn home() -> Home {
     let members = vec!["localhost:9000".to_owned(), "localhost:9001".to_owned()];
     Home { cluster: 0xc1, node: NodeId(1), slots: 8, map: None, members }
 }
 
-/// The bytes of entry `number`, as the incarnation `incarnation` writes it.
+/// Encodes entry `number` as written by `incarnation`.
 pub(super) fn entry(number: u64, incarnation: u64) -> Vec<u8> {
     let mut bytes = Vec::new();
     let (key, value) = (number.to_le_bytes(), incarnation.to_le_bytes());
@@ -29,7 +30,7 @@ pub(super) fn entry(number: u64, incarnation: u64) -> Vec<u8> {
     bytes
 }
 
-/// A number and an incarnation, as read back.
+/// Returns the number and the incarnation that are stored in an entry.
 pub(super) fn number(entry: &Entry<'_>) -> (u64, u64) {
     let Entry::Record(record) = entry else { panic!("{entry:?} was never written") };
     let incarnation = record.value.expect("a value").first_chunk().expect("an incarnation");
@@ -39,7 +40,7 @@ pub(super) fn number(entry: &Entry<'_>) -> (u64, u64) {
 
 pub(super) type Replayed = Vec<(u64, u64)>;
 
-/// Opens and returns what was shown.
+/// Opens the log, and returns it with the replayed entries.
 pub(super) fn replay(
     disk: &mut MemoryDisk,
     mode: &Mode,

@@ -1,5 +1,5 @@
-//! A scripted run on a disk, which checks what comes back: every entry that was synced, then
-//! perhaps more of what was appended, in order and without gaps, and nothing else.
+//! Runs a script on a disk and checks what is replayed: every entry that was synced, then possibly more of the appended
+//! entries, in order and without gaps, and nothing else.
 
 use log::{Appender, CheckpointWriter, Disk as _, Mode, OpenError, Seq};
 use quorate_disk::{Fate, MemoryDisk, Misdirection};
@@ -8,20 +8,20 @@ use super::{Replayed, entry, replay};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Step {
-    /// A frame of so many entries.
+    /// Append a frame with this many entries.
     Append(u64),
-    /// The same in a new segment.
+    /// Append a frame with this many entries to a new segment.
     Rotate(u64),
     Sync,
-    /// Sync as another thread does, with a frame between the sync and its report.
+    /// Sync as a separate thread would: a frame is appended between the sync and the report of its result.
     SyncAside,
-    /// Pad frames from now on, until the next start.
+    /// Pad frames until the next restart.
     Pad(u64),
-    /// Begin a checkpoint of everything so far.
+    /// Start a checkpoint of all entries so far.
     Image,
-    /// Write half of it.
+    /// Write half of the checkpoint.
     Part,
-    /// Write the rest and finish.
+    /// Write the rest of the checkpoint and finish it.
     Save,
     Close,
     Reopen,
@@ -31,23 +31,23 @@ pub(super) enum Step {
 pub(super) const SCRIPTS: [&[Step]; 4] = {
     use Step::{Append, Close, Image, Part, Reopen, Rotate, Save, Sync};
     [
-        // Group commit, a rotation, a clean shutdown, and on.
+        // Group commit, a rotation, a clean shutdown, and more writes after a restart.
         &[
             Append(1), Sync, Append(3), Append(2), Sync, Rotate(1), Append(1), Sync, Close, Reopen,
             Append(2), Sync, Append(1),
         ],
-        // A checkpoint while the log goes on, and one after a restart.
+        // A checkpoint during appends, and another after a restart.
         &[
             Append(2), Sync, Rotate(1), Image, Append(1), Part, Sync, Append(3), Save, Append(1),
             Sync, Reopen, Append(1), Image, Part, Rotate(2), Save, Append(1), Close, Reopen,
             Append(1),
         ],
-        // Every second: appends and rotations far from syncs, a checkpoint of what is not synced.
+        // The everysec policy: appends and rotations with few syncs, and a checkpoint of unsynced entries.
         &[
             Append(3), Append(3), Rotate(3), Append(3), Image, Part, Save, Append(3), Rotate(1),
             Append(1), Reopen, Append(3), Append(1), Sync, Append(1),
         ],
-        // Restarts with nothing in between, checkpoints of the same place.
+        // Restarts with nothing in between, and repeated checkpoints at the same position.
         &[
             Reopen, Append(1), Reopen, Reopen, Image, Save, Image, Save, Reopen, Rotate(1), Close,
             Reopen, Close,
@@ -58,14 +58,14 @@ pub(super) const SCRIPTS: [&[Step]; 4] = {
 #[derive(Default)]
 pub(super) struct World {
     pub(super) disk: MemoryDisk,
-    /// Entries by number and incarnation, in the order in which they were appended.
+    /// The number and incarnation of each entry, in the order in which they were appended.
     pub(super) entries: Replayed,
-    /// So many of them must come back.
+    /// Number of entries that are durable, and so must be replayed.
     pub(super) synced: usize,
     appender: Option<Appender<MemoryDisk>>,
-    /// Up to which frame there are how many entries.
+    /// The sequence number of each frame, with the total number of entries up to and including that frame.
     frames: Vec<(Seq, usize)>,
-    /// So many entries came back in the last start.
+    /// Number of entries that the last startup replayed.
     replayed: usize,
     writer: Option<(CheckpointWriter<MemoryDisk>, Vec<Vec<u8>>, usize)>,
     incarnation: u64,
@@ -83,7 +83,7 @@ impl World {
         world
     }
 
-    /// The same, but from the step of this number on the next write lands elsewhere.
+    /// Like `play` on an empty disk, but the first write from step `nth` on is misdirected to `offset` in `file`.
     pub(super) fn play_misdirected(
         script: &[Step],
         segment_size: u64,
@@ -101,7 +101,7 @@ impl World {
         world
     }
 
-    /// Whether the disk did not fail.
+    /// Runs one step. Returns false if the disk failed.
     fn step(&mut self, step: Step) -> bool {
         let Self { disk, appender, writer, .. } = self;
         let done = match (step, appender.as_mut()) {
@@ -166,7 +166,7 @@ impl World {
         self.synced = self.synced.max(self.count_up_to(synced));
     }
 
-    /// How many entries the log has up to a frame of the last incarnation.
+    /// Returns the number of entries in the log up to frame `seq` of the last incarnation.
     pub(super) fn count_up_to(&self, seq: Seq) -> usize {
         let counted = self.frames.iter().rfind(|(written, _)| *written <= seq);
         counted.map_or(self.replayed, |(_, count)| *count)
@@ -195,7 +195,7 @@ impl World {
         }
     }
 
-    /// Checks what came back.
+    /// Checks the replayed entries against those that were appended and synced.
     pub(super) fn expect(&self, shown: &Replayed) {
         let so_many = self.synced..=self.entries.len();
         assert!(so_many.contains(&shown.len()), "{} came back of {so_many:?}", shown.len());
@@ -203,21 +203,22 @@ impl World {
     }
 }
 
-/// What a crash leaves.
+/// What is lost in a crash.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Loss {
-    /// The process died, the system lives.
+    /// Only the process dies, so the page cache survives.
     Kill,
-    /// Everything that is not synced has one fate, and so many changes of names survive.
+    /// All unsynced data has the same fate, and this many directory changes survive.
     All(Fate, usize),
-    /// One dirty thing has the first fate, all others the second; all names survive.
+    /// The dirty sector or file size with this index has the first fate, and all others have the second. All directory
+    /// changes survive.
     One(usize, Fate, Fate),
-    /// All by chance.
+    /// Everything is chosen at random from this seed.
     Seeded(u64),
 }
 
 impl Loss {
-    /// The few to be used where crashes multiply.
+    /// A small selection, for tests in which nested crashes multiply the cases.
     pub(super) const FEW: [Self; 4] = [
         Self::Kill,
         Self::All(Fate::Lost, 0),
@@ -225,7 +226,7 @@ impl Loss {
         Self::Seeded(1),
     ];
 
-    /// All that can befall a disk in this state, in small scope.
+    /// Returns a bounded but systematic set of the losses that can happen to a disk in this state.
     pub(super) fn all(disk: &MemoryDisk) -> Vec<Self> {
         let (mut things, mut names) = (0, 0);
         let mut fate = || {
