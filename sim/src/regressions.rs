@@ -19,8 +19,8 @@ pub fn read(path: &Path) -> Result<Case, String> {
     Case::from_json(&text).map_err(error)
 }
 
-/// All regression cases except that of a planted bug, which would show the bug at once. They are
-/// sorted by name, so that a seed always picks the same one.
+/// Returns the regression cases, except that of `mutant`, which would reveal the bug at once. The cases are sorted by
+/// name, so that a seed always picks the same one.
 pub fn all_but(mutant: Option<Mutant>) -> Result<Vec<Case>, String> {
     let own = mutant.map(|mutant| format!("{}.json", mutant.name()));
     let folder = folder();
@@ -30,7 +30,8 @@ pub fn all_but(mutant: Option<Mutant>) -> Result<Vec<Case>, String> {
     let mut paths = paths.map_err(error)?;
     paths.retain(|path| own.as_ref().is_none_or(|own| !path.ends_with(own)));
     paths.sort();
-    // Variants would give the nodes other ids than their commands name.
+    // Leave out cases with membership changes: a variant would give the nodes other ids than those that the case's
+    // commands name.
     let cases = paths.iter().map(|path| read(path));
     cases.filter(|case| !case.as_ref().is_ok_and(Case::changes_members)).collect()
 }

@@ -1,8 +1,8 @@
 //! Finds better regression cases for planted bugs.
 //!
-//! A change of the node's timing can make a case pass although its bug is planted. A slightly
-//! shifted case usually fails again. A good case still fails in most of its variants, so it also
-//! survives the next change; [`strength`] counts them.
+//! A change of the node's timing can make a case pass although its bug is planted. A variant with slightly shifted
+//! times usually fails again. A good case fails in most of its variants, so it is likely to keep working after the next
+//! change; [`strength`] counts the failing variants.
 
 use std::{
     io::{self, Write},
@@ -20,15 +20,16 @@ use crate::{
     shrink::shrink,
 };
 
-/// The number of variants that count for the strength of a case.
+/// The number of variants that are run to measure the strength of a case.
 pub const NEIGHBOURS: u64 = 24;
-/// A case with this strength is taken at once.
+/// The search stops as soon as it finds a case with this strength.
 const STRONG: u64 = 20;
 /// The percentage of the time that goes to variants of the old case; the rest goes to new seeds.
 const VARYING: u32 = 60;
 
-/// Looks for a better case for each bug in `named`, or for each bug that its case no longer finds,
-/// and writes it into `folder`. Returns false if a bug is left without a case.
+/// Looks for a better case for each bug in `named` or, if that is empty, for each bug that its case fails to find, and
+/// writes the case into `folder`. `time` is the limit for each bug. Returns false if a bug is left without a case that
+/// finds it.
 pub fn renew(
     folder: &Path,
     named: &[Mutant],
@@ -65,7 +66,7 @@ pub fn renew(
     Ok(all)
 }
 
-/// Whether a case passes as it is and fails with the bug planted.
+/// Returns whether a case passes without the bug and fails with the bug planted.
 fn kills(case: &Case, mutant: Mutant) -> bool {
     plant(Some(mutant));
     let dead = run_case(case, Simulator::Event, false).failure.is_some();
@@ -73,7 +74,7 @@ fn kills(case: &Case, mutant: Mutant) -> bool {
     dead && run_twice(case, Simulator::Event).failure.is_none()
 }
 
-/// How many of [`NEIGHBOURS`] slightly shifted variants of a case fail with the bug planted.
+/// Returns how many of [`NEIGHBOURS`] slightly shifted variants of a case fail with the bug planted.
 pub fn strength(case: &Case, mutant: Mutant) -> u64 {
     plant(Some(mutant));
     let dies = |number: &u64| {
@@ -84,7 +85,7 @@ pub fn strength(case: &Case, mutant: Mutant) -> u64 {
     count
 }
 
-/// The strongest case found that is stronger than `least`.
+/// Searches for a case whose strength exceeds `least`. Returns the strongest one found, and its strength.
 fn search(kept: &Case, mutant: Mutant, least: u64, time: Duration) -> Option<(Case, u64)> {
     let started = Instant::now();
     let mut best: Option<(Case, u64)> = None;
@@ -112,7 +113,7 @@ fn search(kept: &Case, mutant: Mutant, least: u64, time: Duration) -> Option<(Ca
     best
 }
 
-/// The shrunk case of a seed, if it fails with the bug planted.
+/// Returns the shrunk case of a seed, if it fails with the bug planted.
 fn drawn(seed: u64, mutant: Mutant) -> Option<Case> {
     plant(Some(mutant));
     let case = Case::draw(seed);

@@ -17,31 +17,31 @@ pub struct Report {
     pub simulated_ms: u64,
     /// How long the replicas needed to become identical at the end.
     pub settled_ms: Option<u64>,
-    /// How often faults struck, in the order of [`FaultClass::ALL`].
+    /// Number of injected faults of each class, in the order of [`FaultClass::ALL`].
     pub fired: [u64; FaultClass::ALL.len()],
-    /// Other counts.
     pub coverage: Coverage,
     pub history: Vec<Entry>,
     /// The requests of producers and consumers.
     pub queued: Vec<queue::Request>,
-    /// What subscribers, publishers and clients that cache keys have sent and heard.
+    /// What subscribers, publishers and caching clients have sent and received.
     pub parties: messages::History,
-    /// The data of each node that was up in the end.
+    /// The number and data of each node that was up at the end of the run.
     pub replicas: Vec<(usize, Replica)>,
     pub failure: Option<Failure>,
 }
 
-/// Counts that show whether a batch tested much.
+/// Counters that show how much a run or a batch has exercised.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Coverage {
-    /// Outboxes that overflowed, as counted by nodes that were up in the end.
+    /// Number of outbox overflows, as counted by the nodes that were up at the end.
     pub behind: u64,
-    /// Records that repair copied, counted in the same way.
+    /// Number of records that repair copied, as counted by the nodes that were up at the end.
     pub copied: u64,
     pub answered: u64,
-    /// Histories that were too long to check.
+    /// Number of histories that were too long to check.
     pub undecided: u64,
-    /// The slowest request while only the members changed, in milliseconds, and its seed.
+    /// The duration in milliseconds of the slowest request in a case whose only faults are membership changes, and the
+    /// seed of that case.
     pub pause: (u64, u64),
     /// How often each hook was reached, in the order of [`base::probe::Hook::ALL`].
     pub hooks: Vec<u64>,
@@ -62,7 +62,7 @@ impl Coverage {
     }
 }
 
-/// The most requests of a key that are shown: the last ones.
+/// The maximum number of requests that a failure report shows for a key. The last ones are shown.
 const ENTRIES_MAX: usize = 100;
 
 /// Describes a failure: the case, the requests of the key, and what each replica has.

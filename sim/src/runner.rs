@@ -19,14 +19,14 @@ use crate::{
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Simulator {
-    /// The event queue. It supports all faults.
+    /// The simulator with its own event queue. It supports all faults.
     Event,
-    /// The crate turmoil. It supports some faults.
+    /// The simulator built on the crate turmoil. It supports some of the faults.
     Turmoil,
 }
 
 impl Simulator {
-    /// The part of a case that the simulator supports.
+    /// Returns the part of a case that this simulator supports.
     pub fn case(self, case: Case) -> Case {
         match self {
             Self::Event => case,
@@ -60,7 +60,7 @@ thread_local! {
     static PANIC: RefCell<Option<Failure>> = const { RefCell::new(None) };
 }
 
-/// Turns panics of this process into failures of their cases. Call it once.
+/// Installs a panic hook that turns each panic into a failure of the running case. Call it once per process.
 pub fn catch_panics() {
     std::panic::set_hook(Box::new(|info| PANIC.set(Some(failure_of(info)))));
 }
@@ -73,13 +73,13 @@ pub fn run_case(case: &Case, simulator: Simulator, events: bool) -> Report {
     })
 }
 
-/// The result of a run, or the failure that its panic is.
+/// Calls `run` and returns its result, or the failure for its panic.
 pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, Failure> {
     let unknown = || Failure::new(Kind::Harness, "panic", "without a word");
     catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC.take().unwrap_or_else(unknown))
 }
 
-/// The report of a run, also if it panics.
+/// Calls `run` and returns its report. If it panics, returns an empty report with that failure.
 fn catch(run: impl FnOnce() -> Report) -> Report {
     caught(run).unwrap_or_else(|failure| Report {
         trace: Trace::default(),
@@ -123,7 +123,7 @@ pub fn run_twice(case: &Case, simulator: Simulator) -> Report {
     report
 }
 
-/// A panic of the node is a violation of safety; one of the simulator is not.
+/// Converts a panic to a failure: a safety violation if the node panicked, and a harness failure if the simulator did.
 fn failure_of(info: &PanicHookInfo<'_>) -> Failure {
     let ours = |file: &str| file.starts_with("sim/") || file.contains("/turmoil-");
     let ours = info.location().is_some_and(|at| ours(at.file()));

@@ -1,8 +1,8 @@
 //! Finds the smallest case that still fails in the same way.
 //!
-//! It removes clients, faults, requests and details of the cluster, and keeps each change if the
-//! same oracle still fails on the same key. That works because random numbers have no state:
-//! removing one thing changes nothing else.
+//! The shrinker removes clients, faults, requests and details of the cluster, and keeps each change if the same oracle
+//! still fails on the same key. That works because the random numbers share no state: removing one thing changes
+//! nothing else.
 
 use crate::{
     case::{Case, Step},
@@ -10,17 +10,17 @@ use crate::{
     runner::{Simulator, run_case},
 };
 
-/// The most runs of one shrinking.
+/// The maximum number of runs for shrinking one case.
 const RUNS_MAX: u32 = 3000;
 
-/// The smallest case found that fails like `failure`, and the number of runs.
+/// Returns the smallest case found that fails like `failure`, and the number of runs.
 pub fn shrink(case: &Case, simulator: Simulator, failure: &Failure) -> (Case, u32) {
     shrink_by(case, |case| {
         run_case(case, simulator, false).failure.is_some_and(|other| other.is_like(failure))
     })
 }
 
-/// The smallest case found for which `fails` is still true, and how often it was called.
+/// Returns the smallest case found for which `fails` is still true, and the number of calls to `fails`.
 pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
     let mut shrinker = Shrinker { best: case.clone(), fails, runs: 0 };
     loop {
@@ -47,7 +47,7 @@ struct Shrinker<F> {
 }
 
 impl<F: Fn(&Case) -> bool> Shrinker<F> {
-    /// Keeps `case` if it fails in the same way.
+    /// Makes `case` the best case if it fails in the same way. Returns whether it did.
     fn consider(&mut self, case: Case) -> bool {
         if self.runs >= RUNS_MAX || case == self.best {
             return false;
@@ -60,7 +60,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         same
     }
 
-    /// Removes all producers and consumers, or some, or some of their requests.
+    /// Tries to remove all producers and consumers of queues, then single ones, then single requests.
     fn drop_visits(&mut self) {
         self.consider(Case { queues: Vec::new(), ..self.best.clone() });
         for visit in (0..self.best.queues.len()).rev() {
@@ -80,7 +80,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         }
     }
 
-    /// The same for subscribers, publishers and clients that cache keys.
+    /// Tries to remove all subscribers, publishers and caching clients, then single ones, then single requests.
     fn drop_parties(&mut self) {
         self.consider(Case { parties: Vec::new(), ..self.best.clone() });
         for party in (0..self.best.parties.len()).rev() {
@@ -111,7 +111,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         }
     }
 
-    /// Lets one client send the requests of two.
+    /// Tries to merge two clients into one that sends the requests of both.
     fn merge_clients(&mut self) {
         let mut gone = self.best.config.clients;
         while gone > 1 {
@@ -134,7 +134,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
             if self.consider(case) {
                 continue;
             }
-            // A shorter fault may do.
+            // The fault is needed, but a shorter one may be enough.
             let mut case = self.best.clone();
             case.faults[index].for_ms /= 2;
             if case.faults[index].for_ms < 20 || !self.consider(case) {
@@ -211,7 +211,7 @@ mod tests {
     use super::*;
     use crate::case::{Dialect, Op};
 
-    /// A case with clients of both protocols, several SETs and a DEL.
+    /// Returns a case with clients of both protocols, several SETs and a DEL.
     fn case() -> Case {
         let wanted = |case: &Case| {
             let both = [Dialect::Resp, Dialect::Text].map(|d| case.workload.dialects.contains(&d));

@@ -11,7 +11,7 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 pub struct Trace {
     hash: u64,
     events: Vec<Event>,
-    /// Keeps no events.
+    /// Whether only the hash is kept, without the events.
     hash_only: bool,
 }
 
@@ -19,17 +19,17 @@ pub struct Trace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Event {
     pub at_us: u64,
-    /// Nodes first, then clients.
+    /// The number of the node or client. Nodes are numbered first, then clients.
     pub host: u16,
     pub kind: EventKind,
-    /// The link or member that it concerns.
+    /// The link or member that the event concerns.
     pub link: u32,
     pub size: u32,
     /// The hash of all events up to this one, with their bytes.
     pub hash: u64,
 }
 
-/// The numbers are part of the hash.
+/// The type of an event. The discriminants are part of the trace's hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EventKind {
@@ -54,7 +54,7 @@ pub enum EventKind {
 }
 
 impl Trace {
-    /// A trace without events, which is faster.
+    /// Returns a trace that keeps only the hash and no events, which is faster.
     pub fn hash_only() -> Self {
         Self { hash_only: true, ..Self::default() }
     }

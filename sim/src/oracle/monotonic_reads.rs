@@ -1,8 +1,8 @@
-//! Monotonic reads: what a node has returned is durable there, so a restart does not take it back.
+//! Checks monotonic reads: what a node has returned is durable on that node, so a restart does not undo it.
 //!
-//! Readers of a node see the version of a key only grow, over all its incarnations. Values are
-//! unique, so after another value the first one never returns. A key that was returned or listed
-//! and that nobody deletes exists in the end, unless it had an expiry. An expired value returns
+//! For the readers of one node, the version of a key only grows, across all incarnations of the node. Values are
+//! unique, so once another value has been read, the first one must never be read again. A key that was read or listed,
+//! and that nobody deletes, must exist at the end of the run, unless it had an expiry. An expired value may reappear
 //! only on a node whose clock was set back.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,7 +15,7 @@ use crate::{
 
 const ORACLE: &str = "shown";
 
-/// What may remove a key.
+/// The deletions and expiries that may remove a key.
 #[derive(Debug, Default)]
 struct Ends<'a> {
     deleted: bool,
@@ -25,13 +25,13 @@ struct Ends<'a> {
 }
 
 impl Ends<'_> {
-    /// Whether nothing may have removed the key before a time.
+    /// Returns whether nothing can have removed the key by `at_us`.
     fn stays_until(&self, at_us: u64) -> bool {
         !self.deleted && self.over_from_us.values().all(|from_us| *from_us > at_us)
     }
 }
 
-/// Checks databases 1 and 2, if no node lost durable data.
+/// Checks databases 1 and 2. Valid only if no node lost durable data.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let mut flushed: BTreeSet<u8> = BTreeSet::new();
     let mut ends: BTreeMap<(u8, &str), Ends<'_>> = BTreeMap::new();
@@ -58,7 +58,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
             listed.extend(keys.map(|key| ((entry.db, key), entry.node)));
         }
     }
-    // Saving a write ends it as a deletion does.
+    // A write that a node dropped after a long absence counts as a deletion of its key.
     for ((db, key), _) in &observed.unmerged {
         ends.entry((*db, str::from_utf8(key).unwrap_or_default())).or_default().deleted = true;
     }
@@ -87,7 +87,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A replica that lacks a key in the end which must exist.
+/// Returns a node whose final replica lacks the key although the key must exist.
 fn who_lacks(observed: &Observed, ends: &Ends<'_>, (db, key): (u8, &str)) -> Option<usize> {
     let stays = observed.settled && ends.stays_until(observed.gone_until_us());
     let lacks = |replica: &Replica| !replica.records.contains_key(&(db, key.as_bytes().to_vec()));
@@ -95,7 +95,7 @@ fn who_lacks(observed: &Observed, ends: &Ends<'_>, (db, key): (u8, &str)) -> Opt
     lacking.next().map(|(holder, _)| *holder)
 }
 
-/// What is wrong with the reads of a key on one node.
+/// Describes how the reads of a key on one node went backwards, if they did.
 fn taken_back(reads: &[&Entry], ends: &Ends<'_>, clocks_set_back: bool) -> Option<String> {
     for (index, last) in reads.iter().enumerate() {
         let before = || reads[..index].iter().filter(|read| read.precedes(last));
@@ -111,7 +111,8 @@ fn taken_back(reads: &[&Entry], ends: &Ends<'_>, clocks_set_back: bool) -> Optio
                 let over_from_us = ends.over_from_us.get(again).filter(|_| clocks_set_back);
                 let other = before().find(|read| {
                     let other = value(read).is_some_and(|value| value != again);
-                    // The clock was ahead at that time.
+                    // Whether the value can have seemed expired to this read, because the clock was ahead before it was
+                    // set back.
                     let early = over_from_us.is_some_and(|from_us| *from_us <= end_us(read));
                     (other || (read.outcome == Outcome::Missing && !early))
                         && first.is_some_and(|first| first.precedes(read))
@@ -206,8 +207,8 @@ mod tests {
         assert_eq!(violation(&[], Some("v1"), Some(listed())), None);
     }
 
-    /// A node returns `outcomes`, 10 ms apart. `v1` was written at the beginning with an expiry of
-    /// 15 ms, and all clocks agree.
+    /// Runs the oracle on reads from one node that return `outcomes`, 10 ms apart. `v1` was written at the start with
+    /// an expiry of 15 ms, and all clocks agree. `end` is the final value.
     fn ending(
         outcomes: &[Option<&str>],
         clocks_set_back: bool,

@@ -1,7 +1,7 @@
-//! Clients of other nodes get no error when a node is stopped, killed or frozen.
+//! Checks that clients of other nodes get no error when a node is stopped, killed or frozen.
 //!
-//! While nodes go one after the other and nothing else goes wrong, no request to another node is
-//! refused, in doubt or unanswered in the strong database. The other databases have no leaders to
+//! While nodes go down one at a time and there is no other fault, no request to the strong database at another node may
+//! be refused, in doubt or unanswered. The other databases are not checked, because they have no leadership to
 //! transfer.
 
 use super::{Failure, Kind, Observed, Stops};
@@ -31,7 +31,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     Err(Failure::new(Kind::Liveness, ORACLE, &detail))
 }
 
-/// Describes a request and its outcome in a failure.
+/// Describes a request and its outcome, for a failure message.
 pub(crate) fn describe_entry(entry: &Entry) -> String {
     let Entry { client, node, op, outcome, start_us, .. } = entry;
     let (asked, became) = (describe::request(op), describe::outcome(outcome));
@@ -50,7 +50,7 @@ pub(crate) fn failed(entry: &Entry) -> bool {
 }
 
 impl Stops {
-    /// Whether the node of a request was away while it was in progress.
+    /// Returns whether the node that received a request was away while the request was in progress.
     fn concern(&self, entry: &Entry) -> bool {
         let end_us = entry.end_us.unwrap_or(entry.start_us + self.patience_us);
         self.hit(entry.node, entry.start_us, end_us)
@@ -70,7 +70,7 @@ mod tests {
     use super::*;
     use crate::oracle::{Away, samples};
 
-    /// Checks a read in a run in which node 1 was away from 100 to 200.
+    /// Checks a read in a run in which node 1 was away from time 100 to 200. Returns the violation, if there is one.
     fn violation(node: usize, span: (u64, u64), outcome: Outcome) -> Option<String> {
         let entry = Entry { db: 0, ..samples::get("k", node, span, outcome) };
         let away = vec![Away { node: 1, from_us: 100, until_us: Some(200) }];

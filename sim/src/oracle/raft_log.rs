@@ -1,11 +1,11 @@
-//! The log of the strong databases, and the tables that follow from it. This is checked after each turn of a member.
+//! Checks the Raft log of the strong databases, and the tables that result from it, after each turn of a member.
 //!
-//! - A term has one leader, and that has all entries that are committed.
+//! - A term has at most one leader, and that leader has all committed entries.
 //! - All members commit the same entry at an index, and have the same tables after it.
-//! - Equal versions of the tables have equal contents. So the tables of a leader that has undone changes, and of a
-//!   node that has started again or loaded a snapshot, equal those of a follower, which are a replay of the log.
-//! - The commit index never rests on a piece of a large request.
-//! - Terms leap, and committed entries may be lost, only in a disaster recovery start.
+//! - Equal versions of the tables have equal contents. So the tables of a leader that has undone changes, and of a node
+//!   that has restarted or loaded a snapshot, equal those of a follower, which are a replay of the log.
+//! - The commit index never points at a piece of an incomplete large request.
+//! - Terms jump ahead, and committed entries may be lost, only in a disaster recovery start.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,8 @@ use super::{Failure, Kind};
 
 const ORACLE: &str = "log";
 
-/// Elections never raise the term by so much.
+/// An increase of the term by at least this much means a disaster recovery start. Ordinary elections never raise it
+/// that far.
 const LEAP: u64 = 1 << 19;
 
 #[derive(Debug, Default)]
@@ -26,11 +27,12 @@ pub struct RaftLog {
     /// The term of each committed entry that was seen, and the version of the tables after it if that was seen too.
     committed: BTreeMap<Index, (Term, Option<Version>)>,
     digests: BTreeMap<Version, u128>,
-    /// By node: what it was last seen with.
+    /// For each node, as last seen: its applied position, the version of its tables, and whether it was the leader.
     seen: BTreeMap<usize, (Position, Version, bool)>,
-    /// Entries of earlier terms may be lost.
+    /// The term of the last disaster recovery start. Entries of earlier terms may be lost.
     first_term: Term,
-    /// The members have agreed on a disaster recovery start, or begin with backups.
+    /// Whether the term may jump by `LEAP`: the members have agreed on a disaster recovery start, or start from
+    /// backups.
     may_leap: bool,
 }
 
@@ -39,7 +41,7 @@ impl RaftLog {
         self.may_leap = true;
     }
 
-    /// No disk knows of the log any more, so a new one begins.
+    /// Resets the oracle for a new log. Called when no disk has the old log any more.
     pub fn forget_all(&mut self) {
         *self = Self { may_leap: true, ..Self::default() };
     }
@@ -48,7 +50,7 @@ impl RaftLog {
         self.seen.remove(&node);
     }
 
-    /// Returns whether the node has just won the election of a disaster recovery start.
+    /// Checks a node after its turn. Returns whether the node has just won the election of a disaster recovery start.
     pub fn look(&mut self, id: usize, node: &Node) -> Result<bool, Failure> {
         let raft = node.raft();
         if raft.entry(raft.commit()).is_some_and(Entry::is_piece) {
@@ -146,7 +148,7 @@ mod tests {
         cluster.leader().expect("it stays")
     }
 
-    /// Three nodes that have committed these requests. Two such clusters differ only by them.
+    /// Returns a cluster of three nodes that has committed `requests`. Two such clusters differ only in their requests.
     fn after(requests: &[&str]) -> Cluster {
         let mut cluster = Cluster::new(Setup::default());
         let leader = elect(&mut cluster);
@@ -164,14 +166,14 @@ mod tests {
         cluster
     }
 
-    /// Whether a disaster recovery start was seen, or the violation.
+    /// Checks all running nodes. Returns whether a disaster recovery start was seen, or the violation.
     fn look(oracle: &mut RaftLog, cluster: &Cluster) -> Result<bool, String> {
         let mut nodes = (0..cluster.len()).filter_map(|id| Some((id, cluster.node(id)?)));
         let any = nodes.try_fold(false, |any, (id, node)| Ok(any | oracle.look(id, node)?));
         any.map_err(|failure: Failure| failure.detail)
     }
 
-    /// What the oracle says if the nodes of `first` start again as those of `second`.
+    /// Returns the violation that the oracle reports if the nodes of `first` restart as those of `second`.
     fn violation(first: &Cluster, second: &Cluster) -> String {
         let mut oracle = RaftLog::default();
         assert_eq!(look(&mut oracle, first), Ok(false));

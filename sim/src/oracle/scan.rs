@@ -1,15 +1,14 @@
-//! SCAN, KEYS and DBSIZE return the keys of one node, and miss none.
+//! Checks that SCAN, KEYS and DBSIZE report the keys of one node, and miss none.
 //!
-//! An iteration of SCAN goes from cursor 0 to cursor 0 on one connection, so within one incarnation
-//! of the node. It returns each key at least once that the node had from before the first request
-//! until after the last reply, and none that nobody wrote. KEYS returns no key twice. DBSIZE counts
-//! at least the keys that existed all the time, and at most those that were ever written.
+//! An iteration of SCAN goes from cursor 0 to cursor 0 on one connection, and therefore within one incarnation of the
+//! node. It must return, at least once, each key that the node had from before the first request until after the last
+//! reply, and no key that nobody wrote. KEYS returns no key twice. DBSIZE counts at least the keys that existed
+//! throughout, and at most those that were ever written.
 //!
-//! [`Watches`] observes the replica during an iteration, in the event simulator. Besides, as long
-//! as no node loses durable data, keys that nobody deletes must exist: in databases 1 and 2 those
-//! that the node acknowledged or returned itself, and in database 0 those that were acknowledged by
-//! a cluster of one node. In a larger cluster the node may lack an acknowledged write, and what it
-//! lists may be removed by repair.
+//! In the event simulator, [`Watches`] observes the replica during an iteration. In addition, as long as no node loses
+//! durable data, some keys must exist if nobody deletes them: in databases 1 and 2 those that the node itself
+//! acknowledged or returned, and in database 0 those that were acknowledged by a cluster of one node. In a larger
+//! cluster the node may lack an acknowledged write to database 0, and a key that it lists may be removed by repair.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,17 +23,17 @@ use crate::{
 
 const ORACLE: &str = "scan";
 
-/// Observes replicas during iterations.
+/// Tracks which keys a replica has throughout each SCAN iteration, KEYS or DBSIZE.
 #[derive(Debug, Default)]
 pub struct Watches {
     open: Vec<Watch>,
-    /// By the last entry of each iteration.
+    /// The keys of each finished iteration, by the history index of its last request.
     done: BTreeMap<usize, Held>,
 }
 
 #[derive(Debug)]
 struct Watch {
-    /// The first entry.
+    /// The history index of the iteration's first request.
     begun: usize,
     goes_on: bool,
     client: usize,
@@ -45,7 +44,8 @@ struct Watch {
 }
 
 impl Watches {
-    /// A client is about to send entry `index` of the history.
+    /// Called before a client sends entry `index` of the history. If that starts an iteration, records the keys in
+    /// `store`.
     pub fn on_asked(&mut self, index: usize, entry: &Entry, store: Option<&Store>) {
         let goes_on = match entry.op {
             Op::Scan { cursor: 0, .. } => true,
@@ -53,7 +53,7 @@ impl Watches {
             _ => return,
         };
         self.open.retain(|watch| !(watch.client == entry.client && watch.goes_on && goes_on));
-        // A leader's tables have keys that are not committed, and need not be listed.
+        // Skip database 0: a leader's tables contain uncommitted keys, which need not be listed.
         let db = Db::ALL.get(usize::from(entry.db)).filter(|db| **db != Db::STRONG);
         let (Some(store), Some(db)) = (store, db) else { return };
         // Keys with an expiry may disappear at any time.
@@ -66,7 +66,7 @@ impl Watches {
         self.open.push(Watch { begun, goes_on, client, node, db, digest, held });
     }
 
-    /// A turn of a node has ended.
+    /// Called after each turn of a node. Updates its open iterations for the keys that were removed or written.
     pub fn sample(&mut self, node: usize, store: &Store) {
         for watch in self.open.iter_mut().filter(|watch| watch.node == node) {
             let digest = store.digest(watch.db, 0, store.slots());
@@ -87,7 +87,7 @@ impl Watches {
         }
     }
 
-    /// The reply to entry `index` has arrived.
+    /// Called when the reply to entry `index` arrives. Finishes the iteration if this was its last reply.
     pub fn on_answered(&mut self, index: usize, entry: &Entry) {
         let ends = match (&entry.op, &entry.outcome) {
             (Op::Scan { .. } | Op::Keys { .. }, Outcome::Page { next: 0, .. }) => true,
@@ -106,23 +106,24 @@ impl Watches {
         }
     }
 
-    /// A client's connection has ended, and its cursor is void.
+    /// Drops the open iterations of a client whose connection has closed, which invalidates its cursor.
     pub fn on_hung_up(&mut self, client: usize) {
         self.open.retain(|watch| watch.client != client);
     }
 
-    /// A node has ended.
+    /// Drops the open iterations at a node that has stopped.
     pub fn on_ended(&mut self, node: usize) {
         self.open.retain(|watch| watch.node != node);
     }
 
-    /// The keys that nodes had during whole iterations, by the last entry of each.
+    /// Removes and returns the keys that nodes had throughout each finished iteration, by the history index of its last
+    /// request.
     pub fn take(&mut self) -> BTreeMap<usize, Held> {
         std::mem::take(&mut self.done)
     }
 }
 
-/// Checks all iterations and counts.
+/// Checks all SCAN iterations, and all replies to KEYS and DBSIZE.
 pub fn check(observed: &Observed) -> Result<(), Failure> {
     let iterations = iterations(&observed.history);
     let sizes = observed.history.iter().enumerate().filter(|(_, entry)| entry.op == Op::DbSize);
@@ -152,7 +153,7 @@ pub fn check(observed: &Observed) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The entries of each iteration, and whether it is complete.
+/// Returns the history indexes of the requests of each iteration, and whether the iteration is complete.
 fn iterations(history: &[Entry]) -> Vec<(Vec<usize>, bool)> {
     let mut found = Vec::new();
     let mut open: BTreeMap<usize, (u64, Vec<usize>)> = BTreeMap::new();
@@ -187,14 +188,14 @@ fn iterations(history: &[Entry]) -> Vec<(Vec<usize>, bool)> {
     found
 }
 
-/// What the history says about keys.
+/// What the history implies about the existence of keys.
 struct Known<'h> {
-    /// When a client first tried to write the key.
+    /// When a client first tried to write each key.
     written_us: BTreeMap<(u8, &'h [u8]), u64>,
-    /// When a client first tried to delete it.
+    /// When a client first tried to delete each key.
     gone_us: BTreeMap<(u8, &'h [u8]), u64>,
     flushed_us: BTreeMap<u8, u64>,
-    /// When a node is known to have the key, if nothing deletes it.
+    /// By database and node: the time from which the node is known to have each key, unless something deletes it.
     there_us: BTreeMap<(u8, usize), BTreeMap<&'h [u8], u64>>,
 }
 
@@ -230,7 +231,7 @@ impl<'h> Known<'h> {
         known
     }
 
-    /// What a reply shows about the data of its node.
+    /// Records the keys that, according to the reply to `entry`, exist on its node.
     fn learn(&mut self, observed: &Observed, entry: &'h Entry) {
         let Some(end_us) = entry.end_us else { return };
         let alone = observed.quorum == 1 && !observed.members_change;
@@ -248,7 +249,7 @@ impl<'h> Known<'h> {
         }
     }
 
-    /// Whether a key may have been deleted before a time.
+    /// Returns whether a key may have been deleted or flushed by `until_us`.
     fn may_go(&self, db: u8, key: &[u8], until_us: u64) -> bool {
         let gone = self.gone_us.get(&(db, key)).into_iter().chain(self.flushed_us.get(&db));
         gone.min().is_some_and(|us| *us <= until_us)
@@ -259,18 +260,18 @@ impl<'h> Known<'h> {
         of_db.filter(|(_, us)| **us <= until_us).count() as i64
     }
 
-    /// The keys that must be returned between the entries `first` and `last`.
+    /// Returns the keys that an iteration must return, given the history indexes of its `first` and `last` request.
     fn owed(&self, observed: &'h Observed, (first, last): (usize, usize)) -> BTreeSet<&'h [u8]> {
         let (first, end) = (&observed.history[first], &observed.history[last]);
         let (db, node, until_us) = (end.db, end.node, end.end_us.unwrap_or(u64::MAX));
         let held = observed.held.get(&last).into_iter().flatten();
-        // A key that was written meanwhile may have been missing for a moment.
+        // A key that was written during the iteration may have been missing for a moment.
         let held = held.filter(|(key, written)| !**written || !self.may_go(db, key, until_us));
         let mut owed: BTreeSet<&[u8]> = held.map(|(key, _)| key.as_slice()).collect();
         if observed.no_data_lost {
             let there = self.there_us.get(&(db, node)).into_iter().flatten();
             let there = there.filter(|(_, us)| **us < first.start_us).map(|(key, _)| *key);
-            // After a long absence a node saves and removes what nobody else has.
+            // After a long absence a node drops the writes that no other node has, and saves them to a file.
             let is_saved = |key: &[u8]| {
                 observed.unmerged.iter().any(|((of, saved), _)| (*of, &saved[..]) == (db, key))
             };
@@ -340,7 +341,8 @@ mod tests {
         }
     }
 
-    /// Two keys that n0 has acknowledged, one that n1 has, and an iteration on n0.
+    /// Runs the oracle on an iteration on n0, after n0 has acknowledged two keys and n1 a third. Returns the violation,
+    /// if there is one.
     fn violation(pages: Vec<Entry>, more: Vec<Entry>) -> Option<String> {
         let mut history = vec![
             samples::set("a", "v1", 0, (1, Some(5))),
@@ -370,7 +372,7 @@ mod tests {
         let pages = vec![page(0, 9, &["a"], (10, 20)), page(9, 0, &["c"], (30, 40))];
         let why = violation(pages.clone(), vec![]);
         assert!(why.is_some_and(|why| why.contains("key b in database 2")));
-        // Deleted or flushed at a critical time, or written only meanwhile.
+        // A key may be missing if it was deleted or flushed before the iteration ended, or written only during it.
         let del = samples::del("b", 1, (35, 60), 1);
         assert_eq!(violation(pages.clone(), vec![del]), None);
         let flush = samples::set("", "", 1, (2, Some(4))).asking(Op::FlushDb);
@@ -428,7 +430,8 @@ mod tests {
         assert!(why.is_some_and(|why| why.contains("not asked for")));
     }
 
-    /// The observed replica counts in the strong database, and after nodes lost data.
+    /// The keys observed on the replica (`Observed::held`) must be returned even in the strong database, and even after
+    /// nodes lost data.
     #[test]
     fn a_key_that_the_replica_had_all_the_time_must_be_returned() {
         let strong = |entry: Entry| Entry { db: 0, ..entry };

@@ -1,11 +1,12 @@
-//! Database 0 is strictly serializable: one order of all requests, over all keys, explains every reply and what the
-//! replicas have in the end.
+//! Checks that database 0 is strictly serializable: one order of all requests, over all keys, explains every reply and
+//! the final data of the replicas.
 //!
 //! A command, a transaction or a script is one step of that order, between its start and its reply. The requests of a
-//! pipeline keep their order. One in doubt takes effect whole and once, or never. The values that were read from
-//! watched keys are still there when the transaction takes effect. Keys are not listed here: see [`super::scan`].
+//! pipeline keep their order. A request in doubt takes effect completely and once, or never. The values that were read
+//! from watched keys are unchanged when the transaction takes effect. Commands that list keys are checked by
+//! [`super::scan`] instead.
 //!
-//! This file turns the history into requests, `model` says what they do, and `search` looks for the order.
+//! This file turns the history into requests, `model` defines what they do, and `search` looks for the order.
 
 use std::collections::BTreeMap;
 
@@ -48,7 +49,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     }
 }
 
-/// What a request was made from.
+/// The origin of a request in the search, for reporting a failure.
 #[derive(Clone, Copy)]
 enum Source<'h> {
     Entry(&'h Entry),
@@ -71,13 +72,13 @@ impl Source<'_> {
     }
 }
 
-/// The requests for the search.
+/// Builds the requests for the search from the history.
 struct Asked<'h> {
     /// The number of each key.
     keys: BTreeMap<&'h str, usize>,
     requests: Vec<Request>,
     sources: Vec<Source<'h>>,
-    /// The last request of each client that was answered.
+    /// For each client, the index of its last answered request.
     last: BTreeMap<usize, usize>,
 }
 
@@ -91,10 +92,10 @@ impl<'h> Asked<'h> {
         Self { keys, requests: Vec::new(), sources: Vec::new(), last: BTreeMap::new() }
     }
 
-    /// Adds what an entry did or may have done. `index` identifies it.
+    /// Adds the requests for what an entry did or may have done. `index` identifies the entry.
     fn add(&mut self, entry: &'h Entry, index: usize, skew_us: u64) {
         let is_certain = match entry.outcome {
-            // Another database may have refused it.
+            // The refusal may have come from another database, so database 0 may have been flushed.
             Outcome::Refused if entry.op == Op::FlushAll => false,
             Outcome::Refused | Outcome::Wrong(_) => return,
             Outcome::InDoubt | Outcome::Unknown => false,
@@ -107,14 +108,15 @@ impl<'h> Asked<'h> {
             }
             let is_ordered = end.is_some() && entry.db == 0;
             let last = is_ordered.then(|| self.last.insert(entry.client, self.requests.len()));
-            // Restored data is recorded key by key, not in the order of time.
+            // Restored data is recorded key by key, not in order of time, so the previous request may have started
+            // later.
             let after = last.flatten().filter(|last| self.requests[*last].start <= start);
             self.requests.push(Request { start, end, after, effect });
             self.sources.push(Source::Entry(entry));
         }
     }
 
-    /// The atomic steps of an entry. Only a transaction that was not executed has several: its reads.
+    /// Returns the atomic steps of an entry. Only an aborted transaction has several: its reads.
     fn effects(&self, entry: &Entry, index: usize, skew_us: u64) -> Vec<Effect> {
         let Entry { op, outcome, .. } = entry;
         let keys: Vec<usize> = op.keys().iter().map(|key| self.keys[key]).collect();
@@ -149,7 +151,7 @@ impl<'h> Asked<'h> {
         vec![effect]
     }
 
-    /// `steps` are the reads of the watched keys.
+    /// Returns the effects of a transaction or script. `steps` are the reads of the watched keys.
     fn transaction(
         &self,
         mut steps: Vec<Step>,
@@ -175,7 +177,7 @@ impl<'h> Asked<'h> {
         vec![Effect::Each(steps)]
     }
 
-    /// In database 0 these requests are a transaction like any other.
+    /// Returns the effect of an `Op::InOrder`, which in database 0 is an ordinary atomic transaction.
     fn in_order(&self, parts: &[Part], outcome: &Outcome) -> Vec<Effect> {
         let told = |index: usize| {
             let Outcome::Each(each) = outcome else { return None };
@@ -184,7 +186,7 @@ impl<'h> Asked<'h> {
                 Outcome::Done => StringsOutcome::Was(true),
                 Outcome::Missing => StringsOutcome::Found(None),
                 Outcome::Value(value) => StringsOutcome::Found(Some(Text::of(value))),
-                // Any other error of one request alone fits no state.
+                // No state explains any other error for a single command, so map it to a reply that won't match.
                 _ => StringsOutcome::NotNumber,
             })
         };
@@ -202,8 +204,9 @@ impl<'h> Asked<'h> {
         Step { key: self.keys[part.key()], op, told }
     }
 
-    /// Reads what a majority has in the end, if all voters agree. Each key is read twice, so that no request in doubt
-    /// can take effect between two reads and explain one half of itself.
+    /// Adds reads of the final data, for each key on which all voters agree, provided that a majority is voting. Each
+    /// key is read twice. Otherwise a request in doubt could take effect between the reads of two keys, and a
+    /// half-applied request would pass.
     fn add_final_reads(&mut self, observed: &Observed) {
         let voting = observed.replicas.iter().filter(|(node, _)| observed.voting.contains(node));
         let voting: Vec<_> = voting.map(|(_, replica)| &replica.records).collect();
@@ -218,7 +221,7 @@ impl<'h> Asked<'h> {
         {
             let db_key = (0, name.as_bytes().to_vec());
             let state = voting[0].get(&db_key);
-            // A read may find a value with an expiry or not.
+            // Skip a value with an expiry, which a read may or may not find.
             if state.is_some_and(|state| state.expires_at_ms.is_some())
                 || voting.iter().any(|records| records.get(&db_key) != state)
             {
@@ -241,7 +244,7 @@ fn found(value: Option<&[u8]>) -> StringsOutcome {
     StringsOutcome::Found(value.map(Text::of))
 }
 
-/// The reads of these keys, if the outcome begins with their values.
+/// Returns the reads of `keys`, if `outcome` is a list that begins with their values.
 fn reads(keys: &[usize], outcome: &Outcome) -> Vec<Step> {
     let Outcome::List(values) = outcome else { return Vec::new() };
     let read = |(key, value): (&usize, &Option<Vec<u8>>)| Step {
@@ -252,7 +255,7 @@ fn reads(keys: &[usize], outcome: &Outcome) -> Vec<Step> {
     keys.iter().zip(values).map(read).collect()
 }
 
-/// What an element of the reply to a transaction says.
+/// Converts one element of a transaction's reply to the model's outcome for `part`.
 fn told(part: &Part, reply: &Option<Vec<u8>>) -> StringsOutcome {
     let text = reply.as_deref().map(Text::of);
     match (part, text.and_then(Text::number)) {

@@ -1,7 +1,7 @@
-//! Busy nodes, narrow links and slow disks make requests slow, and do not fail them.
+//! Checks that busy nodes, low-bandwidth links and slow disks only delay requests, and do not make them fail.
 //!
-//! This holds for the cases that [`crate::case::Case::slowed_from_ms`] accepts. Unless a disk is slow, which lets a
-//! leader hand over, there is no election either.
+//! This holds for the cases that [`crate::case::Case::slowed_from_ms`] accepts. There must be no election either,
+//! unless a disk is slow, in which case a leader may transfer its leadership.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::{
 
 const ORACLE: &str = "slowness";
 
-/// `terms` are those in which nodes have been since the first fault.
+/// Checks a run. `terms` are the Raft terms that nodes have been in since the first fault.
 pub fn check(case: &Case, history: &[Entry], terms: &BTreeSet<Term>) -> Result<(), Failure> {
     let Some(from_ms) = case.slowed_from_ms() else { return Ok(()) };
     let classes = case.classes();

@@ -1,13 +1,13 @@
 //! The operations of database 0 on one key, as a [`Model`] for simulations.
 //!
-//! A [`Text`] stands for a value: its size, a hash, and the number that it spells, if it does. The
-//! hash of joined texts follows from theirs. So a state is small, however long values get.
+//! A [`Text`] stands for a value: its size, a hash, and its integer value if it has one. The hash of a concatenation
+//! can be computed from the hashes of its parts. So a state stays small, however long the values get.
 
 use std::fmt::{self, Display};
 
 use data::check::Model;
 
-/// A prime, 2^61 - 1, and a base for polynomials modulo it.
+/// The modulus, the prime 2^61 - 1, and the base of the polynomial hash.
 const PRIME: u64 = (1 << 61) - 1;
 const BASE: u64 = 0x0123_4567_89ab_cdef;
 
@@ -19,14 +19,14 @@ pub struct Text {
 }
 
 impl Text {
-    /// A value that no client ever sees or names.
+    /// A placeholder for a value that no client ever reads or compares with.
     pub const UNSEEN: Self = Self { hash: u64::MAX, size: 0, number: None };
 
-    /// The answer to a write.
+    /// The reply `OK` to a write.
     pub const OK: Self = Self { hash: hash(b"OK"), size: 2, number: None };
 
     pub fn of(bytes: &[u8]) -> Self {
-        // As in answers: without a plus, and without leading zeros.
+        // Only the canonical form is an integer, as in replies: no plus sign and no leading zeros.
         let is_plain = matches!(bytes, [b'0'] | [b'1'..=b'9', ..] | [b'-', b'1'..=b'9', ..]);
         let number = str::from_utf8(bytes).ok().filter(|_| is_plain);
         let number = number.and_then(|text| text.parse::<i64>().ok());
@@ -55,7 +55,7 @@ impl Text {
         self.number
     }
 
-    /// This value with another one appended. The result spells no number.
+    /// Returns this value with `other` appended. The result never counts as an integer.
     fn joined(self, other: Self) -> Self {
         let mut power = 1;
         let (mut base, mut rest) = (BASE, other.size);
@@ -71,8 +71,8 @@ impl Text {
     }
 }
 
-/// The factors of eight bytes in a row, of which the first has the highest, and the factor of all
-/// bytes before them.
+/// The powers of `BASE` for hashing eight bytes at once, highest first. `BEFORE` is the factor for the hash of all
+/// earlier bytes.
 const POWERS: [u64; 8] = {
     let (mut powers, mut at) = ([1; 8], 7);
     while at > 0 {
@@ -102,12 +102,12 @@ const fn hash(bytes: &[u8]) -> u64 {
     hash
 }
 
-/// The product of two numbers below [`PRIME`].
+/// Returns the product of two numbers below [`PRIME`], modulo that prime.
 const fn times(a: u64, b: u64) -> u64 {
     reduced(a as u128 * b as u128)
 }
 
-/// `number` modulo [`PRIME`]. As that is 2^61 - 1, the bits above the 61st are added to the lower
+/// Returns `number` modulo [`PRIME`]. Because the prime is 2^61 - 1, the bits above the 61st can be added to the lower
 /// ones.
 const fn reduced(number: u128) -> u64 {
     add((number as u64) & PRIME, (number >> 61) as u64)
@@ -117,7 +117,7 @@ const fn add(a: u64, b: u64) -> u64 {
     (a + b) % PRIME
 }
 
-/// The model of a key.
+/// The sequential model of one string key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Strings;
 
@@ -125,24 +125,23 @@ pub struct Strings;
 pub enum StringsOp {
     /// INCR, DECR, INCRBY and DECRBY.
     Add(i64),
-    /// APPEND; what is appended spells no number.
+    /// APPEND of a text that is not an integer.
     Append(Text),
     Delete,
-    /// By a script: DEL if the key has this value.
+    /// A script that deletes the key if it has this value.
     DeleteIf(Text),
     Exists,
-    /// What was set for the term of this name has expired.
+    /// The expiry with this name is reached: the value is removed if it still has that expiry.
     Expire(u32),
-    /// By a script: another term if the key has this value.
+    /// A script that sets a new expiry if the key has this value.
     Extend {
         value: Text,
         term: Option<Term>,
     },
-    /// A read that does not find a value which some clock may take to be expired by this time. It
-    /// is for readers that go by their own clocks: what one does not find, another may still find.
+    /// A read that misses the value if some clock may show it as expired by this time. It models readers that use their
+    /// own clocks: a value that one of them misses, another may still find.
     Lacks(u64),
-    /// PTTL, which was answered between these times: so many milliseconds, or that there is no
-    /// value or no term.
+    /// PTTL with its reply `told`: the remaining milliseconds, -2 if there is no value, or -1 if there is no expiry.
     Left {
         told: i64,
         /// When the request started and ended.
@@ -154,31 +153,32 @@ pub enum StringsOp {
         value: Text,
         condition: If,
         tell: Tell,
-        /// None is for ever. Each has its own, which ends by [`StringsOp::Expire`].
+        /// The expiry, or `None` for a value that never expires. Each SET has its own, which is reached by
+        /// [`StringsOp::Expire`].
         term: Option<Term>,
     },
-    /// EXPIRE, PERSIST and their relatives.
+    /// Sets or removes the expiry: EXPIRE, PERSIST and related commands.
     Term {
         term: Option<Term>,
         tell: Tell,
     },
 }
 
-/// For how long a value is set. Times are in microseconds.
+/// The expiry of a value (not a Raft term). Times are in microseconds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Term {
-    /// Different for each term.
+    /// A unique id of this expiry.
     pub name: u32,
-    /// No clock says earlier that the value has expired.
+    /// The earliest time at which any clock shows the value as expired.
     pub over_from: u64,
-    /// All clocks say by then that it has expired.
+    /// The time by which all clocks show the value as expired.
     pub over_by: u64,
-    /// By no clock the term is longer.
+    /// The longest TTL that any clock can show.
     pub most: u64,
 }
 
 impl Term {
-    /// Whether PTTL may answer so many milliseconds between these times.
+    /// Returns whether a PTTL that ran from `start` to `end` may reply with `told` milliseconds.
     const fn leaves(self, told: u64, (start, end): (u64, u64)) -> bool {
         let left = told * 1000;
         left <= self.most
@@ -192,7 +192,7 @@ impl Term {
 pub enum If {
     Absent,
     Always,
-    /// There is no value, or another one.
+    /// The key is missing, or has a value other than this one.
     Different(Text),
     Equal(Text),
     Present,
@@ -201,21 +201,21 @@ pub enum If {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tell {
     Before,
-    /// Whether the request did something.
+    /// The reply is whether the request took effect.
     Whether,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StringsOutcome {
-    /// A number: of keys, of bytes, or a sum.
+    /// An integer reply: a number of keys, a length, or a sum.
     Count(i64),
     Found(Option<Text>),
     NotNumber,
-    /// Whether the request did something.
+    /// Whether the request took effect.
     Was(bool),
 }
 
-/// What a key holds.
+/// The value and expiry of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Held {
     text: Text,
@@ -228,7 +228,7 @@ impl Held {
     }
 }
 
-/// Whether PTTL may answer this for what a key holds.
+/// Returns whether `told` is a valid reply to a PTTL that ran during `span` on a key in the state `held`.
 fn may_tell(held: Option<Held>, told: i64, span: (u64, u64)) -> bool {
     match (held, u64::try_from(told)) {
         (None, _) => told == -2,
@@ -305,7 +305,7 @@ impl Model for Strings {
             StringsOp::Term { term: next, tell } => {
                 let told = match tell {
                     Tell::Before => StringsOutcome::Found(state),
-                    // PERSIST does something only if there is a term.
+                    // PERSIST takes effect only if the key has an expiry.
                     Tell::Whether if next.is_none() => StringsOutcome::Was(term.is_some()),
                     Tell::Whether => StringsOutcome::Was(held.is_some()),
                 };

@@ -1,8 +1,7 @@
-//! No value appears out of thin air. The strong database has its own oracle.
+//! Checks that no value appears out of thin air in databases 1 and 2. The strong database has its own oracle.
 //!
-//! Each value that a client reads or a replica has in the end was sent for that key before, and was
-//! not refused. A value with an expiry is stored with one, and is no longer read when it has
-//! expired by all clocks.
+//! Each value that a client reads, or that a replica has at the end, was sent for that key earlier and was not refused.
+//! A value that was set with an expiry is stored with one, and is not read after it has expired by all clocks.
 
 use std::collections::BTreeMap;
 
@@ -88,7 +87,7 @@ struct OfKey<'a> {
 }
 
 impl OfKey<'_> {
-    /// Whether any value had an expiry.
+    /// Returns whether any value of the key was set with an expiry.
     fn ends(&self) -> bool {
         self.sets.values().any(|set| set.for_ms.is_some())
     }
@@ -97,13 +96,13 @@ impl OfKey<'_> {
 /// A value that a client tried to write.
 struct Sent {
     start_us: u64,
-    /// The first time at which it certainly existed: it was acknowledged or read.
+    /// The first time at which the value had certainly been written, because it was acknowledged or read.
     by_us: Option<u64>,
     for_ms: Option<u64>,
 }
 
 impl Sent {
-    /// Whether it had expired by all clocks.
+    /// Returns whether the value had expired by all clocks at `at_us`.
     fn is_over(&self, at_us: u64, skew_us: u64) -> bool {
         let last_us = self.by_us.zip(self.for_ms).map(|(by, for_ms)| by + for_ms * 1000 + skew_us);
         last_us.is_some_and(|last_us| last_us < at_us)

@@ -1,15 +1,15 @@
-//! Version monotonicity: a version names one value, and while a node runs its version of a key
-//! never goes down, unless a flush removed the record. A node may remove a tombstone that its GC
-//! watermark covers; then nothing older of the key comes back, not even after a restart. Durable GC
-//! watermarks and flush versions never go down.
+//! Checks version monotonicity: a version identifies one value, and while a node runs, its version of a key never
+//! decreases, unless a flush removed the record. A node may remove a tombstone that its GC watermark covers; after that
+//! no older record of the key may come back, not even after a restart. Durable GC watermarks and flush versions never
+//! decrease.
 //!
-//! A node that may have lost data has no watermark and uses those of others. Its own may begin
-//! lower again, and what it removed meanwhile must have been covered by the watermark of some node.
+//! A node that may have lost data has no watermark and uses those of other nodes. Its own watermark may then start
+//! lower than before, and whatever it removed in the meantime must have been covered by the watermark of some node.
 //!
-//! A horizon covers like a watermark. A node that is behind one may also go back in database 1, from a
-//! version below it that no majority had.
+//! A horizon allows removals just as a watermark does. A node that is behind a horizon may also go back in database 1,
+//! from a version below the horizon that no majority had.
 //!
-//! Replicas are compared during the run when their digests have changed, but not after each turn.
+//! During the run the oracle inspects a replica (a *look*) when its digests have changed, but not after every turn.
 
 use std::collections::BTreeMap;
 
@@ -19,20 +19,20 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{DbKey, Failure, Kind};
 
-/// Stands for the value of an expired record, of which only the version is left.
+/// Used in place of the value's hash for an expired record, of which only the version is left.
 const OVER: u64 = 2;
 pub(super) const ORACLE: &str = "growth";
-/// One turn in this many compares digests, because that costs more than most turns.
+/// Digests are compared only in one turn in this many, because that costs more than most turns.
 const TURNS: u32 = 4;
-/// One change in this many is looked at.
+/// A replica is inspected at one in this many changes of its digests.
 const EVERY: u32 = 2;
 
 #[derive(Debug)]
 pub struct VersionMonotonicity {
     nodes: Vec<Seen>,
-    /// The hash of each version's value, and the look that saw it first.
+    /// For each key and version: the hash of its value, and the number of the look that first saw it.
     bodies: BTreeMap<(DbKey, u128), (u64, u64)>,
-    /// The number of looks at all nodes.
+    /// Number of looks so far, over all nodes.
     looks: u64,
     /// The durable GC watermark of each node.
     watermarks: Vec<u64>,
@@ -40,15 +40,15 @@ pub struct VersionMonotonicity {
     flushed: Vec<[u128; Db::COUNT]>,
     /// The highest watermark that any node has had.
     watermark: u64,
-    /// For each node: whether it has no watermark, and the highest of any node when it last got one
-    /// again.
+    /// Whether each node currently has no watermark. `borrowed` has, for each node, the highest watermark of any node
+    /// at the time when it last got its own back.
     bare: Vec<bool>,
     borrowed: Vec<u64>,
     removed: Vec<BTreeMap<DbKey, Gone>>,
-    /// The same, but the log may not have the removal yet. The next incarnation may have the record
-    /// again, but nothing older.
+    /// The removals of each node that its log may not have yet; `removed` has the durable ones. The next incarnation
+    /// may have such a record again, but nothing older.
     removing: Vec<BTreeMap<DbKey, Gone>>,
-    /// Tombstones whose removal the last look found.
+    /// The database, key and version of the tombstones whose removal the last look found.
     removed_now: Vec<(Db, Vec<u8>, u128)>,
     failure: Option<Failure>,
 }
@@ -60,27 +60,27 @@ struct Seen {
     turns: u32,
     changes: u32,
     looks: u32,
-    /// It had no watermark at some time since the last look.
+    /// Whether the node had no watermark at some time since the last look.
     bare: bool,
-    /// The highest horizon that it knows, and the highest that it was behind since the last look.
+    /// The highest horizon that the node knows. `behind` is the highest one that it was behind since the last look.
     horizon: u64,
     behind: u64,
-    /// Digests and records at the last look.
+    /// The digests at the last look. `held` has the records at that time.
     looked: [u128; Db::COUNT],
     held: [BTreeMap<Vec<u8>, Held>; Db::COUNT],
 }
 
-/// A record that a node has removed for good.
+/// A record that a node has removed permanently.
 #[derive(Clone, Copy, Debug)]
 struct Gone {
     version: u128,
     /// Nothing below this version may come back.
     below: u128,
-    /// The look that found the removal.
+    /// The number of the look that found the removal.
     look: u64,
 }
 
-/// A record at the last look that saw it.
+/// A record as of the last look that saw it. `body` is the hash of its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Held {
     version: u128,
@@ -106,7 +106,8 @@ impl VersionMonotonicity {
         }
     }
 
-    /// A node has ended.
+    /// Forgets the current incarnation of a node that has stopped. Records whose removal was not durable may come back,
+    /// but nothing older.
     pub fn forget(&mut self, node: usize) {
         self.nodes[node] = Seen::default();
         for (name, gone) in std::mem::take(&mut self.removing[node]) {
@@ -139,7 +140,7 @@ impl VersionMonotonicity {
         }
     }
 
-    /// Notes the highest horizon that a node knows, and whether it is behind.
+    /// Notes the highest horizon that a node knows, and whether the node has yet to catch up with it.
     pub fn note_horizon(&mut self, node: usize, (horizon, is_behind): (u64, bool)) {
         let seen = &mut self.nodes[node];
         seen.horizon = seen.horizon.max(horizon);
@@ -171,8 +172,8 @@ impl VersionMonotonicity {
         }
     }
 
-    /// A node starts after a loss, so its watermark may be lost and removed records may be back. In
-    /// a cluster it has no watermark for a while; a single node gets a new one at once.
+    /// Notes that a node starts after a loss of data, so its watermark may be lost and removed records may be back. In
+    /// a cluster the node has no watermark for a while; a single node gets a new one at once.
     pub fn note_loss(&mut self, node: usize) {
         self.watermarks[node] = 0;
         self.flushed[node] = [0; Db::COUNT];
@@ -180,13 +181,13 @@ impl VersionMonotonicity {
         self.removing[node].clear();
     }
 
-    /// The removed tombstones of databases 1 and 2 that the last look found.
+    /// Takes the database, key and version of each tombstone of databases 1 and 2 whose removal the last look found.
     pub fn take_removed(&mut self) -> Vec<(Db, Vec<u8>, u128)> {
         std::mem::take(&mut self.removed_now)
     }
 
-    /// Whether a node has removed this tombstone itself. It may have done so between two looks, by
-    /// the watermark of another node.
+    /// Returns whether a node has removed this tombstone itself. It may have done so unobserved between two looks,
+    /// using the watermark of another node.
     pub fn has_removed(&self, node: usize, db: Db, key: &[u8], version: u128) -> bool {
         let name = (db.number(), key.to_vec());
         let both = [&self.removed[node], &self.removing[node]].into_iter();
@@ -194,7 +195,8 @@ impl VersionMonotonicity {
             || Version::from_bits(version).hlc() <= self.borrowed[node]
     }
 
-    /// After a turn: looks at the replica if it has changed often enough. Returns whether it did.
+    /// Called after each turn of a node. Inspects the replica if it has changed often enough, and returns whether it
+    /// did so.
     pub fn sample(
         &mut self,
         node: usize,
@@ -286,7 +288,8 @@ impl VersionMonotonicity {
         }
     }
 
-    /// A node has a key that it did not have before.
+    /// Checks a key that a node has gained since the last look: it must not be an old record that the node had removed
+    /// permanently.
     fn came(&mut self, node: usize, (db, key): (Db, &[u8]), version: u128) {
         let name = (db.number(), key.to_vec());
         let logged = self.removed[node].remove(&name);
@@ -298,8 +301,8 @@ impl VersionMonotonicity {
         }
     }
 
-    /// A node lacks a key that it had. It must have been a tombstone that the watermark covers, if
-    /// the node has one. The tombstone may have been written since the last look.
+    /// Checks a key that a node has lost since the last look. The record must have been a tombstone that the watermark
+    /// covers, if the node has a watermark. The tombstone may have been written since the last look.
     fn went(
         &mut self,
         node: usize,
@@ -337,7 +340,7 @@ impl VersionMonotonicity {
         );
     }
 
-    /// The first violation.
+    /// Returns the first violation, if there was one.
     pub fn check(&self) -> Result<(), Failure> {
         self.failure.clone().map_or(Ok(()), Err)
     }
@@ -412,7 +415,8 @@ mod tests {
         }
     }
 
-    /// Node 0 has a value, then a tombstone, removes it, restarts and then has `last`.
+    /// Runs the oracle while node 0 has a value, then a tombstone, removes it, restarts and then has `last`. Returns
+    /// the violation, if there is one.
     fn removed(watermark: Option<u64>, last: Option<&Store>) -> Option<String> {
         let (db, mut dead) = (Db::QUORUM, store(5, b"a"));
         let version = Version::at(7, NodeId(0), 1);

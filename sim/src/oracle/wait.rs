@@ -1,8 +1,8 @@
-//! WAIT counts only nodes that have the writes of its client.
+//! Checks that WAIT counts only nodes that have the writes of its client.
 //!
-//! The oracle checks a WAIT when the reply arrives, for the acknowledged writes of the same step. A
-//! running node lacks a write if its record of the key is older. A node that is down may have the
-//! write on its disk, and one that has flushed it had it.
+//! The oracle checks a WAIT when the reply arrives, for the acknowledged writes of the same step. A running node lacks
+//! a write if its record of the key is older. A node that is down may have the write on its disk, and a node with a
+//! newer flush counts as having it.
 
 use base::record::{Db, Version};
 use data::store::Store;
@@ -15,7 +15,8 @@ use crate::{
 
 const ORACLE: &str = "waited";
 
-/// Checks the last request of a step, if it is a WAIT. `stores` has the data of each running node.
+/// Checks the last request in `go`, the requests of one step, if it is a WAIT. `stores` has the data of each node, or
+/// `None` for a node that is down.
 pub fn check(go: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
     let Some((last, before)) = go.split_last() else { return Ok(()) };
     let (Op::Wait { .. }, Outcome::Count(count)) = (&last.op, &last.outcome) else {
@@ -38,7 +39,8 @@ pub fn check(go: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The first version of a value. A new expiry or a re-proposal gives it a newer one.
+/// Returns the lowest version under which any running node has `value`. A new expiry or a re-proposal gives the value a
+/// newer one.
 fn version_of(db: Db, key: &str, value: &str, stores: &[Option<&Store>]) -> Option<Version> {
     let held = stores.iter().flatten().filter_map(|store| store.get(db, key.as_bytes()));
     let held = held.filter(|record| record.value == Some(value.as_bytes()));

@@ -1,7 +1,7 @@
-//! Queues: each acknowledged element is delivered once and in order, or is still there in the end.
+//! Checks queues: each acknowledged element is delivered once and in order, or is still in its queue at the end.
 //!
-//! An element may be missing only if a consumer could have taken it whose reply was lost or in doubt. Each such
-//! request excuses one element, and none that was pushed after the leader must have known that the wait is over.
+//! An element may be missing only if it could have been taken by a pop whose reply was lost or in doubt. Each such pop
+//! excuses one element, but not one that was pushed after the leader must have known that the pop had stopped blocking.
 
 use std::{collections::BTreeMap, fmt, ops::Range};
 
@@ -15,20 +15,21 @@ pub const ORACLE: &str = "queue";
 /// A request of a producer or a consumer, as its client saw it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// The number of its connection.
+    /// The number of the connection that sent the request.
     pub visit: usize,
     pub node: usize,
     pub ask: Ask,
-    /// The numbers of the elements that it pushes.
+    /// The numbers of the elements that the request pushes.
     pub elements: Range<u64>,
     pub start_us: u64,
     pub end_us: Option<u64>,
     pub answer: Answer,
-    /// When its node first knew that the leader of the newest term has its wait.
+    /// When the request's node first knew that the leader of the newest term had registered it as blocked.
     pub parked_us: Option<u64>,
-    /// When its node was done with it: it had answered, dropped the connection, or ended.
+    /// When the node was done with the request: it had replied, dropped the connection, or stopped.
     pub released_us: Option<u64>,
-    /// Its client left or its node began to stop before the reply. Either ends a wait early.
+    /// Whether the client disconnected or the node began to stop before the reply. Either one ends a blocking request
+    /// early.
     pub is_cut_short: bool,
 }
 
@@ -36,11 +37,11 @@ pub struct Request {
 pub enum Answer {
     Done,
     InDoubt,
-    /// The time is over.
+    /// A nil reply: the request timed out, or found its queue empty.
     Nil,
-    /// An error that says that nothing was done.
+    /// An error which guarantees that the request had no effect.
     Refused,
-    /// The elements that nobody has taken.
+    /// The elements that are left in a queue at the end of the run.
     Rest(Vec<u64>),
     Taken(Queue, u64),
     /// No reply came.
@@ -48,35 +49,35 @@ pub enum Answer {
     Wrong(String),
 }
 
-/// What the oracles of queues know about a run.
+/// What the queue oracles know about a run.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence<'a> {
-    /// In the order of sending.
+    /// All requests, in the order in which they were sent.
     pub requests: &'a [Request],
-    /// Node, start and end of other acknowledged writes to a strong database.
+    /// The node and time span of each other acknowledged write to a strong database.
     pub writes: Vec<(usize, Range<u64>)>,
     /// A disaster recovery start or FLUSHALL may have undone what began before this time.
     pub since_us: u64,
-    /// When a term, a leader or a link between nodes changed, in order.
+    /// The times at which a term, a leader or a link between nodes changed, in ascending order.
     pub stirs_us: &'a [u64],
 }
 
-/// An element that was sent.
+/// An element that a producer has sent.
 #[derive(Clone, Copy, Debug)]
 pub struct Element<'a> {
     number: u64,
     queue: Queue,
     push: &'a Request,
-    /// The request that got it.
+    /// The request that received the element.
     taker: Option<&'a Request>,
-    /// The queue that has it in the end.
+    /// The queue that contains the element at the end of the run.
     rests_in: Option<Queue>,
 }
 
-/// By number.
+/// The elements of a run, by their number.
 pub type Elements<'a> = BTreeMap<u64, Element<'a>>;
 
-/// Checks the elements, and returns where each went.
+/// Checks that no element was invented, duplicated, reordered or lost. Returns where each one went.
 pub fn check<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, Failure> {
     if let Some(wrong) = evidence.requests.iter().find(|it| matches!(it.answer, Answer::Wrong(_))) {
         return Err(Failure::new(Kind::Safety, "replies", &wrong.to_string()));
@@ -89,7 +90,7 @@ pub fn check<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, Failure> {
     elements.map_err(|detail| Failure::new(Kind::Safety, ORACLE, &detail))
 }
 
-/// Where each element went. Fails for one that nobody has pushed, or that is in two places.
+/// Returns where each element went. Fails if an element was never pushed, or is in two places.
 fn trace<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, String> {
     let mut elements = Elements::new();
     for push in evidence.requests.iter().filter(|push| push.answer != Answer::Refused) {
@@ -145,7 +146,8 @@ fn check_order(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), S
     Ok(())
 }
 
-/// Finds a request in doubt for each element that has left its queue without a reply that tells of it.
+/// Checks that each element which left its queue without appearing in a reply can be matched to a separate request in
+/// doubt.
 fn check_losses(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), String> {
     let is_read = |queue| {
         let mut read = evidence.requests.iter().filter(|it| matches!(it.answer, Answer::Rest(_)));
@@ -184,7 +186,9 @@ fn check_losses(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), 
     Ok(())
 }
 
-/// Gives an element one of its suspects, if need be by giving other elements other ones.
+/// Matches `element` to one of its `suspects`, the requests in doubt that may have taken it, and rematches other
+/// elements if necessary (an augmenting path in bipartite matching). `takers` has the element matched to each request.
+/// Returns whether it succeeded.
 fn assign(
     element: usize,
     suspects: &[Vec<usize>],
@@ -200,8 +204,9 @@ fn assign(
 }
 
 impl Evidence<'_> {
-    /// From when on a wait can take nothing. A node tells the leader that a wait is over before it forwards anything
-    /// else, so that is when the first later write through this node is acknowledged.
+    /// Returns the time from which the blocking request `wait` can't take an element. A node notifies the leader that a
+    /// request has stopped blocking before it forwards anything else, so this is when the first later write through
+    /// that node is acknowledged.
     fn fence_us(&self, wait: &Request) -> u64 {
         let pushes = self.requests.iter().filter(|push| push.answer == Answer::Done);
         let pushes = pushes.filter_map(|push| Some((push.node, push.start_us..push.end_us?)));
@@ -218,20 +223,20 @@ impl Request {
         matches!(self.answer, Answer::InDoubt | Answer::Unknown)
     }
 
-    /// Whether it is a push that was acknowledged before this time.
+    /// Returns whether the request is a push that was acknowledged before `at_us`.
     fn is_done_by(&self, at_us: u64) -> bool {
         self.answer == Answer::Done && self.end_us.is_some_and(|end_us| end_us < at_us)
     }
 }
 
 impl Element<'_> {
-    /// Whether it must be ahead of another element, if both exist.
+    /// Returns whether this element must be ahead of `other` in their queue, if both exist.
     fn precedes(&self, other: &Self) -> bool {
         let is_piped = self.push.visit == other.push.visit && self.number < other.number;
         self.queue == other.queue && (is_piped || self.push.is_done_by(other.push.start_us))
     }
 
-    /// Whether it certainly had not left its queue at this time.
+    /// Returns whether the element had certainly not left its queue at `at_us`.
     fn stays_until(&self, at_us: u64) -> bool {
         self.rests_in == Some(self.queue) || self.taker.is_some_and(|it| it.start_us > at_us)
     }

@@ -1,4 +1,4 @@
-//! The oracles of queues, with made-up requests.
+//! Tests of the queue oracles, with synthetic requests.
 
 use super::*;
 use crate::oracle::{Away, Stops};
@@ -29,7 +29,7 @@ fn done(number: u64, at: u64) -> Request {
     push(number..number + 1, at, Answer::Done)
 }
 
-/// A wait of at most 100 ms.
+/// A blocking pop with a timeout of 100 ms.
 fn pop(span: (u64, u64), answer: Answer) -> Request {
     request(Ask::Pop { from: vec![Queue::List], for_ms: 100 }, span, answer)
 }
@@ -38,7 +38,8 @@ fn got(number: u64, span: (u64, u64)) -> Request {
     pop(span, Answer::Taken(Queue::List, number))
 }
 
-/// The violation in a run that ends with these elements in the list, and these in that of BLMOVE.
+/// Runs the oracles on a run that ends with `list` in the list and `moved` in the destination of BLMOVE. Returns the
+/// violation, or an empty string.
 fn judge(requests: &[Request], (list, moved): (&[u64], &[u64]), base: Evidence<'_>) -> String {
     let rest = |of| {
         let numbers = match of {

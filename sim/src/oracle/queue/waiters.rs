@@ -1,11 +1,11 @@
-//! Waits: they are served in the order in which they began, and end empty only when their time is over.
+//! Checks blocking requests: they are served in the order in which they began, and return nil only after their timeout.
 
 use super::{Answer, Elements, Evidence, Request};
 use crate::oracle::{Failure, Kind, Stops};
 
 pub const ORACLE: &str = "waiters";
 
-/// Clocks drift by less than a hundredth, and timeouts are counted in whole milliseconds.
+/// Tolerances for timeouts: clocks drift by less than 1 %, and timeouts are counted in whole milliseconds.
 const DRIFT_PERCENT: u64 = 1;
 const ROUNDING_US: u64 = 2000;
 
@@ -22,7 +22,7 @@ pub fn check(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), Fai
     judged.map_err(|detail| Failure::new(Kind::Safety, ORACLE, &detail))
 }
 
-/// The earliest time at which a wait may end empty.
+/// Returns the earliest time at which a request may return nil.
 fn due_us(wait: &Request) -> u64 {
     match wait.ask.wait() {
         Some((_, 0)) if !wait.is_cut_short => u64::MAX,
@@ -33,7 +33,8 @@ fn due_us(wait: &Request) -> u64 {
     }
 }
 
-/// The queues that a wait has passed over must have been empty.
+/// Checks that the queues which a request skipped were empty: all of them if it returned nil, otherwise those listed
+/// before the queue that served it.
 fn check_emptiness(wait: &Request, elements: &Elements<'_>) -> Result<(), String> {
     let (from, Some(end_us)) = (wait.ask.sources(), wait.end_us) else { return Ok(()) };
     let (passed, since_us) = match wait.answer {
@@ -50,7 +51,8 @@ fn check_emptiness(wait: &Request, elements: &Elements<'_>) -> Result<(), String
     }
 }
 
-/// No request that began after the leader had this wait is served before it. A new leader or link may change the order.
+/// Checks that no request which began after the leader registered `wait` is served before it. A new leader or link may
+/// change the order.
 fn check_turn(
     wait: &Request,
     evidence: &Evidence<'_>,
@@ -78,8 +80,9 @@ fn check_turn(
     Ok(())
 }
 
-/// While nodes go one after the other and nothing else goes wrong, the clients of other nodes notice nothing: they get
-/// no error, and a wait ends when its time is over. That holds for what begins from `from_us` on.
+/// Checks that clients of other nodes notice nothing while nodes go down one at a time and there is no other fault:
+/// they get no error, and blocking requests time out when they should. Only requests that start at `from_us` or later
+/// are checked.
 pub fn check_service(requests: &[Request], stops: &Stops, from_us: u64) -> Result<(), Failure> {
     for (at, request) in requests.iter().enumerate() {
         let Some(end_us) = request.end_us.or(request.released_us) else { continue };

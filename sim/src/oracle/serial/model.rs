@@ -1,4 +1,4 @@
-//! What requests do to the keys of a database. [`Strings`] says it for one key.
+//! The sequential model of a whole database. [`Strings`] is the model of each single key.
 
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -8,11 +8,11 @@ use std::{
 use crate::oracle::strings::{Held, Strings, StringsOp, StringsOutcome, Term};
 use data::check::Model;
 
-/// What each key holds, by its number.
+/// The state of the database: what each key holds, indexed by the key's number.
 #[derive(Clone, Debug)]
 pub(super) struct Keys {
     held: Vec<Option<Rc<Held>>>,
-    /// Equal for equal contents.
+    /// A hash of the contents.
     pub(super) digest: u64,
 }
 
@@ -24,10 +24,10 @@ pub(super) struct Step {
     pub(super) told: Option<StringsOutcome>,
 }
 
-/// What happens at one moment, with the reply if that is known.
+/// An atomic operation on the database, with its reply if that is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Effect {
-    /// MSETNX: the steps are taken if none of their keys exists.
+    /// MSETNX: the steps run only if none of their keys exists. The bool is the reply: whether they ran.
     Claim(Vec<Step>, Option<bool>),
     Each(Vec<Step>),
     Flush,
@@ -39,7 +39,7 @@ pub(super) enum Effect {
         replaces: bool,
         told: Option<Moved>,
     },
-    /// DEL or EXISTS: only the sum of the counts is told.
+    /// DEL or EXISTS on several keys: the reply is only the sum of the counts.
     Sum(Vec<Step>, Option<i64>),
 }
 
@@ -48,7 +48,7 @@ pub(super) enum Moved {
     Done,
     NameTaken,
     NoSource,
-    /// COPY does not say why.
+    /// COPY did nothing. Its reply does not give the reason.
     NotCopied,
 }
 
@@ -93,7 +93,7 @@ impl Keys {
 }
 
 impl Effect {
-    /// The keys that it names. A flush names none.
+    /// Returns the keys that the effect names. A flush names none.
     pub(super) fn keys(&self) -> Vec<usize> {
         let mut keys = match self {
             Self::Claim(steps, _) | Self::Each(steps) | Self::Sum(steps, _) => {
@@ -113,7 +113,7 @@ impl Effect {
         steps.iter().all(|step| reads(step.op))
     }
 
-    /// Changes the keys. Returns whether the reply fits; if not, they are of no use any more.
+    /// Applies the effect to `keys`. Returns whether the known reply matches; if not, `keys` must be discarded.
     pub(super) fn apply(&self, keys: &mut Keys) -> bool {
         match *self {
             Self::Claim(ref steps, told) => {

@@ -1,14 +1,16 @@
-//! Looks for one order of the requests on all keys.
+//! Searches for one order of the requests on all keys.
 //!
-//! [`data::check::search`] is made for requests that all concern each other. With many keys it would try every order
-//! of unrelated requests, and every set of those in doubt. This search takes a request only when it must:
+//! [`data::check::search`] is designed for requests that all affect each other. With many keys it would try every order
+//! of unrelated requests, and every subset of the requests in doubt. This search *takes* a request (appends it to the
+//! order) only when it must:
 //!
-//! - Of the requests that are left, the one that ends first is *due*. Only those that have started by then can come
-//!   before it, and only those need to that share a key with it, or precede it in a pipeline, or do so for another
-//!   one of these. All others can as well come later.
-//! - A read that fits is taken at once, because it changes nothing.
+//! - Of the remaining requests, the one that ends first is *due*. Only requests that have started by then can come
+//!   before it. Of those, only the related ones need to be tried: those that share a key with it or precede it in a
+//!   pipeline, directly or transitively. All others can just as well come later.
+//! - A read whose reply matches is taken at once, because it changes nothing.
 //! - A request in doubt is taken only if the next answered request needs it.
-//! - A value expires when a request meets it: it may once some clock can show its expiry, and must when all do.
+//! - A value expires only when a request accesses it. It may expire once some clock can show its expiry, and must
+//!   expire when all clocks do.
 //!
 //! The state that has come furthest with the fewest requests in doubt is tried first.
 
@@ -16,15 +18,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::model::{Effect, Keys, digest_of};
 
-/// So many answered requests a state must be ahead to make up for one in doubt that none has needed yet.
+/// The penalty in a state's priority for each request in doubt that was taken since the last answered request, measured
+/// in answered requests.
 const DOUBT_COST: i64 = 6;
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) start: u64,
-    /// None if it is in doubt.
+    /// When the reply arrived, or `None` if the request is in doubt.
     pub(super) end: Option<u64>,
-    /// The request before it in its pipeline.
+    /// The index of the previous request in the same pipeline.
     pub(super) after: Option<usize>,
     pub(super) effect: Effect,
 }
@@ -32,32 +35,33 @@ pub(super) struct Request {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Explained,
-    /// There is no order. The longest one ends where this request is due.
+    /// No order exists. The longest partial order ends where the request with this index is due.
     Stuck(usize),
     Undecided,
 }
 
-/// The beginning of an order.
+/// A state of the search: the result of a prefix of an order.
 #[derive(Clone)]
 struct State {
     keys: Keys,
-    /// How many requests have started, and those of them that are not taken.
+    /// Number of requests that have started. `open` lists those of them that are not taken yet.
     started: usize,
     open: Vec<usize>,
     answered: usize,
-    /// The requests in doubt since the last answered one, each with the keys as they would be without it, unless
-    /// it is known to be needed.
+    /// The requests in doubt that were taken since the last answered one. Each comes with the keys as they would be
+    /// without it, or with `None` if it is known to be needed.
     doubts: Vec<(usize, Option<Keys>)>,
 }
 
 struct Search<'r> {
     requests: &'r [Request],
     by_start: Vec<usize>,
-    /// The keys of each request, and the same as bits. Keys that share a bit only count as related.
+    /// The keys of each request. `bits` has the same sets as bit masks; if two keys share a bit, their requests merely
+    /// count as related.
     keys: Vec<Vec<usize>>,
     bits: Vec<u128>,
     seen: BTreeSet<u64>,
-    /// By promise, then by age.
+    /// The states to explore, ordered by priority and then by insertion. The last one is explored first.
     queue: BTreeMap<(i64, usize), State>,
 }
 
@@ -72,7 +76,7 @@ pub(super) fn run(requests: &[Request], key_count: usize, states_max: usize) -> 
             return Verdict::Undecided;
         }
         furthest = furthest.max((state.answered, due));
-        // The last one is tried first.
+        // Push in reverse, because among equal priorities the state pushed last is tried first.
         for index in search.choices(&state, due).into_iter().rev() {
             for expired in search.expiries(&state.keys, index, now) {
                 if let Some(next) = search.take(&state, index, &expired) {
@@ -109,7 +113,8 @@ impl<'r> Search<'r> {
         }
     }
 
-    /// Takes the reads that fit. Returns the end and the number of the request that is due then, if one is left.
+    /// Takes the reads whose replies match the state. Returns the end time and index of the request that is due next,
+    /// or `None` if no answered request is left.
     fn advance(&self, state: &mut State) -> Option<(u64, usize)> {
         loop {
             let due = self.open_until_due(state)?;
@@ -144,7 +149,7 @@ impl<'r> Search<'r> {
         self.requests[index].after.is_none_or(|before| !state.open.contains(&before))
     }
 
-    /// The requests that may have to come next, those that end sooner first.
+    /// Returns the requests that may have to come next, sorted by their end time.
     fn choices(&self, state: &State, due: usize) -> Vec<usize> {
         let taken = state.doubts.iter().map(|(index, _)| self.bits[*index]);
         let (mut related, mut bits) = (vec![due], taken.fold(self.bits[due], |all, one| all | one));
@@ -162,7 +167,8 @@ impl<'r> Search<'r> {
         related
     }
 
-    /// Whether it is in doubt, like an earlier one that can explain whatever it can.
+    /// Returns whether the request is in doubt and an earlier open request in doubt has the same effect. That one can
+    /// explain whatever this one can.
     fn has_twin(&self, state: &State, index: usize) -> bool {
         let Request { end: None, effect, .. } = &self.requests[index] else { return false };
         let earlier = state.open.iter().take_while(|other| **other != index);
@@ -171,7 +177,7 @@ impl<'r> Search<'r> {
             .any(|other| other.end.is_none() && other.effect == *effect)
     }
 
-    /// Each set of its keys that a request may find expired by `now`.
+    /// Returns every subset of a request's keys that the request may find expired by `now`.
     fn expiries(&self, keys: &Keys, index: usize, now: u64) -> Vec<Vec<usize>> {
         let mut sets = vec![Vec::new()];
         for key in &self.keys[index] {
@@ -184,7 +190,8 @@ impl<'r> Search<'r> {
         sets
     }
 
-    /// The keys after a request that finds these expired, if its reply fits.
+    /// Returns the keys after request `index`, if it finds the keys in `expired` expired. Returns `None` if its reply
+    /// does not match.
     fn apply(&self, keys: &Keys, index: usize, expired: &[usize]) -> Option<Keys> {
         let (request, mut keys) = (&self.requests[index], keys.clone());
         for key in &self.keys[index] {
@@ -196,14 +203,15 @@ impl<'r> Search<'r> {
         request.effect.apply(&mut keys).then_some(keys)
     }
 
-    /// The state after a request, unless its reply does not fit or it shows that one in doubt was not needed yet.
+    /// Returns the state after taking request `index`. Returns `None` if its reply does not match, or if it shows that
+    /// a request in doubt was taken before it was needed.
     fn take(&self, state: &State, index: usize, expired: &[usize]) -> Option<State> {
         let keys = self.apply(&state.keys, index, expired)?;
         let is_answered = self.requests[index].end.is_some();
         let is_same = |other: &Keys| other.digest == keys.digest;
         let mut doubts = Vec::new();
         for (doubt, without) in &state.doubts {
-            // Another value may not be able to expire.
+            // Without the request in doubt, the key may hold a different value, which may not be able to expire.
             let without = without.as_ref().filter(|without| {
                 expired.iter().all(|key| without.term(*key) == state.keys.term(*key))
             });

@@ -1,4 +1,4 @@
-//! Made-up histories that must pass or fail.
+//! Tests of the serializability oracle, with synthetic histories that must pass or fail.
 
 use super::*;
 use crate::{
@@ -16,7 +16,7 @@ fn entry(op: Op, (start_us, end_us): (u64, u64), outcome: Outcome) -> Entry {
     Entry { client: start_us as usize, node: 0, db: 0, op, start_us, end_us: Some(end_us), outcome }
 }
 
-/// An empty word stands for no value.
+/// Builds a list reply. An empty string stands for a missing value.
 fn list(values: &[&str]) -> Outcome {
     let value = |value: &&str| (!value.is_empty()).then(|| value.as_bytes().to_vec());
     Outcome::List(values.iter().map(value).collect())
@@ -34,7 +34,7 @@ fn mget(keys: &str, values: &[&str], span: (u64, u64)) -> Entry {
     entry(Op::MGet { keys: names(keys) }, span, list(values))
 }
 
-/// Whether the oracle finds the history wrong. It must decide.
+/// Returns whether the oracle rejects the history. Panics if the oracle is undecided.
 fn wrong(history: &[Entry]) -> bool {
     let observed = Observed { history: history.to_vec(), ..Observed::default() };
     let checked = check(&observed);
@@ -148,7 +148,8 @@ fn many_writes_in_doubt_do_not_hide_a_half() {
     assert!(wrong(&history));
 }
 
-/// Tries every order, as the definition says.
+/// Returns whether the requests in `left` have a valid order, by trying every order. This is the reference for the
+/// search.
 fn has_order(requests: &[Request], left: &[usize], keys: &Keys) -> bool {
     let is_first = |index: usize| {
         let Request { start, after, .. } = requests[index];
@@ -165,7 +166,7 @@ fn has_order(requests: &[Request], left: &[usize], keys: &Keys) -> bool {
         })
 }
 
-/// A request on three keys, whose reply is a guess.
+/// Returns a random request on one or two of three keys, with a random reply.
 fn any_entry(chance: &mut Chance) -> Entry {
     let keys = names(chance.pick(&["ab", "ba", "bc", "ca"]));
     let (key, to) = (keys[0].clone(), keys[1].clone());
