@@ -8,7 +8,7 @@ use super::{failure::Failure, login::Login, output::say, resp::Targets};
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The line of STATUS that says whether the node reaches a majority begins like this if it does.
+/// The start of the line that STATUS prints if the node can reach a majority.
 const REACHED: &str = "majority   reached";
 
 const EXAMPLES: &str = "\

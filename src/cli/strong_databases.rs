@@ -1,4 +1,4 @@
-//! `quorate strong-databases`: chooses what the numbers 1 and 2 name in a running cluster.
+//! `quorate strong-databases`: chooses whether databases 1 and 2 of a running cluster are strong.
 
 use clap::{Args, ValueEnum};
 use serde_json::json;
@@ -63,7 +63,8 @@ impl Which {
         }
     }
 
-    /// Says what a switch to this value does with the keys that databases 1 and 2 have before it.
+    /// Describes what switching to this value does to the existing keys. `first` and `second` are the numbers of keys
+    /// in databases 1 and 2.
     fn effect_on(self, [first, second]: [i64; 2], node: &Target) -> String {
         let counts = format!("keys in database 1: {first}, in database 2: {second}");
         match self {

@@ -1,4 +1,4 @@
-//! The flags with which a node gets TLS.
+//! The TLS flags of a node.
 
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ const HEADING: &str = "Encryption";
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TlsFlags {
-    /// Encrypt links between nodes, and offer TLS to clients, by the cluster's secret in this file, the same on all
+    /// Encrypt links between nodes, and offer TLS to clients, with the cluster's secret in this file, the same on all
     /// nodes. Make it with: quorate secret > FILE. SIGHUP reads it again
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["tls_cert", "tls_key", "tls_ca"])]
@@ -27,7 +27,7 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
 
-    /// The key of that certificate
+    /// The private key of --tls-cert
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 
@@ -52,14 +52,14 @@ pub(super) struct TlsFlags {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Ask {
-    /// They may have one, or log in with a password
+    /// Clients may present a certificate, or log in with a password
     Optional,
-    /// They must have one, and may not speak plain text
+    /// Clients must present a certificate, and may not speak plain text
     Required,
 }
 
 impl TlsFlags {
-    /// What they mean; None if the node has no TLS.
+    /// Validates the flags and returns the TLS options, or `None` if the node has no TLS.
     pub(super) fn options(&self) -> Result<Option<TlsOptions>, Failure> {
         if !self.tls_names.is_empty() && self.secret_file.is_none() {
             let text = "--tls-names needs --secret-file; a certificate of --tls-cert must have all names itself";

@@ -1,7 +1,7 @@
 //! `quorate verify`: reads a whole data directory or backup, and reports what is in it and what is damaged.
 //!
-//! It changes nothing. If the node runs, the check may miss what the node writes meanwhile, or see it as an
-//! unfinished end of the log, which is no damage.
+//! It changes nothing. If the node is running, the check may miss what the node writes meanwhile, or see it as an
+//! unfinished write at the end of the log, which is not damage.
 
 use std::{
     fmt::{Display, Write as _},
@@ -63,7 +63,7 @@ impl Verify {
                 misfits.take(change);
             }
         })?;
-        // Behind damage or a repair that is to be expected.
+        // After damage or a repair, changes that don't fit their collection are to be expected.
         if misfits.count > 0 && read.faults() == 0 && !read.has_lost() {
             read.malformed = Some(MalformedPart::MISFIT);
         }
@@ -87,40 +87,41 @@ impl Verify {
     }
 }
 
-/// What a data directory has.
+/// An item that is read from a data directory.
 #[derive(Clone, Copy)]
 pub(super) enum Item<'a> {
-    /// A committed change of the strong databases, or a key of their image.
+    /// A committed change to the strong databases, or a key from their snapshot.
     Change(Change<'a>),
     Entry(Entry<'a>),
 }
 
-/// A data directory that was read to its end.
+/// The result of reading a data directory to its end.
 pub(super) struct DirectoryRead {
     pub(super) verified: Verified,
     pub(super) strong: Replay,
-    /// What is wrong with the strong databases, though its checksum is right.
+    /// What is wrong with the data of the strong databases, although its checksums are right.
     malformed: Option<MalformedPart>,
 }
 
 impl DirectoryRead {
-    /// The number of findings, with those beyond the bound of their list.
+    /// Returns the number of faults found, including those that did not fit in the list of findings.
     pub(super) fn faults(&self) -> u64 {
         let Verified { findings, findings_more, .. } = &self.verified;
         findings.len() as u64 + findings_more + u64::from(self.malformed.is_some())
     }
 
-    /// Whether a repair has dropped something that the node has not got back.
+    /// Whether a repair has dropped data that the node has not recovered yet.
     pub(super) const fn has_lost(&self) -> bool {
         self.verified.lost || self.strong.has_gap()
     }
 
-    /// None unless its node is of one of several shards.
+    /// Returns the part of the cluster that the directory covers, or `None` if its node does not belong to one of
+    /// several shards.
     pub(super) fn part(&self) -> Option<ShardPart<'_>> {
         self.strong.sharded().map(ShardPart)
     }
 
-    /// Whether its node has no peers.
+    /// Whether the directory's node has no peers.
     pub(super) fn is_alone(&self) -> bool {
         is_alone(self.verified.home.as_ref())
     }
@@ -130,8 +131,8 @@ fn is_alone(home: Option<&Home>) -> bool {
     home.is_none_or(|home| home.others() == 0)
 }
 
-/// Reads a data directory, also if a node uses it. Refuses one without data: more likely its name is wrong than
-/// the node is empty.
+/// Reads a data directory, even one that a node is using, and passes each item to `visit`. Refuses a directory without
+/// data, because a wrong path is more likely than an empty node.
 pub(super) fn read_directory(
     path: &Path,
     visit: &mut dyn FnMut(Item<'_>),
@@ -161,7 +162,7 @@ pub(super) fn read_directory(
     )))
 }
 
-/// Counts the changes of the strong databases as records too, and their deletions as tombstones.
+/// Adds the changes to the strong databases to the count of records, and their deletions to the count of tombstones.
 fn add_counts(verified: &mut Verified, strong: ChangeCounts) {
     verified.records += strong.records;
     verified.tombstones += strong.deletions;

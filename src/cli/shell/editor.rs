@@ -1,7 +1,7 @@
-//! Line editing with history, completion and hints, by rustyline.
+//! Line editing with history, completion and hints, using rustyline.
 //!
-//! A terminal that marks a paste delivers it as one text of several lines. Otherwise the lines come as if they were
-//! typed, and rustyline keeps those behind the first only with its feature `buffer-redux`.
+//! A terminal with bracketed paste delivers a paste as one text of several lines. Otherwise the lines arrive as if they
+//! were typed, and rustyline keeps those after the first only with its feature `buffer-redux`.
 
 use std::{env, path::PathBuf};
 
@@ -19,11 +19,11 @@ use rustyline::{
 use super::assist;
 use crate::cli::{output::warn, paths};
 
-/// The path of the history. If it is empty, there is none.
+/// The environment variable with the path of the history file. If it is empty, no history is saved.
 const HISTORY_VARIABLE: &str = "QUORATE_HISTORY";
-/// The default, in the home directory.
+/// The default history file, in the home directory.
 const HISTORY_FILE: &str = ".quorate_history";
-/// Lines in the history.
+/// Maximum number of lines in the history.
 const HISTORY_SIZE_MAX: usize = 1000;
 
 pub(super) struct LineEditor {
@@ -34,7 +34,7 @@ pub(super) struct LineEditor {
 pub(super) enum Typed {
     /// Ctrl-D.
     End,
-    /// Ctrl-C, which drops the line.
+    /// Ctrl-C, which discards the line.
     Interrupted,
     /// One line, or several that were pasted.
     Lines(String),
@@ -53,7 +53,7 @@ impl LineEditor {
         editor.set_helper(Some(Assistant { colours }));
         let history = history_file();
         if let Some(path) = &history {
-            // The first time there is no file.
+            // The file does not exist on first use.
             let _ = editor.load_history(path);
         }
         Ok(Self { editor, history })
@@ -79,7 +79,7 @@ impl LineEditor {
         self.editor.clear_screen()
     }
 
-    /// Appends new lines to the file of the history. The session goes on if that fails.
+    /// Appends the new lines to the history file. Errors are ignored.
     pub(super) fn save(&mut self) {
         if let Some(path) = &self.history {
             let _ = self.editor.append_history(path);

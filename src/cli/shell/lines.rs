@@ -1,7 +1,8 @@
-//! Reads the lines of a file in UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF. Their length is
+//! Reads the lines of a file in UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF. The line length is
 //! limited, so that a wrong file does not fill the memory.
 //!
-//! A file without any LF has CR line ends. It is read as one line and then split, so it has the limit of one line.
+//! A file without any LF is taken to have CR line ends. It is read as one line and then split, so the limit for one
+//! line applies to the whole file.
 
 use std::{
     char,
@@ -10,15 +11,15 @@ use std::{
 
 use super::words::LINE_SIZE_MAX;
 
-/// Bytes read at a time: as many as a pipe holds.
+/// Number of bytes that are read at a time, which is the capacity of a pipe.
 const CHUNK: usize = 64 * 1024;
 
 pub(super) struct Lines<R> {
     input: BufReader<R>,
-    /// The byte order of UTF-16; None for UTF-8.
+    /// The byte order of UTF-16 input; `None` for UTF-8.
     wide: Option<ByteOrder>,
     number: u64,
-    /// The rest of a file with CR line ends, in UTF-8.
+    /// The unread rest of a file with CR line ends, in UTF-8.
     rest: Option<Cursor<Vec<u8>>>,
 }
 
@@ -30,7 +31,7 @@ enum ByteOrder {
 
 pub(super) struct Line {
     pub(super) number: u64,
-    /// The line in UTF-8 with its end, or why it can't be read.
+    /// The line in UTF-8, including its terminator, or why it can't be read.
     pub(super) text: Result<Vec<u8>, &'static str>,
 }
 
@@ -39,7 +40,7 @@ impl<R: Read> Lines<R> {
         Self { input: BufReader::with_capacity(CHUNK, input), wide: None, number: 0, rest: None }
     }
 
-    /// The next line; None at the end.
+    /// Returns the next line, or `None` at the end of the input.
     pub(super) fn next(&mut self) -> io::Result<Option<Line>> {
         if let Some(rest) = &mut self.rest {
             let mut line = Vec::new();
@@ -87,13 +88,13 @@ impl<R: Read> Lines<R> {
         }
     }
 
-    /// Whether the next line has arrived already.
+    /// Returns whether the next line is already buffered.
     pub(super) fn has_more(&self) -> bool {
         self.rest.is_some() || self.input.buffer().contains(&b'\n')
     }
 }
 
-/// The byte order by the mark at the start of a file, or by zero bytes in its first characters.
+/// Detects UTF-16 and its byte order from the byte-order mark, or from zero bytes in the first characters.
 const fn byte_order(start: &[u8]) -> Option<ByteOrder> {
     match start {
         [0xfe, 0xff, ..] | [0, 1..=255, 0, 1..=255, ..] => Some(ByteOrder::Big),
@@ -132,7 +133,7 @@ mod tests {
 
     #[test]
     fn both_encodings_give_the_same_lines() {
-        // The last characters have a byte that is a line feed in UTF-8.
+        // In UTF-16, each of the last two characters contains the byte 0x0a, a line feed in UTF-8.
         let text = "SET a \u{fc}\r\n\nSET b \u{1f600}\nSET c \u{a15}\u{150a}";
         let expected: Vec<_> = text.split_inclusive('\n').map(some).collect();
         assert_eq!(lines(text.as_bytes()), expected);

@@ -1,8 +1,8 @@
 //! `quorate cli`: sends commands to a node.
 //!
-//! There are three modes. A command in the arguments is carried out, and the program ends. Lines from a file or a pipe
-//! are pipelined ([`script`]). At a terminal there is a session with line editing, completion and a history. Replies
-//! go to stdout, with their types for people and bare for programs.
+//! There are three modes. A command in the arguments is run, and the process exits. Lines from a file or a pipe are
+//! pipelined ([`script`]). At a terminal there is an interactive session with line editing, completion and a history.
+//! Replies go to stdout: with their types for people, and raw for programs.
 
 mod assist;
 mod command;
@@ -131,7 +131,7 @@ impl Cli {
         let access = self.login.access()?.to_all(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),
-            // Its number may be that of a strong database.
+            // Select the level by name, because its number may refer to a strong database.
             Some(level) => level.name().into(),
             None => self.db.or_else(|| targets.database()).unwrap_or(0).to_string().into_bytes(),
         };
@@ -169,7 +169,7 @@ impl Cli {
     }
 }
 
-/// No command begins with a dash, so such a word is a flag that does not exist, perhaps one of redis-cli.
+/// Refuses a first word that begins with a dash. No command does, so it is an unknown flag, perhaps one of redis-cli.
 fn refuse_flag(word: &str) -> Result<(), Failure> {
     let flag = word.split('=').next().unwrap_or_default();
     let advice = match flag {
@@ -193,7 +193,7 @@ fn colours() -> bool {
     !is_set("NO_COLOR") && env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// A session at a terminal.
+/// Runs an interactive session at a terminal.
 fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
     let colours = matches!(look, Look::Typed { colours: true });
     let failed = |error: rustyline::error::ReadlineError| {
@@ -232,7 +232,7 @@ fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
         };
         if let Err(error) = outcome {
             complain(&error);
-            // On a new connection they would run outside of their transaction, or at the wrong server.
+            // On a new connection the remaining commands would run outside their transaction, or on the wrong server.
             if !pending.is_empty() {
                 complain(&format!(
                     "error: the rest of the paste was not sent ({} more)",
@@ -244,7 +244,8 @@ fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
     }
 }
 
-/// The words of each line that has some. Like a file, a paste is sent only if all its lines are valid.
+/// Splits typed or pasted text into commands, one per non-empty line. Like a file, a paste is sent only if all its
+/// lines are valid.
 fn commands_of(text: &str) -> Result<VecDeque<Vec<Vec<u8>>>, String> {
     let is_paste = text.lines().nth(1).is_some();
     let mut commands = VecDeque::new();
@@ -264,7 +265,7 @@ fn complain(error: &str) {
     print(format!("{error}\n").as_bytes());
 }
 
-/// Prints the reply to a command. Fails if the connection does.
+/// Sends a command and prints the reply. Fails if the connection fails.
 fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), String> {
     let answer = session.ask(words).map_err(|lost| lost.to_string())?;
     print(&look.render(&answer));
@@ -274,7 +275,7 @@ fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), St
     Ok(())
 }
 
-/// A command of the session itself, which is not sent to the node.
+/// A command that the shell handles itself, without sending it to the node.
 enum Own {
     Clear,
     Exit,

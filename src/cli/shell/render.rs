@@ -1,4 +1,4 @@
-//! Renders replies: with their types as redis-cli does, bare, or as JSON.
+//! Renders replies: with their types as redis-cli does, raw, or as JSON.
 
 use base::proto::reply::quote;
 
@@ -28,7 +28,7 @@ impl Look {
             Self::Raw => raw(value, &mut out),
             Self::Typed { colours } => typed(value, 0, Paint { colours }, &mut out),
         }
-        // A report may end with a line feed already.
+        // A verbatim string, such as the reply to INFO, may already end with a line feed.
         if !(matches!(value, Value::Verbatim(_)) && out.ends_with(b"\n")) {
             out.push(b'\n');
         }
@@ -57,7 +57,7 @@ fn raw(value: &Value, out: &mut Vec<u8>) {
             }
         }
         Value::Bulk(bytes) => out.extend_from_slice(bytes),
-        // Reports have CRLF, which becomes LF. The bytes of values are not changed.
+        // In a verbatim string, such as the reply to INFO, CRLF becomes LF. Bulk strings are not changed.
         Value::Verbatim(bytes) => out.extend(bytes.iter().filter(|byte| **byte != b'\r')),
         Value::BigNumber(text) | Value::Double(text) | Value::Error(text) | Value::Simple(text) => {
             out.extend_from_slice(text.as_bytes());
@@ -80,7 +80,7 @@ impl Paint {
     }
 }
 
-/// `indent` is the column where the value begins.
+/// Renders a value with its type, as redis-cli does. `indent` is the column where the value begins.
 fn typed(value: &Value, indent: usize, paint: Paint, out: &mut Vec<u8>) {
     match value {
         Value::Array(elements) => list(elements, ')', "(empty array)", indent, paint, out),
@@ -144,7 +144,7 @@ fn map(pairs: &[(Value, Value)], indent: usize, paint: Paint, out: &mut Vec<u8>)
     }
 }
 
-/// Ends the line before, except before the first element.
+/// Starts a new, indented line for each element except the first.
 fn begin_line(index: usize, indent: usize, out: &mut Vec<u8>) {
     if index > 0 {
         out.push(b'\n');
@@ -206,7 +206,7 @@ mod tests {
         }
     }
 
-    /// What redis-cli 7.0.15 prints for the same replies.
+    /// The expected text is what redis-cli 7.0.15 prints for the same replies.
     #[test]
     fn aggregates_are_shown_as_redis_cli_does() {
         let flags = Value::Set(vec![Value::Simple("RO".into()), Value::Simple("access".into())]);

@@ -1,10 +1,10 @@
-//! Carries out the lines of a file or a pipe. All lines that have arrived are pipelined.
+//! Runs the commands in a file or a pipe, one per line. All lines that have arrived are pipelined.
 //!
-//! Answers go to stdout, at least one line each. Errors go to stderr with the number and text of the line; stdout gets
-//! an empty line in their place, so that the answers stay in step with the requests.
+//! Replies go to stdout, at least one line each. Errors go to stderr with the number and text of the line; stdout gets
+//! an empty line in their place, so that the replies stay in step with the requests.
 //!
-//! If a line of a file is invalid, nothing is sent. For a pipe this holds for the lines that have arrived: a
-//! program may wait for an answer before it writes the next line.
+//! If a line of a file is invalid, nothing is sent. For a pipe this applies only to the lines that have arrived,
+//! because a program may wait for a reply before it writes the next line.
 
 use std::{
     fmt,
@@ -25,9 +25,9 @@ use super::{
 };
 use crate::cli::{failure::Failure, output::print, resp::Value};
 
-/// Invalid lines beyond this many are only counted.
+/// Maximum number of invalid lines that are reported individually. Further ones are only counted.
 const MISTAKES_MAX: usize = 20;
-/// Characters of a line that error messages repeat.
+/// Maximum number of characters of a line that error messages quote.
 const SHOWN_MAX: usize = 80;
 
 /// A line with a request.
@@ -49,7 +49,7 @@ impl AsRef<[Vec<u8>]> for Asked {
     }
 }
 
-/// Carries out the lines of stdin.
+/// Runs the commands on stdin.
 pub(super) fn run(session: &mut Session, look: Look) -> Result<(), Failure> {
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     if file.metadata()?.is_file() {
@@ -87,7 +87,7 @@ fn carry_out(
             }
         }
         mistakes.check(asked)?;
-        // After a command with endless answers nothing more is sent. Only the answers tell which one that is.
+        // Nothing may follow a successful SUBSCRIBE or MONITOR. Only its reply shows that, so send one at a time.
         let may_listen = session.listens || requests.iter().any(|request| goes_on(&request.words));
         for requests in requests.chunks(if may_listen { 1 } else { WINDOW }) {
             asked += requests.len();
@@ -116,10 +116,10 @@ fn fail(request: Option<&Asked>, lost: &Lost) -> Failure {
     Failure::Remote(format!("{place}{lost}"))
 }
 
-/// Prints an answer. False if stdout is closed.
+/// Prints a reply. Returns false if stdout is closed.
 fn show(look: Look, request: &Asked, answer: &Value) -> bool {
     let Some(error) = answer.error() else { return print(&look.render(answer)) };
-    // A closed stderr is no error.
+    // A closed stderr is not an error.
     let _ = writeln!(io::stderr(), "quorate: {request}: {}", printable(&hide_passwords(error)));
     match look {
         Look::Json => print(&look.render(answer)),
@@ -128,7 +128,7 @@ fn show(look: Look, request: &Asked, answer: &Value) -> bool {
     }
 }
 
-/// The invalid lines.
+/// Collects the invalid lines: a message for each of the first ones, and the count of all.
 #[derive(Default)]
 struct Mistakes {
     told: Vec<String>,
@@ -136,7 +136,7 @@ struct Mistakes {
 }
 
 impl Mistakes {
-    /// The request of a line. None if it is empty or invalid.
+    /// Parses a line into a request. Returns `None` if the line is empty or invalid, and records an invalid one.
     fn read(&mut self, line: Line) -> Option<Asked> {
         let Line { number, text } = line;
         let place = match text {
@@ -154,7 +154,7 @@ impl Mistakes {
         None
     }
 
-    /// Fails if there are any. `asked` is the number of requests sent before.
+    /// Fails if any line was invalid. `asked` is the number of requests that were already sent.
     fn check(self, asked: usize) -> Result<(), Failure> {
         if self.count == 0 {
             return Ok(());
@@ -171,7 +171,7 @@ impl Mistakes {
     }
 }
 
-/// A line as error messages repeat it: cut if it is long, and without passwords.
+/// Formats a line for an error message: truncated if it is long, and without passwords.
 fn shown(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line.trim_ascii());
     let line = line.trim_start_matches('\u{feff}');

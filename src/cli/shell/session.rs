@@ -1,10 +1,10 @@
 //! The state of a session with a node: its connection, the selected database, an open transaction.
 //!
-//! It connects when it must, also again after a failure. It never repeats a request: the first one may have taken
-//! effect.
+//! The session connects on demand, and reconnects after a failure. It never retries a request, because the first
+//! attempt may have taken effect.
 //!
-//! A command such as WAIT or MONITOR may be silent for any time. So without `--timeout` the session asks a silent node
-//! on a second connection whether it is alive, and gives up only if it is not.
+//! A command such as WAIT or MONITOR may be silent for any length of time. So without `--timeout` the session checks on
+//! a second connection whether a silent node is alive, and gives up only if it is not.
 
 use std::io;
 
@@ -13,29 +13,30 @@ use crate::cli::{
     resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
-/// Requests sent at once: enough to be fast, few enough for the buffers of both sides.
+/// Maximum number of requests that are sent at once: enough to be fast, few enough for the buffers of both sides.
 pub(super) const WINDOW: usize = 128;
 
-/// The name of the server in its answer to HELLO.
+/// The server name that a quorate node reports in its reply to HELLO.
 const OURS: &str = "quorate";
 
 pub(super) struct Session {
     targets: Targets,
     access: Access,
     resp3: bool,
-    /// The argument of SELECT.
+    /// The selected database, as the argument of SELECT.
     database: Vec<u8>,
     /// The node that was chosen, and the connection to it.
     connection: Option<(Target, Connection)>,
-    /// Between MULTI and EXEC or DISCARD: for each queued request its database, if it is a SELECT.
+    /// `Some` between MULTI and EXEC or DISCARD. Has an entry for each queued request, with its database if it is a
+    /// SELECT.
     transaction: Option<Vec<Option<Vec<u8>>>>,
-    /// A request for which [`goes_on`] holds was carried out, or is queued.
+    /// Whether a command that streams messages (see [`goes_on`]) has run or is queued.
     pub(super) listens: bool,
-    /// Whether the numbers 1 and 2 name strong databases at this node, once it was asked.
+    /// Whether databases 1 and 2 are strong on this node. `None` until the node has been asked.
     all_are_strong: Option<bool>,
 }
 
-/// Why there is no answer.
+/// Why a request got no reply.
 #[derive(Debug)]
 pub(super) enum Lost {
     /// The request was not sent.
@@ -55,7 +56,7 @@ impl std::fmt::Display for Lost {
     }
 }
 
-/// Whether more messages follow the answer to this command.
+/// Returns whether a stream of messages follows the reply to this command, as with MONITOR and SUBSCRIBE.
 pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
     let endless = ["monitor", "psubscribe", "ssubscribe", "subscribe"];
     words
@@ -77,7 +78,7 @@ impl Session {
         }
     }
 
-    /// Changes to another server.
+    /// Switches the session to another server. The next request connects to it.
     pub(super) fn turn_to(&mut self, targets: Targets) -> Result<(), Failure> {
         self.access = self.access.to_all(&targets)?;
         if let Some(database) = targets.database() {
@@ -100,7 +101,7 @@ impl Session {
         let failed = |error: io::Error| target.unreachable(&error).to_string();
         let refusal = connection.refusal.take();
         match select(&mut connection, &self.database).map_err(failed)? {
-            // It is selected after the login.
+            // The database will be selected after the user logs in.
             Some(error) if refusal.is_some() && error.contains("NOAUTH") => {}
             Some(error) => return Err(error),
             None => {}
@@ -109,13 +110,13 @@ impl Session {
         Ok(refusal)
     }
 
-    /// Somebody has logged in by hand. The next connection will do the same.
+    /// Records the credentials of a successful AUTH that the user typed, so that later connections use them too.
     fn logged_in(&mut self, user: Option<&Vec<u8>>, password: &[u8]) -> io::Result<()> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         self.access.log_in_as(user.map(|user| text(user)), text(password));
         self.targets.forget_logins();
         let Some((_, connection)) = &mut self.connection else { return Ok(()) };
-        // Before the login, the server had refused to say who it is.
+        // Before the login the server refused HELLO, so send HELLO and SELECT again.
         if connection.server.is_none() {
             connection.greet(self.resp3)?;
             select(connection, &self.database)?;
@@ -128,7 +129,7 @@ impl Session {
         self.listens = false;
     }
 
-    /// Whether messages follow the last answer.
+    /// Whether a stream of messages follows the last reply.
     pub(super) const fn is_listening(&self) -> bool {
         self.listens && self.transaction.is_none()
     }
@@ -141,7 +142,7 @@ impl Session {
             && answer.text() == Some(b"OK")
             && name.eq_ignore_ascii_case(b"auth")
             && let Some((password, user)) = login.split_last()
-            // The password was right, whatever fails now.
+            // AUTH has succeeded, so its reply is returned even if this fails.
             && self.logged_in(user.first(), password).is_err()
         {
             self.forget();
@@ -191,14 +192,14 @@ impl Session {
         Ok(answers)
     }
 
-    /// Reads the next answer or push.
+    /// Reads the next reply or push message. Returns `None` if there is no connection.
     pub(super) fn next(&mut self) -> Option<io::Result<Value>> {
         let (target, connection) = self.connection.as_mut()?;
         let begun = connection.wait_while(|| is_alive(target, &self.access));
         Some(begun.and_then(|()| connection.next()))
     }
 
-    /// Updates the state of the session by an answer.
+    /// Updates the state of the session from a request and its reply.
     fn note(&mut self, words: &[Vec<u8>], answer: &Value) {
         let Some(name) = words.first().map(|name| name.to_ascii_lowercase()) else { return };
         self.listens = match &name[..] {
@@ -240,7 +241,8 @@ impl Session {
         }
     }
 
-    /// Asks what the numbers 1 and 2 mean, if the prompt needs that. A node that does not tell has the default.
+    /// Asks the node whether databases 1 and 2 are strong, if the prompt needs to know. If the node does not say, the
+    /// default is assumed.
     pub(super) fn learn_levels(&mut self) {
         let is_needed = matches!(&self.database[..], b"1" | b"2") && self.all_are_strong.is_none();
         let Some((_, connection)) = &mut self.connection else { return };
@@ -252,7 +254,7 @@ impl Session {
         self.all_are_strong = Some(text.contains("strong_databases:all"));
     }
 
-    /// The server, the database unless it is the first one, and `(TX)` in a transaction.
+    /// Returns the prompt: the server, the database unless it is 0, and `(TX)` in a transaction.
     pub(super) fn prompt(&self) -> String {
         let Some((target, connection)) = &self.connection else {
             return "not connected> ".to_owned();
@@ -271,7 +273,7 @@ impl Session {
     }
 }
 
-/// Whether a node reacts to a new connection. A refusal is a reaction too.
+/// Returns whether a node responds to a new connection. A refusal counts as a response.
 fn is_alive(target: &Target, access: &Access) -> bool {
     use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
     let open = |access| Connection::open(target, &access, false, BUSY_TIMEOUT).err();
@@ -281,7 +283,7 @@ fn is_alive(target: &Target, access: &Access) -> bool {
     })
 }
 
-/// Selects a database. Returns the error of the server.
+/// Selects a database. Returns the server's error, if any.
 fn select(connection: &mut Connection, database: &[u8]) -> io::Result<Option<String>> {
     if database == b"0" {
         return Ok(None);
@@ -291,7 +293,7 @@ fn select(connection: &mut Connection, database: &[u8]) -> io::Result<Option<Str
     Ok(error.map(|error| format!("SELECT {}: {error}", database.escape_ascii())))
 }
 
-/// Commands that are answered with a report for people. Only their first words are compared.
+/// Commands whose reply is a human-readable report. Only the leading words of a request are compared.
 const REPORTS: [&[&str]; 12] = [
     &["client", "info"],
     &["client", "list"],
@@ -307,7 +309,8 @@ const REPORTS: [&[&str]; 12] = [
     &["statusjson"],
 ];
 
-/// Marks a report as such: in RESP2 it looks like a value.
+/// Converts the reply to a command in `REPORTS` into a verbatim string. In RESP2 it arrives as a bulk string, like a
+/// stored value.
 fn as_report(words: &[Vec<u8>], answer: Value) -> Value {
     let is = |(word, name): (&Vec<u8>, &&str)| word.eq_ignore_ascii_case(name.as_bytes());
     let is_report =
@@ -328,7 +331,7 @@ mod tests {
 
     use super::*;
 
-    /// A session with a server that gives these answers, one for each request, and closes.
+    /// Returns a session with a server that sends these replies, one for each request, and then closes.
     fn session(answers: &'static [&'static str]) -> Session {
         let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
         let port = listener.local_addr().expect("it is bound").port();

@@ -1,4 +1,4 @@
-//! Splits a line into words, with the quotes of nodes and redis-cli.
+//! Splits a line into words, with the same quoting rules as nodes and redis-cli.
 //!
 //! It is stricter than a node: probable mistakes are errors here, before anything is sent. These are invalid UTF-8,
 //! unknown escapes, and prompts that were pasted with a command.
@@ -8,15 +8,15 @@ use base::{
     proto::{Dialect, Progress, Step, Workspace, next_request, typed},
 };
 
-/// Enough for the largest value with escapes.
+/// Maximum length of a line, enough for the largest value with escapes.
 pub(super) const LINE_SIZE_MAX: usize = 64 * 1024 * 1024;
-/// The prefix of the parser's errors, which only clients need.
+/// The prefix of the parser's errors. It is meant for clients, and removed here.
 const FOR_CLIENTS: &str = "ERR Protocol error: ";
 
-/// The words of a line; none if it is empty or a comment.
+/// Returns the words of a line, or none if it is empty or a comment.
 ///
 /// # Errors
-/// The mistake in the line, as a text for people.
+/// A message for the user that describes the mistake in the line.
 pub(super) fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     let limits = Limits { line_size_max: LINE_SIZE_MAX, ..Limits::DEFAULT };
     let mut workspace = Workspace::new();
@@ -44,7 +44,7 @@ pub(super) fn split(line: &[u8]) -> Result<Vec<Vec<u8>>, String> {
     Ok(words)
 }
 
-/// Finds bytes that are not text, and unknown escapes. The quotes are known to be balanced.
+/// Rejects bytes that are not text, and unknown escapes. The quotes must already be balanced.
 fn check(line: &[u8]) -> Result<(), String> {
     if let Err(error) = str::from_utf8(line) {
         let byte = line.get(error.valid_up_to()).copied().unwrap_or_default();
@@ -81,8 +81,8 @@ fn check(line: &[u8]) -> Result<(), String> {
     Ok(())
 }
 
-/// Whether a backslash may precede these bytes. Unknown letters and digits are a mistake, as in "C:\path"; all other
-/// characters mean themselves.
+/// Returns whether a backslash may precede these bytes. Unknown letters and digits are a mistake, as in "C:\path"; all
+/// other characters stand for themselves.
 fn is_escape(rest: &[u8]) -> bool {
     match rest {
         [b'x', high, low, ..] => high.is_ascii_hexdigit() && low.is_ascii_hexdigit(),

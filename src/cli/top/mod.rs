@@ -1,7 +1,7 @@
-//! `quorate top`: shows the figures of all nodes of a cluster, and updates them.
+//! `quorate top`: shows the statistics of all nodes of a cluster, and keeps them updated.
 //!
-//! One node is enough to find the others. All are asked at the same time, so that a node that hangs does not delay the
-//! figures of the others.
+//! One node is enough to find the others. All are polled concurrently, so that a node that hangs does not delay the
+//! statistics of the others.
 
 mod sample;
 mod screen;
@@ -51,7 +51,7 @@ pub(crate) struct Top {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
-    /// Update the figures every so many seconds [default: 2, or 1 with --once]
+    /// Update the figures at this interval, in seconds [default: 2, or 1 with --once]
     #[arg(short, long, value_name = "SECONDS")]
     interval: Option<f64>,
 
@@ -85,7 +85,7 @@ impl Top {
         }
         let interval = Duration::from_secs_f64(interval);
         let targets = Targets::parse_with(&self.nodes, None)?;
-        // The nodes that they name will want the same.
+        // Use the same credentials for the nodes that are discovered later.
         let access = self.login.access()?.to_all(&targets)?;
         let mut nodes = Nodes::new();
         for target in targets.iter() {
@@ -101,7 +101,7 @@ impl Top {
             if found {
                 look(&mut nodes);
             }
-            // Not before a node has answered: errors belong on the usual screen.
+            // Switch screens only after a node has answered, so that errors appear on the normal screen.
             if screen.is_none() && !self.once && !self.json {
                 screen = Screen::open()?;
                 if screen.is_some() {
@@ -121,7 +121,7 @@ impl Top {
         }
     }
 
-    /// False if the output is closed.
+    /// Prints the statistics of all nodes. Returns false if the output is closed.
     fn show(&self, nodes: &Nodes, screen: Option<&Screen>) -> bool {
         let mut seen: Vec<Seen<'_>> = nodes.iter().map(|(name, node)| node.seen(name)).collect();
         seen.sort_by_key(Seen::shard);
@@ -144,7 +144,7 @@ fn check_any(nodes: &Nodes) -> Result<(), Failure> {
     }
 }
 
-/// Asks all nodes at the same time.
+/// Takes a new sample from all nodes concurrently.
 fn look(nodes: &mut Nodes) {
     thread::scope(|scope| {
         nodes.values_mut().for_each(|node| {
@@ -153,7 +153,8 @@ fn look(nodes: &mut Nodes) {
     });
 }
 
-/// Gives the nodes the names that they have in the cluster, and adds the other nodes. True if there were any.
+/// Renames the nodes to their names in the cluster, and adds the other nodes that they report. Returns true if any were
+/// added.
 fn meet(nodes: &mut Nodes, access: &Access) -> bool {
     *nodes = std::mem::take(nodes)
         .into_iter()

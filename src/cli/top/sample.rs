@@ -1,4 +1,5 @@
-//! The figures of one node at one moment, from its INFO and STATUS. What a node does not tell is None.
+//! The statistics of one node at one moment, from its INFO and STATUS. Anything that the node does not report is
+//! `None`.
 
 use crate::cli::{
     resp::{Connection, Value},
@@ -9,7 +10,7 @@ use std::{collections::BTreeMap, io, time::Instant};
 
 /// The consistency levels.
 pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
-/// Samples that are closer together give no rates.
+/// Minimum number of seconds between two samples for a rate to be computed.
 const SECONDS_MIN: f64 = 0.04;
 
 #[derive(Clone, Debug, PartialEq)]
@@ -36,18 +37,18 @@ struct Status {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::cli) struct Member {
     pub(in crate::cli) name: String,
-    /// "up, voting", "suspect, voting", "unreachable".
+    /// The member's state, such as "up, voting", "suspect, voting" or "unreachable".
     pub(super) state: String,
-    /// Bytes that it has not acknowledged; None for the node that tells this.
+    /// Number of bytes that the member has not acknowledged; `None` for the reporting node itself.
     pub(super) lacks: Option<u64>,
-    /// Entries of the log that it lacks, if the leader tells this.
+    /// Number of log entries that the member lacks, if the reporting node is the leader.
     pub(super) entries: Option<u64>,
-    /// It lacks more than those bytes, and a repair pass or a snapshot sends it.
+    /// Whether the member lacks more than those bytes, and is catching up through a repair pass or a snapshot.
     pub(super) behind: bool,
 }
 
 impl Member {
-    /// Whether the node that tells this gets no answer from the member.
+    /// Whether the reporting node gets no answer from the member.
     pub(super) fn is_suspect(&self) -> bool {
         self.state.starts_with("suspect") || self.state.starts_with("unreachable")
     }
@@ -60,7 +61,7 @@ impl Sample {
         Ok(Self::read(Instant::now(), &info, &status))
     }
 
-    /// The same with the nodes of the other shards, unless the user may not ask for them.
+    /// Like `take`, but also lists the nodes of all shards, unless the user may not ask for them.
     pub(super) fn take_with_shards(connection: &mut Connection) -> io::Result<Self> {
         let mut sample = Self::take(connection)?;
         if sample.shard().is_some() {
@@ -83,20 +84,20 @@ impl Sample {
         }
     }
 
-    /// A number of INFO.
+    /// Returns a numeric field of INFO.
     pub(in crate::cli) fn number(&self, name: &str) -> Option<u64> {
         self.fields.get(name)?.parse().ok()
     }
 
-    /// A number in a line of INFO like `count=3,p50=17`.
+    /// Returns the number named `part` in a field of INFO like `count=3,p50=17`.
     pub(in crate::cli) fn part(&self, name: &str, part: &str) -> Option<u64> {
         let parts = self.fields.get(name)?.split(',');
         let value = parts.filter_map(|field| field.split_once('=')).find(|(key, _)| *key == part);
         value?.1.parse().ok()
     }
 
-    /// How much a counter of INFO has risen per second since an earlier sample; None if the node was restarted
-    /// meanwhile.
+    /// Returns how much a counter of INFO has risen per second since an earlier sample, or `None` if the node was
+    /// restarted meanwhile.
     pub(super) fn rate(&self, earlier: &Self, name: &str) -> Option<f64> {
         let risen = self.risen(earlier, name)?;
         let seconds = (self.at - earlier.at).as_secs_f64();
@@ -123,27 +124,27 @@ impl Sample {
         self.fields.get("leader").map(String::as_str).filter(|name| !name.is_empty())
     }
 
-    /// Whether it is that leader.
+    /// Whether this node is the leader.
     pub(super) fn leads(&self) -> bool {
         self.leader().is_some() && self.leader() == self.name()
     }
 
-    /// That it has no leader, or other databases than its peers.
+    /// The node's warnings: that it has no leader, or that its strong databases differ from those of its peers.
     pub(super) fn warnings(&self) -> &[String] {
         &self.status.warnings
     }
 
-    /// The number of its shard, unless that is the only one.
+    /// The id of the node's shard, or `None` if the cluster has only one.
     pub(super) fn shard(&self) -> Option<u64> {
         self.number("shard_id")
     }
 
-    /// How far the moves of slots are.
+    /// The progress of slot moves, if there are any.
     pub(super) fn moves(&self) -> Option<&str> {
         self.status.moves.as_deref()
     }
 
-    /// What is wrong with other shards, or with moves.
+    /// The problems that the node reports about other shards or slot moves.
     pub(super) fn shard_problems(&self) -> &[String] {
         &self.status.shard_problems
     }
@@ -158,7 +159,7 @@ impl Sample {
         self.status.own.as_deref()
     }
 
-    /// What keeps it from voting.
+    /// What keeps the node from voting, if anything.
     pub(super) fn stuck(&self) -> Option<&str> {
         self.status.stuck.as_deref()
     }
@@ -200,7 +201,7 @@ fn read_status(text: &str) -> Status {
     status
 }
 
-/// From `n1 localhost:9001: up, voting, 2 entries and 90 bytes behind`.
+/// Parses a line like `n1 localhost:9001: up, voting, 2 entries and 90 bytes behind`.
 fn read_member(line: &str) -> Option<Member> {
     let (who, what) = line.split_once(": ")?;
     let name = who.split_whitespace().nth(1)?.to_owned();

@@ -1,5 +1,5 @@
-//! The terminal while `top` runs: its second screen, without echo and line editing. Both are as before when the
-//! screen is dropped.
+//! Controls the terminal while `top` runs: switches to the alternate screen, and turns off echo and line editing.
+//! Dropping the `Screen` restores both.
 
 use std::{
     io::{self, IsTerminal as _, Read as _},
@@ -20,7 +20,7 @@ use crate::cli::output::print;
 
 /// q, Q, Ctrl-C and Ctrl-D.
 const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];
-/// Switch to the second screen and hide the cursor, and back.
+/// `ENTER` switches to the alternate screen and hides the cursor. `LEAVE` undoes that.
 const ENTER: &str = "\x1b[?1049h\x1b[?25l";
 const LEAVE: &str = "\x1b[?25h\x1b[?1049l";
 
@@ -30,7 +30,7 @@ pub(super) struct Screen {
 }
 
 impl Screen {
-    /// Takes over the terminal; None if input or output is none.
+    /// Takes over the terminal. Returns `None` if stdin or stdout is not a terminal.
     pub(super) fn open() -> io::Result<Option<Self>> {
         if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
             return Ok(None);
@@ -55,7 +55,7 @@ impl Screen {
         Ok(Some(screen))
     }
 
-    /// Replaces what the screen shows; lines that do not fit are left out. False if the terminal is gone.
+    /// Replaces what the screen shows; lines that do not fit are left out. Returns false if the terminal is gone.
     pub(super) fn show(&self, text: &str) -> bool {
         let (columns, mut rows) = size().map_or((80, 24), |size| (size.ws_col, size.ws_row));
         let lines = text.lines().take_while(|line| {
@@ -64,12 +64,12 @@ impl Screen {
             rows = rows.saturating_sub(needed as u16);
             fits
         });
-        // Each line clears its rest, and the last one all below it.
+        // Clear to the end of each line, and everything below the last line.
         let lines: Vec<String> = lines.map(|line| format!("{line}\x1b[K")).collect();
         print(format!("\x1b[H{}\x1b[J", lines.join("\n")).as_bytes())
     }
 
-    /// Waits for so long. True if the user quits.
+    /// Waits for up to `time`. Returns true if the user quits.
     pub(super) fn wait(&self, time: Duration) -> bool {
         self.quit.recv_timeout(time) != Err(RecvTimeoutError::Timeout)
     }
@@ -83,7 +83,7 @@ impl Drop for Screen {
     }
 }
 
-/// The size of the terminal that shows the output, if it is one.
+/// Returns the size of the terminal on stdout, or `None` if stdout is not a terminal.
 pub(super) fn size() -> Option<Winsize> {
     tcgetwinsize(io::stdout()).ok().filter(|size| size.ws_col > 0 && size.ws_row > 0)
 }

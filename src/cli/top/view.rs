@@ -7,7 +7,7 @@ use serde_json::{Value as Json, json};
 use super::sample::{LEVELS, Sample};
 use crate::cli::output::size;
 
-/// What one node has told.
+/// The latest two samples of one node.
 pub(super) struct Seen<'a> {
     pub(super) name: &'a str,
     /// The newest sample, or why there is none.
@@ -20,12 +20,12 @@ impl Seen<'_> {
         self.now.ok()
     }
 
-    /// None with one shard, and for a node that has never answered.
+    /// Returns the node's shard. `None` if there is only one shard, or if the node has never answered.
     pub(super) fn shard(&self) -> Option<u64> {
         self.sample().or(self.before)?.shard()
     }
 
-    /// Operations per second in a database.
+    /// Returns the operations per second at the level `LEVELS[db]`.
     fn rate(&self, db: usize) -> Option<f64> {
         self.sample()?.rate(self.before?, &format!("requests_{}", LEVELS[db]))
     }
@@ -42,7 +42,7 @@ impl Seen<'_> {
         self.sample()?.rate(self.before?, "log_syncs")
     }
 
-    /// The p50 and p99 latency of a database in milliseconds.
+    /// Returns the p50 and p99 latency at the level `LEVELS[db]`, in milliseconds.
     fn latency(&self, db: usize) -> String {
         let part = |part| self.sample()?.part(&format!("latency_us_{}", LEVELS[db]), part);
         match (part("p50"), part("p99")) {
@@ -54,15 +54,15 @@ impl Seen<'_> {
     }
 }
 
-/// What the other nodes say of one.
+/// What the other nodes report about one node.
 struct Reputation {
-    /// The most bytes that it has not acknowledged to one of them.
+    /// The largest number of bytes that the node has not acknowledged to any one peer.
     lag: Option<u64>,
-    /// Entries that it lacks of the leader's log.
+    /// Number of entries of the leader's log that the node lacks.
     entries: Option<u64>,
-    /// It lacks more than those bytes, and a repair pass or a snapshot sends it.
+    /// Whether the node lacks more than those bytes, and is catching up through a repair pass or a snapshot.
     behind: bool,
-    /// How many of them get no answer from it.
+    /// Number of peers that get no answer from the node.
     suspected: usize,
 }
 
@@ -82,7 +82,7 @@ impl Reputation {
 struct Column {
     title: &'static str,
     unit: &'static str,
-    /// The least width, so that columns don't move when figures grow.
+    /// The minimum width, so that columns don't move when numbers grow.
     width: usize,
     /// If the table is too wide, columns with the highest rank are left out first.
     rank: u8,
@@ -108,16 +108,16 @@ const COLUMNS: [Column; 14] = [
     column("keys", "", 8, 6),
     column("shard", "", 5, 0),
 ];
-/// It is left out with one shard.
+/// The index of the shard column, which is left out if there is only one shard.
 const SHARD: usize = COLUMNS.len() - 1;
-/// Columns of text. All others are numbers, aligned to the right.
+/// Number of leading columns that hold text. All others hold numbers, aligned to the right.
 const TEXTS: usize = 2;
-/// Shown for a figure that a node does not tell.
+/// Shown for a value that a node does not report.
 const NONE: &str = "-";
 
 type Row = [String; COLUMNS.len()];
 
-/// The table, at most so many columns wide, and a line for each problem.
+/// Returns the table, fitted to `width` characters by leaving out columns, and a line for each problem.
 pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
     let mut rows = vec![
         COLUMNS.each_ref().map(|column| column.title.to_owned()),
@@ -183,7 +183,7 @@ fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
     row
 }
 
-/// The operations of all nodes together.
+/// Returns the row with the operations per second of all nodes together.
 fn total(all: &[Seen<'_>]) -> Row {
     let mut row = Row::default();
     row[0] = "all".to_owned();
@@ -217,7 +217,7 @@ fn problems(all: &[Seen<'_>]) -> Vec<String> {
         if seen.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
             add(&"it reaches no majority");
         }
-        // Most nodes tell the same of these, so only the first one is named.
+        // Most nodes report the same shard problems, so each is listed only for the first node.
         for told in seen.sample().into_iter().flat_map(Sample::shard_problems) {
             if !problems.iter().any(|known| known.ends_with(told)) {
                 problems.push(format!("{}: {told}", seen.name));
@@ -231,7 +231,7 @@ fn whole(number: Option<f64>) -> String {
     number.map_or_else(|| NONE.to_owned(), |number| format!("{number:.0}"))
 }
 
-/// Three digits or so.
+/// Formats a number with about three significant digits.
 fn fine(number: f64) -> String {
     match number {
         ..10.0 => format!("{number:.2}"),
@@ -240,7 +240,7 @@ fn fine(number: f64) -> String {
     }
 }
 
-/// The same figures as JSON.
+/// Returns the statistics of all nodes as JSON.
 pub(super) fn json(all: &[Seen<'_>]) -> Json {
     let node = |seen: &Seen<'_>| {
         let Reputation { lag, entries, behind, suspected } = Reputation::of(all, seen.name);
