@@ -1,11 +1,11 @@
-//! The safety properties of Raft, checked against all that any member has ever shown.
+//! Checks the safety properties of Raft against every state that any member has had so far.
 
 use std::collections::BTreeMap;
 
 use base::{members::Map, record::NodeId};
 use raft::{Entry, Index, Payload, Position, Raft, Term};
 
-/// Which property is broken.
+/// The result of a check. An error says which property is violated.
 pub(crate) type Checked = Result<(), String>;
 
 pub(crate) fn require(holds: bool, otherwise: &str) -> Checked {
@@ -14,7 +14,7 @@ pub(crate) fn require(holds: bool, otherwise: &str) -> Checked {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Checker {
-    /// Each entry with the term of the member that first knew it to be committed.
+    /// The committed entries, each with the term of the member that first knew it to be committed.
     committed: Vec<(Entry, Term)>,
     /// The leader of each term, and its incarnation.
     leaders: BTreeMap<Term, (NodeId, u64)>,
@@ -29,7 +29,7 @@ impl Checker {
         self.leaders.len() as u64
     }
 
-    /// The newest committed map, unless that is the first one.
+    /// Returns the newest committed configuration, or `None` if only the initial one exists.
     pub(crate) fn map(&self) -> Option<&Map> {
         self.committed.iter().rev().find_map(|(entry, _)| match &entry.payload {
             Payload::Map(map) => Some(&**map),
@@ -37,7 +37,8 @@ impl Checker {
         })
     }
 
-    /// A term has one leader, which has all that was committed in earlier terms.
+    /// Checks that a term has only one leader, and that this leader has every entry that was committed in earlier
+    /// terms.
     pub(crate) fn on_leading(&mut self, leader: (NodeId, u64), raft: &Raft) -> Checked {
         if let Some(known) = self.leaders.insert(raft.term(), leader) {
             return require(known == leader, "two leaders in one term");
@@ -46,7 +47,7 @@ impl Checker {
         require(self.prefix_in(raft) >= earlier, "a leader lacks a committed entry")
     }
 
-    /// All members commit the same entry at an index.
+    /// Records a committed entry, and checks that all members commit the same entry at that index.
     pub(crate) fn on_committed(&mut self, index: Index, entry: &Entry, term: Term) -> Checked {
         if index == self.commit().next() {
             self.committed.push((entry.clone(), term));
@@ -55,7 +56,7 @@ impl Checker {
         require(known.is_some_and(|(known, _)| known == entry), "a committed entry was replaced")
     }
 
-    /// A snapshot has only committed entries.
+    /// Checks that a snapshot covers only committed entries.
     pub(crate) fn on_snapshot(&self, last: Position) -> Checked {
         let known = self.committed.get((last.index.0 as usize).wrapping_sub(1));
         require(
@@ -64,7 +65,7 @@ impl Checker {
         )
     }
 
-    /// In a disaster only what no disk has may be lost.
+    /// Forgets the committed entries that none of these logs contains. A disaster may lose only those.
     pub(crate) fn keep_what_is_in(&mut self, logs: &[Raft]) {
         let kept = logs.iter().map(|raft| self.prefix_in(raft)).max();
         self.committed.truncate(kept.unwrap_or(0));
@@ -74,7 +75,7 @@ impl Checker {
         self.leaders.split_off(&term);
     }
 
-    /// How many of the committed entries a member has, in its log or in its snapshot.
+    /// Returns the length of the prefix of the committed entries that a member has, in its log or in its snapshot.
     fn prefix_in(&self, raft: &Raft) -> usize {
         let has = |index, entry| {
             raft.entry(index).map_or_else(|| index <= raft.commit(), |own| own == entry)

@@ -1,4 +1,4 @@
-//! The owner of one member: its disk, its clock, and an application that applies entries and reads.
+//! The environment of one Raft member: its disk, its clock, and an application that applies entries and serves reads.
 
 use std::hash::{Hash, Hasher};
 
@@ -11,10 +11,10 @@ use base::{
 };
 use raft::{Config, Fitness, Index, Mark, Message, Question, Raft, Record, Round, Snapshot, Term};
 
-/// What travels between owners.
+/// A packet that one host sends to another.
 #[derive(Clone, Debug, Hash)]
 pub enum Packet {
-    /// The receiver of a snapshot has no use for it.
+    /// The receiver of a snapshot declines to install it.
     Declined,
     Message(Message),
     Snapshot(Term, Snapshot),
@@ -27,19 +27,19 @@ pub(crate) struct Host {
     pub(crate) clock: Clock,
     pub(crate) is_up: bool,
     pub(crate) disk: Vec<Record>,
-    /// So many of those records are synced, and outlast a power failure.
+    /// Number of records at the front of `disk` that are synced, and so survive a power failure.
     pub(crate) synced: usize,
-    /// What the disk has been given, and is not durable yet.
+    /// The records of the disk write in progress, which are not durable yet.
     pub(crate) writing: Option<Vec<Record>>,
     must_sync: bool,
     pub(crate) applied: Index,
     pub(crate) reads: Vec<Read>,
     incarnation: u64,
-    /// A snapshot that has come, and is not on the disk yet.
+    /// A snapshot that was received, but is not on the disk yet.
     loaded: Option<Snapshot>,
 }
 
-/// Time does not tell two states apart.
+/// A host's clock. It is left out of the hash, so that the search treats states that differ only in time as equal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock(pub(crate) Instant);
 
@@ -47,7 +47,7 @@ impl Hash for Clock {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// A read must show all that was committed anywhere when it arrived.
+/// A read in progress. Its result must include the log up to `least`: all that was committed anywhere when it arrived.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Read {
     least: Index,
@@ -57,7 +57,8 @@ pub(crate) struct Read {
 #[derive(Clone, Copy, Debug, Hash)]
 enum Way {
     Asked(Question),
-    /// A leader has read its whole log.
+    /// A leader has run the read on its log up to `saw`. The reply is held until `round` is confirmed and `saw` is
+    /// applied.
     Held {
         term: Term,
         round: Round,
@@ -84,7 +85,7 @@ impl Host {
         }
     }
 
-    /// Ends the process, and reads the disk.
+    /// Simulates a crash: discards the state in memory, and restores the member from its disk.
     pub(crate) fn crash(&mut self, map: &Map, config: Config) -> Checked {
         let (disk, synced, incarnation, clock) =
             (std::mem::take(&mut self.disk), self.synced, self.incarnation, self.clock);
@@ -98,7 +99,7 @@ impl Host {
         Ok(())
     }
 
-    /// The disk keeps a mark as a data directory does.
+    /// Durably records on the disk that the member may have lost data, as a real data directory does.
     pub(crate) fn mark_disk(&mut self, mark: Mark) {
         let mut promise = self.raft.promise();
         promise.mark = promise.mark.max(mark);
@@ -106,7 +107,7 @@ impl Host {
         self.synced = self.disk.len();
     }
 
-    /// The highest mark that it has now, or may have after a crash.
+    /// Returns the highest `Mark` that the member has now, or may have after a crash.
     pub(crate) fn worst_mark(&self) -> Mark {
         let last_in = |records: &[Record]| {
             records.iter().rev().find_map(|record| match record {
@@ -123,7 +124,7 @@ impl Host {
         self.raft.start(self.clock.0, self.incarnation, rng);
     }
 
-    /// It would rather not lead, until it restarts or gets a snapshot.
+    /// Makes the member avoid leadership until it restarts or receives a snapshot.
     pub(crate) fn become_reluctant(&mut self) {
         if self.loaded.is_none() {
             self.raft.set_fitness(Fitness::Reluctant);
@@ -138,7 +139,7 @@ impl Host {
         self.reads.push(Read { least: checker.commit(), way: Way::New });
     }
 
-    /// Returns the answer to a snapshot, if there is one.
+    /// Handles a packet. Returns `Packet::Declined` as the reply to a snapshot that is not wanted.
     pub(crate) fn receive(
         &mut self,
         from: NodeId,
@@ -163,7 +164,7 @@ impl Host {
         Ok(None)
     }
 
-    /// The disk has what it was given. Returns whether that was a snapshot.
+    /// Completes the disk write in progress. Returns whether it wrote a snapshot.
     pub(crate) fn on_written(&mut self, rng: &mut Rng) -> bool {
         let Some(records) = self.writing.take() else { return false };
         let is_snapshot = matches!(records.first(), Some(Record::Snapshot(_)));
@@ -181,7 +182,7 @@ impl Host {
         is_snapshot
     }
 
-    /// Returns the packets to send.
+    /// Ends the member's turn, checks the safety properties, and returns the packets to send.
     pub(crate) fn end_turn(
         &mut self,
         checker: &mut Checker,

@@ -1,15 +1,15 @@
-//! The proof of the crate `raft` alone, without keys, links or files.
+//! Tests the `raft` crate in isolation, without keys, connections or files.
 //!
-//! A [`world::World`] has some members with their disks and the packets between them, and a `checker` that sees all
-//! of them. Three drivers move it:
+//! A [`world::World`] contains some members with their disks, the packets between them, and a `checker` that observes
+//! all of them. Three drivers run it:
 //!
-//! | driver | chooses | finds |
+//! | driver | runs | finds |
 //! |---|---|---|
-//! | [`script`] | the steps that a text names | what a reader should see happen, and each planted bug |
-//! | [`random`] | faults by a seed; packets are lost, doubled and overtaken | rare combinations, and lack of progress |
+//! | [`script`] | the steps of a script | changes in the expected transcripts, and each planted bug |
+//! | [`random`] | seeded faults; lost, duplicated and reordered packets | rare combinations, and lack of progress |
 //! | [`search`] | every order of packets, writes and a few faults | all that can happen within these bounds |
 //!
-//! [`noise`] feeds a single member with what no correct member sends.
+//! [`noise`] feeds a single member with input that no correct member sends.
 
 mod checker;
 mod host;

@@ -1,5 +1,5 @@
-//! `raft-sim FIRST COUNT` runs so many seeds of the random simulation. `raft-sim SCRIPT` prints the transcript of a
-//! script.
+//! `raft-sim FIRST COUNT` runs the random simulation with `COUNT` seeds, starting at `FIRST`. `raft-sim SCRIPT` prints
+//! the transcript of a script.
 
 use std::process::ExitCode;
 

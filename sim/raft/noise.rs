@@ -1,7 +1,8 @@
-//! Messages and records that no correct member writes. A member may refuse or believe them, but must not panic, and
-//! must be able to start from what it then writes.
+//! Feeds a member with random messages and records that no correct member produces. The member may reject or accept
+//! them, but must not panic, and must be able to restart from what it then writes.
 //!
-//! Their numbers are small, so that they often fit the member's state. Some also have a byte changed or are cut off.
+//! The terms and indexes are close to the member's own, so that they often fit its state. Some inputs also have a byte
+//! changed or are truncated.
 
 use std::sync::Arc;
 
@@ -23,8 +24,10 @@ use raft::{
 
 const TURNS: u64 = 200;
 
+/// Feeds one member with the random input of this seed.
+///
 /// # Errors
-/// If the member's state makes no sense any more.
+/// If the member's state becomes inconsistent.
 pub fn run(seed: u64) -> Checked {
     let rng = &mut Rng::new(seed);
     let config = Config { kept: pick(rng, &[1, 1 << 20]), ..CONFIG };

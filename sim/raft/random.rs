@@ -1,7 +1,8 @@
-//! A storm of faults by a seed, and then calm, in which the members must come to rest.
+//! The random simulation: a period of faults chosen by a seed, and then a period without faults, in which the members
+//! must converge.
 //!
-//! Each seed draws its own size, rates and kinds of faults, so that some runs have much of one fault. Disks are lost
-//! only as far as the voters can bear, except in a disaster.
+//! Each seed picks its own cluster size, fault rates and kinds of faults, so that some runs concentrate on one fault.
+//! No more disks are lost than the voters can tolerate, except in a disaster.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,11 +18,11 @@ use base::{
 };
 use raft::{Config, Mark, Message, Payload, Record};
 
-/// In milliseconds.
+/// Duration of the period with faults, in milliseconds. `CALM` is the time that the members then have to converge.
 const STORM: u64 = 8000;
 const CALM: u64 = 20_000;
 
-/// What the runs have done, to show that they reach it.
+/// Counts of events over all runs, which show that the simulation covers them.
 #[derive(Debug, Default)]
 pub struct Totals {
     pub commits: u64,
@@ -56,7 +57,7 @@ enum Due {
     Arrival(NodeId, Packet),
     Boot,
     Client,
-    /// The links to a member that has stopped are closed.
+    /// The connections to this member, which has stopped, are closed.
     Closed(NodeId),
     Fault,
     Timer,
@@ -64,7 +65,7 @@ enum Due {
     Written(u64),
 }
 
-/// What the simulation keeps of each member.
+/// The simulation's own state for one member.
 #[derive(Clone, Copy, Debug, Default)]
 struct Machine {
     paused_until: u64,
@@ -83,18 +84,21 @@ struct Storm<'a> {
     queue: BTreeMap<(u64, u64), (NodeId, Due)>,
     cut: BTreeSet<(NodeId, NodeId)>,
     faults: Vec<Fault>,
-    /// In percent of the packets.
+    /// Percentage of the packets that are lost, and (`late`) that may be delayed for long.
     lost: u64,
     late: u64,
-    /// The longest time for a write, between two requests, and between two faults.
+    /// The maximum duration of a disk write. The next two fields are the maximum times between two requests and between
+    /// two faults.
     disk_ms: u64,
     client_ms: u64,
     fault_ms: u64,
     totals: &'a mut Totals,
 }
 
+/// Runs the simulation with one seed, and adds its counts to `totals`.
+///
 /// # Errors
-/// If a property is broken.
+/// If a property is violated.
 pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
     let mut storm = Storm::new(seed, totals)?;
     while let Some(((at, _), (id, due))) = storm.queue.pop_first() {
@@ -174,7 +178,7 @@ impl<'a> Storm<'a> {
         self.queue.insert((self.now + delay, self.serial), (at, due));
     }
 
-    /// Any member; as often as not a leader.
+    /// Picks a random member. Half of the time it picks a leader, if there is one.
     fn anybody(&mut self) -> NodeId {
         let ids: Vec<NodeId> = self.world.ids().collect();
         let leader = ids.iter().find(|id| self.world.hosts[id.index()].raft.leads().is_some());
@@ -333,7 +337,8 @@ impl<'a> Storm<'a> {
         Ok(())
     }
 
-    /// All members stop at once. Either each loses the end of its log, or some lose all and an operator accepts that.
+    /// Stops all members at once. Either each loses the tail of its log, or some lose their whole disk and an operator
+    /// accepts the loss.
     fn disaster(&mut self) -> Checked {
         let has_operator = self.rng.below(2) == 0
             || self.world.hosts.iter().any(|host| host.worst_mark() > Mark::Tail);
@@ -346,7 +351,7 @@ impl<'a> Storm<'a> {
             };
             self.stop(id, how)?;
         }
-        // If all disks of the last start are lost, nothing tells how far its terms went.
+        // If all disks that knew of the last disaster recovery start are lost, its terms can't be known.
         self.world.forget_terms_above_disks();
         self.world.accept_disaster();
         self.queue.retain(|_, (_, due)| !matches!(due, Due::Arrival(..)));
@@ -354,7 +359,8 @@ impl<'a> Storm<'a> {
         Ok(())
     }
 
-    /// Whether each set of voters that may be in force can do without the lost disks, and perhaps one more.
+    /// Returns whether every set of voters that may be in force tolerates the disks lost so far. `also_lost` adds one
+    /// more lost disk, and `also_set` one more set of voters.
     fn is_bearable(&self, also_lost: Option<NodeId>, also_set: Option<Votes>) -> bool {
         let marked = self
             .world
@@ -373,7 +379,8 @@ impl<'a> Storm<'a> {
             .all(|set: Votes| set.among(lost).count() <= bearable_losses(set.count()))
     }
 
-    /// New links: each owner says that what it has sent may be lost.
+    /// Heals the partitions, and reports new connections to each member, which then assumes that what it sent may be
+    /// lost.
     fn reconnect(&mut self) {
         self.cut.clear();
         let ids = self.world.ids();
@@ -385,14 +392,14 @@ impl<'a> Storm<'a> {
     fn calm(&mut self) {
         (self.lost, self.late, self.disk_ms) = (0, 0, 2);
         self.reconnect();
-        // Members tell each other the committed map on each new link.
+        // Real nodes send each other the committed configuration on each new connection.
         if let Some(map) = self.world.checker.map() {
             self.world.hosts.iter_mut().for_each(|host| host.raft.learn_map(map));
         }
     }
 }
 
-/// Less than half, or one of two (L11).
+/// Returns how many of the voters may lose their disks: fewer than half, or one of two (L11).
 const fn bearable_losses(voters: usize) -> usize {
     if voters == 2 { 1 } else { voters.saturating_sub(1) / 2 }
 }

@@ -1,21 +1,21 @@
-//! Scripts: a size such as `3/5` (voters/members), then steps. After each step all packets and writes that can
-//! happen do. No time passes unless a step says so.
+//! Runs scripted scenarios. A script is a cluster size such as `3/5` (voters/members), followed by steps. After each
+//! step, all packets and disk writes that can complete do so. No time passes unless a step says so.
 //!
 //! | step | |
 //! |---|---|
 //! | `stand:0` `timeout:0` `beat:0` `write:0` `read:0` `revert:0` | an [`Event`] at member 0 |
-//! | `crash:0` `tail:0` `wipe:0` `accept:0` | it starts again; `accept` wipes its disk and accepts a disaster |
-//! | `doubt:0` | it is marked as if it had lost its disk, and goes on |
-//! | `members:012` | the first leader takes a step towards these voters |
+//! | `crash:0` `tail:0` `wipe:0` `accept:0` | member 0 restarts; `accept` wipes its disk and accepts a disaster |
+//! | `doubt:0` | member 0 is marked as if it had lost its disk, and keeps running |
+//! | `members:012` | the first leader proposes the next configuration on the way to these voters |
 //! | `only:01,2>3` `all` | packets pass only within these groups and on these one-way links; on all links |
-//! | `hold:01` `free` `reverse` | packets from 0 to 1 wait; all arrive; all arrive, the newest first |
-//! | `pass:01` | those that wait on this link arrive, and later ones wait again |
-//! | `relink:01` | 0 has a new link to 1, and does not know what has arrived |
-//! | `stall:0` `unstall` | its disk takes nothing until it restarts; all disks work |
+//! | `hold:01` `free` `reverse` | packets from 0 to 1 are held; all arrive; all arrive, the newest first |
+//! | `pass:01` | the packets held on this link arrive, and later ones are held again |
+//! | `relink:01` | 0 gets a new link to 1, and does not know which packets have arrived |
+//! | `stall:0` `unstall` | the disk of member 0 completes no write until the member restarts; all disks work |
 //! | `window:1` `kept:1` | before the first step: bytes in flight, and bytes kept for a follower |
-//! | `pinned:1000` | after those: 1000 bytes are kept for a follower that gets a snapshot |
-//! | `disaster` | what no disk has may be lost |
-//! | `settle` | time passes until all is well, which it must be |
+//! | `pinned:1000` | after those two: 1000 bytes are kept for a follower that receives a snapshot |
+//! | `disaster` | the checker allows the loss of entries that no disk has |
+//! | `settle` | time passes, and the members must converge |
 
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -34,7 +34,7 @@ type Link = (NodeId, NodeId);
 #[derive(Debug)]
 pub struct Script {
     pub world: World,
-    /// What was sent, and the state after each step.
+    /// The packets that were sent, and the state of the members after each step.
     pub transcript: String,
     rng: Rng,
     cut: BTreeSet<Link>,
@@ -43,8 +43,10 @@ pub struct Script {
 }
 
 impl Script {
+    /// Parses and runs a script.
+    ///
     /// # Errors
-    /// If a property is broken, or the text is no script.
+    /// If a property is violated, or the text is not a valid script.
     pub fn run(text: &str) -> Result<Self, String> {
         let (mut words, mut config, mut rng) =
             (text.split_whitespace().peekable(), CONFIG, Rng::new(0));
@@ -154,7 +156,7 @@ impl Script {
         self.world.unsettled().map_or(Ok(()), |why| Err(why.to_owned()))
     }
 
-    /// Writes and packets, until none is left that can happen.
+    /// Completes disk writes and delivers packets, until only stalled writes and held packets are left.
     fn flow(&mut self) -> Checked {
         for _ in 0..10_000 {
             let can_write = |id: &NodeId| {
@@ -172,7 +174,7 @@ impl Script {
         Err("packets without end".to_owned())
     }
 
-    /// The first packet of a link arrives, or is lost.
+    /// Delivers the first packet of a link, or drops it if the link is cut.
     fn carry(&mut self, (from, to): Link) -> Checked {
         let Some(packet) = self.world.take(from, to) else { return Ok(()) };
         let is_lost = self.cut.contains(&(from, to));
@@ -182,7 +184,7 @@ impl Script {
     }
 }
 
-/// Whether a group such as `012`, or a link such as `0>1`, lets a packet pass.
+/// Returns whether a group such as `012`, or a link such as `0>1`, lets a packet pass.
 fn connects(group: &str, (from, to): Link) -> bool {
     let (from, to) = (from.0.to_string(), to.0.to_string());
     if group.contains('>') {

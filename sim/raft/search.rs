@@ -1,7 +1,8 @@
-//! Every order in which packets arrive, disks finish and some events happen, from the end of a script on.
+//! The exhaustive search. Starting from the end of a script, it tries every order in which packets arrive, disk writes
+//! complete and some given events happen.
 //!
-//! Each link keeps its order, and a packet that never arrives is lost. States are compared by a hash of 128 bits,
-//! without their clocks.
+//! Each link delivers in order, and a packet that never arrives counts as lost. States are compared by a 128-bit hash
+//! that leaves out the clocks.
 
 use std::{
     collections::BTreeSet,
@@ -18,13 +19,13 @@ use xxhash_rust::xxh3::Xxh3Default;
 #[derive(Clone, Copy, Debug)]
 pub struct Setup<'a> {
     pub script: &'a str,
-    /// Each happens at most once, at any time.
+    /// The events, each with the member at which it happens. Each happens at most once, at any time.
     pub events: &'a [(u16, Event)],
-    /// The disks of these members finish at any time, the others at once.
+    /// The members whose disk writes may complete at any time. The writes of the others complete at once.
     pub slow: &'a [u16],
 }
 
-/// The events so far, the last one first.
+/// The events that led to the current state, as a linked list with the last event first.
 struct Path<'a>(Option<(&'a Self, NodeId, Event)>);
 
 struct Search<'a> {
@@ -34,10 +35,10 @@ struct Search<'a> {
     rng: Rng,
 }
 
-/// Returns the number of states.
+/// Runs the search, and returns the number of distinct states.
 ///
 /// # Errors
-/// With the events that break a property; or if there are more than `states_max` states.
+/// If a property is violated, with the events that led to it; or if there are more than `states_max` states.
 pub fn run(setup: Setup<'_>, states_max: usize) -> Result<usize, String> {
     let world = Script::run(setup.script)?.world;
     let mut search = Search { setup, seen: BTreeSet::new(), states_max, rng: Rng::new(0) };
@@ -46,7 +47,8 @@ pub fn run(setup: Setup<'_>, states_max: usize) -> Result<usize, String> {
 }
 
 impl Search<'_> {
-    /// `used` has a bit for each event of the setup that has happened.
+    /// Explores all states that are reachable from `world`. `used` has a bit for each event of the setup that has
+    /// happened.
     fn visit(&mut self, world: &World, used: u32, path: &Path<'_>) -> Result<(), String> {
         let mut hasher = Xxh3Default::new();
         world.hash(&mut hasher);

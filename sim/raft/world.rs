@@ -1,4 +1,4 @@
-//! Some members, the packets between them, and all that can happen to them.
+//! A simulated cluster: its members, the packets between them, and the events that can happen to them.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use base::{
 };
 use raft::{Body, Config, Mark, Message, Record};
 
-/// With room for many entries.
+/// The default settings, with size limits that leave room for many entries.
 pub const CONFIG: Config = Config {
     heartbeat: Millis(90),
     silence: Millis(450),
@@ -29,51 +29,51 @@ pub const CONFIG: Config = Config {
 #[derive(Clone, Debug, Hash)]
 pub struct World {
     pub(crate) hosts: Vec<Host>,
-    /// By sender and receiver. None is empty.
+    /// The packets in transit, by sender and receiver. Empty queues are removed.
     pub(crate) links: BTreeMap<(NodeId, NodeId), VecDeque<Packet>>,
     pub(crate) checker: Checker,
     pub(crate) first: Map,
     pub(crate) config: Config,
-    /// Each write has other data.
+    /// Number of writes so far. It is also the data of a write, so that all writes differ.
     writes: u64,
 }
 
 /// Something that happens at one member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Its clock goes on by a heartbeat.
+    /// The member's clock advances by one heartbeat interval.
     Beat,
-    /// It starts again.
+    /// The member crashes and restarts.
     Crash,
-    /// The first packet from this member arrives.
+    /// The first packet in transit from the given member arrives.
     Deliver(NodeId),
-    /// It learns that it may have lost data, and goes on in the same incarnation.
+    /// The member learns that it may have lost data, and keeps running in the same incarnation.
     Doubt(Mark),
-    /// If it leads, it takes the next step towards these voters, a bit each.
+    /// If the member is the leader, it proposes the next configuration on the way to these voters (one bit each).
     Members(u64),
     Read,
-    /// If it leads under a joint map, it goes back to the old voters.
+    /// If the member is the leader of a joint configuration, it proposes to go back to the old voters.
     Revert,
-    /// It stands without a pre-vote, as in a transfer.
+    /// The member starts an election without a pre-vote, as in a leadership transfer.
     Stand,
-    /// It starts again without its last entry, unless that is synced, and is marked.
+    /// The member restarts with `Mark::Tail`, and loses its last entry unless that is synced.
     Tail,
-    /// Its clock goes on until it has given up on its leader, or on its followers.
+    /// The member's clock advances until it has given up on its leader, or on its followers.
     Timeout,
-    /// It starts again with an empty disk and this mark.
+    /// The member restarts with an empty disk and this mark.
     Wipe(Mark),
     Write,
-    /// A write whose proposal has three entries.
+    /// A write whose proposal is split into three entries.
     WriteInPieces,
-    /// Its disk has what it was given.
+    /// The member's disk write in progress completes.
     Written,
 }
 
 impl World {
-    /// The first `voters` of `members` vote, and the others are learners.
+    /// Creates and starts a cluster of `members` members. The first `voters` of them vote, and the others are learners.
     ///
     /// # Errors
-    /// Here and below: if a safety property is broken.
+    /// This and the following methods fail if a safety property is violated.
     pub fn new(
         (voters, members): (u16, u16),
         config: Config,
@@ -93,7 +93,7 @@ impl World {
         (0..self.hosts.len() as u16).map(NodeId)
     }
 
-    /// Bytes of the entries that a member has in memory.
+    /// Returns the bytes of the entries that a member has in memory.
     #[must_use]
     pub fn kept_by(&self, member: NodeId) -> u64 {
         self.hosts[member.index()].raft.size_after(raft::Index(0))
@@ -106,7 +106,7 @@ impl World {
             Event::Crash | Event::Tail | Event::Wipe(_) => {
                 self.crash(at, event)?;
                 self.boot(at, rng);
-                // It would ask for pre-votes at once.
+                // Don't end the turn, or the restarted member would ask for pre-votes at once.
                 return Ok(());
             }
             Event::Deliver(from) => {
@@ -116,7 +116,7 @@ impl World {
             Event::Doubt(mark) => host.raft.set_mark(host.clock.0, mark, rng),
             Event::Members(voters) => {
                 if let Some(map) = towards(host.raft.map(), voters) {
-                    // Without a joint map it must be refused.
+                    // First try to skip the joint configuration, which Raft must refuse.
                     let hasty = Map { epoch: map.epoch, ..settled(&map) };
                     let _ = host.raft.propose_map(&hasty).or_else(|_| host.raft.propose_map(&map));
                 }
@@ -142,7 +142,7 @@ impl World {
         self.end_turn(at, rng)
     }
 
-    /// Stops a member, perhaps with damage to its disk.
+    /// Stops a member. Depending on `how`, its disk also loses the last entry or everything.
     pub(crate) fn crash(&mut self, at: NodeId, how: Event) -> Checked {
         let host = &mut self.hosts[at.index()];
         let mark = match how {
@@ -174,7 +174,7 @@ impl World {
         self.hosts[at.index()].boot(rng);
     }
 
-    /// A member notices that another one has stopped, unless that has started again.
+    /// Tells member `at` that its connection to `other` is closed, unless `other` has restarted since.
     pub(crate) fn close(&mut self, at: NodeId, other: NodeId, rng: &mut Rng) {
         if !self.hosts[other.index()].is_up {
             let host = &mut self.hosts[at.index()];
@@ -208,19 +208,19 @@ impl World {
         Ok(())
     }
 
-    /// Excuses the loss of entries that no disk has any more.
+    /// Makes the checker accept the loss of entries that no disk has any more.
     pub(crate) fn accept_disaster(&mut self) {
         let logs: Vec<_> = self.hosts.iter().map(|host| host.raft.clone()).collect();
         self.checker.keep_what_is_in(&logs);
     }
 
-    /// Excuses the reuse of the terms of a disaster recovery start of which no disk has a trace.
+    /// Makes the checker accept the reuse of the terms of a disaster recovery start of which no disk has a trace.
     pub(crate) fn forget_terms_above_disks(&mut self) {
         let highest = self.hosts.iter().map(|host| host.raft.term().0).max().unwrap_or(0);
         self.checker.forget_terms_from(raft::Term(highest + (1 << 19)));
     }
 
-    /// Each member in a few words.
+    /// Returns a one-line summary of the state of all members.
     pub(crate) fn states(&self) -> String {
         let states = self.hosts.iter().map(|host| {
             let (raft, mark) = (&host.raft, host.raft.promise().mark);
@@ -237,7 +237,8 @@ impl World {
         states.collect::<Vec<_>>().join(" | ")
     }
 
-    /// Why the members have not come to rest with one leader and all data, if they have not.
+    /// Returns why the members have not converged to one leader with all data applied everywhere, or `None` if they
+    /// have.
     #[must_use]
     pub fn unsettled(&self) -> Option<&'static str> {
         let any = |wrong: &dyn Fn(&Host) -> bool| self.hosts.iter().any(wrong);
@@ -254,7 +255,8 @@ impl World {
     }
 }
 
-/// The next map on the way to these voters: a joint one, or the one after it. Those who leave stay as learners.
+/// Returns the next configuration on the way to these voters: the joint one, or the one after it. Voters that leave
+/// stay as learners.
 fn towards(map: &Map, voters: u64) -> Option<Map> {
     let mut next = Map { epoch: map.epoch + 1, ..map.clone() };
     if map.stage == Stage::Joint {
@@ -267,14 +269,14 @@ fn towards(map: &Map, voters: u64) -> Option<Map> {
     (next.candidates().count() > 0 && !next.candidates().eq(map.voters())).then_some(next)
 }
 
-/// The map that takes a joint one back.
+/// Returns the configuration that reverts a joint one to the old voters, or `None` if `map` is not joint.
 fn reverted(map: &Map) -> Option<Map> {
     let mut next = Map { epoch: map.epoch + 1, stage: Stage::Steady, ..map.clone() };
     next.members.iter_mut().for_each(|member| member.intent = Intent::Stays);
     (map.stage == Stage::Joint).then_some(next)
 }
 
-/// The steady map whose voters are those that stay.
+/// Returns the steady configuration whose voters are the members that stay.
 fn settled(map: &Map) -> Map {
     let mut next = Map { stage: Stage::Steady, ..map.clone() };
     for member in next.members.iter_mut().filter(|_| map.stage == Stage::Joint) {

@@ -1,8 +1,8 @@
-//! Parses addresses as users write them: `localhost:9000`, `[::1]:9000`, `9000`,
-//! `redis://user:password@db1:9000/0`, `rediss://db1`.
+//! Parses addresses as users write them: `localhost:9000`, `[::1]:9000`, `9000`, `redis://user:password@db1:9000/0`,
+//! `rediss://db1`.
 //!
-//! It resolves no names. It refuses spellings that the system's resolver would read as an address that nobody
-//! meant: `127.1` as 127.0.0.1, for example.
+//! The parser resolves no names. It rejects spellings that the system's resolver would read as an unintended address:
+//! `127.1` as 127.0.0.1, for example.
 
 use std::{
     fmt,
@@ -13,7 +13,7 @@ use percent_encoding::percent_decode_str;
 
 /// The host of an address that is only a port.
 const DEFAULT_HOST: &str = "localhost";
-/// The port of a URL without one.
+/// The port of a URL that does not give one.
 const REDIS_PORT: u16 = 6379;
 
 /// The parts of an address. Only URLs have a user, a password, a database, and say whether TLS is used.
@@ -22,7 +22,7 @@ pub struct Address {
     /// A name or an IP address, without brackets.
     pub host: String,
     pub port: Option<u16>,
-    /// None is the default user.
+    /// `None` stands for the default user.
     pub user: Option<String>,
     pub password: Option<String>,
     pub database: Option<u16>,
@@ -34,7 +34,7 @@ impl Address {
     pub fn parse(text: &str) -> Result<Self, AddressError> {
         let text = text.trim();
         match text.split_once("://") {
-            // The errors of a host would name a character of the password.
+            // Don't parse this as a host: the error could quote a character of the password.
             None if text.contains('@') => Err(AddressError::Scheme),
             None => Self::of_host(text),
             Some((scheme, rest)) => {
@@ -127,10 +127,10 @@ pub fn split_list(list: &str) -> Vec<&str> {
     }
 }
 
-/// An address as it was written, for messages: without user and password, and without what may be a password in a
-/// malformed one.
+/// Returns an address as it was written, but safe for error messages: without user and password, and without anything
+/// that may be a password if the address is malformed.
 pub fn without_password(text: &str) -> &str {
-    // Some client libraries take it as an option: `db1?password=...`, `db1,password=...`.
+    // Some client libraries take the password as an option: `db1?password=...`, `db1,password=...`.
     let option = text.to_ascii_lowercase().find("password=");
     let text = option.map_or(text, |at| &text[..at + "password".len()]);
     if let Some((_, host)) = text.rsplit_once('@') {
@@ -145,7 +145,7 @@ pub fn without_password(text: &str) -> &str {
     if has_port { text } else { &text[..text.len() - after.len() - 1] }
 }
 
-/// A message with `***` for the user and password of each URL in it.
+/// Returns the message with `***` in place of the user and password of each URL in it.
 pub fn hide_passwords(message: &str) -> String {
     let (mut shown, mut rest) = (String::new(), message);
     while let Some((before, after)) = rest.split_once("://") {
@@ -163,14 +163,14 @@ pub fn hide_passwords(message: &str) -> String {
     shown + rest
 }
 
-/// Shows no password.
+/// Leaves out the password.
 impl fmt::Debug for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Address({:?}, {:?}, {:?})", self.host, self.port, self.database)
     }
 }
 
-/// Accepts digits only; `parse` would accept a plus sign too.
+/// Parses a number that consists of digits only. `str::parse` would accept a plus sign too.
 fn number(text: &str) -> Option<u16> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()
@@ -183,7 +183,7 @@ fn is_clear_ipv6(text: &str) -> bool {
     is_ip(text) && with_port.is_none()
 }
 
-/// Accepts a name, or an IPv4 address of four numbers.
+/// Checks that `host` is a host name, or an IPv4 address with four parts.
 fn check_name(host: &str) -> Result<(), AddressError> {
     if host.is_empty() {
         return Err(AddressError::NoHost);
@@ -192,7 +192,7 @@ fn check_name(host: &str) -> Result<(), AddressError> {
     if let Some(odd) = host.chars().find(|c| !fits(c)) {
         return Err(AddressError::Character(odd));
     }
-    // The system takes whatever ends in a number for an IPv4 address, also with fewer than four parts.
+    // The system's resolver reads any host that ends in a number as an IPv4 address, even with fewer than four parts.
     let last = host.trim_end_matches('.').rsplit('.').next().unwrap_or_default();
     let hex = last.strip_prefix("0x").or_else(|| last.strip_prefix("0X"));
     let is_number = last.bytes().all(|byte| byte.is_ascii_digit())
@@ -211,7 +211,7 @@ pub enum AddressError {
     Bracket,
     /// This character can't be part of a host name.
     Character(char),
-    /// A URL with one word in front of the `@`: a user or a password.
+    /// Malformed credentials, such as a single word before the `@`, which could be a user or a password.
     Credentials,
     /// The path of a URL is not a number.
     Database,

@@ -1,39 +1,39 @@
-//! Output: bytes are appended at the end and consumed from the front.
+//! Byte buffers for connections: bytes are appended at the end and consumed from the front.
 //!
-//! The space of consumed bytes is reused when they are more than half, so each byte is moved once
-//! at most on average. An empty buffer frees most of its memory, so that idle connections cost
-//! little.
+//! The space of consumed bytes is reused once they are more than half of the buffer, so on average each byte is moved
+//! at most once. An empty buffer frees most of its memory, so that idle connections cost little.
 
 use std::sync::Arc;
 
-/// What an empty buffer may keep allocated: enough for a pipeline of small replies, and little
-/// enough for 10,000 connections.
+/// The capacity that an empty buffer may keep: enough for a pipeline of small replies, and small enough for 10,000
+/// connections.
 const KEPT_WHEN_DRAINED: usize = 32 * 1024;
-/// The same for peers, which are few: enough for the writes of a turn.
+/// The capacity that the empty buffer of a peer may keep. Peers are few, so it is enough for the writes of a turn.
 const KEPT_FOR_PEER: usize = 1024 * 1024;
 
-/// Fewer bytes are copied as fast as they are moved.
+/// Below this size, copying the bytes is as fast as swapping the vectors.
 const MOVED_SIZE_MIN: usize = 4096;
 
-/// A buffer with more capacity is trimmed. Doubling it would take much of what all clients together may hold.
+/// A buffer with more capacity than this is trimmed. Doubling it would use up much of the limit on the buffers of all
+/// clients.
 const LARGE: usize = 64 * 1024 * 1024;
-/// The room that it keeps, so that short replies behind a long one do not move it.
+/// The spare capacity that a trimmed buffer keeps, so that short replies after a long one cause no reallocation.
 const SPARE_WHEN_LARGE: usize = 1024 * 1024;
 
-/// A vector with more bytes grows by [`make_room`]'s rules, and an input buffer is shrunk when it is mostly unused.
+/// Above this size a vector grows by [`make_room`]'s rules, and an input buffer is shrunk when it is mostly unused.
 const PLANNED_SIZE_MIN: usize = 1024 * 1024;
-/// The most bytes by which a vector grows ahead of its need. Doubling a larger one would count against the limit on
-/// the buffers of all clients with memory that is never used.
+/// The most bytes by which a vector grows beyond what it needs. Doubling a larger vector would count memory that is
+/// never used against the limit on the buffers of all clients.
 const GROWTH_MAX: usize = 256 * 1024 * 1024;
-/// Room behind a large value, so that the few words that follow it do not move it.
+/// Spare capacity after a large value, so that the few arguments that follow it cause no reallocation.
 const SPARE_BEHIND_VALUE: usize = 64 * 1024;
-/// A sender gets the memory for all that it has announced once this fraction of it has arrived.
+/// The whole size that a sender has announced is allocated once one part in this many has arrived.
 const ANNOUNCED_PER_RECEIVED: usize = 16;
 
-/// Bytes that need no allocation if they are as few as those of a usual key.
+/// A byte vector that stores up to the size of a typical key inline, without an allocation.
 pub type ShortBytes = smallvec::SmallVec<[u8; 32]>;
 
-/// The end of an allocation that others hold too. Whoever wants to change it makes a copy.
+/// A read-only suffix of a shared allocation. To change the bytes, a holder must copy them.
 #[derive(Clone, Debug, Hash)]
 pub struct Shared {
     whole: Arc<Vec<u8>>,
@@ -41,7 +41,7 @@ pub struct Shared {
 }
 
 impl Shared {
-    /// The last `size` bytes.
+    /// Shares the last `size` bytes of `whole`.
     pub fn end_of(whole: &Arc<Vec<u8>>, size: usize) -> Self {
         Self { whole: Arc::clone(whole), start: whole.len() - size }
     }
@@ -50,7 +50,7 @@ impl Shared {
         &self.whole[self.start..]
     }
 
-    /// The bytes that it keeps allocated.
+    /// Returns the size of the whole allocation that this value keeps alive.
     pub fn memory(&self) -> usize {
         self.whole.capacity()
     }
@@ -64,8 +64,8 @@ impl Shared {
     }
 }
 
-/// Moves bytes to the end of a vector. If they are many and have room for the few that are there, no second buffer is
-/// filled with them: the two vectors exchange their memory.
+/// Moves all bytes of `from` to the end of `to`. If `from` is large and has spare capacity for the bytes of `to`, the
+/// two vectors swap their allocations, so that no second large buffer is filled.
 #[inline]
 pub fn move_bytes(from: &mut Vec<u8>, to: &mut Vec<u8>) {
     if to.is_empty() && from.len() >= MOVED_SIZE_MIN {
@@ -117,12 +117,12 @@ impl OutBuf {
         Self { bytes: Vec::new(), head: 0 }
     }
 
-    /// Bytes that are not consumed.
+    /// Returns the bytes that are not consumed yet.
     pub fn pending(&self) -> &[u8] {
         self.bytes.get(self.head..).unwrap_or_default()
     }
 
-    /// The pending bytes, for changes in place.
+    /// Returns the pending bytes, for changes in place.
     pub fn pending_mut(&mut self) -> &mut [u8] {
         self.bytes.get_mut(self.head..).unwrap_or_default()
     }
@@ -140,8 +140,8 @@ impl OutBuf {
         self.bytes.extend_from_slice(more);
     }
 
-    /// Appends input, of which `announced` pending bytes are expected in all. A large value is moved only while it is
-    /// still small, and an announcement alone allocates nothing.
+    /// Appends input. `announced` is the total number of pending bytes that the sender has announced. A large value is
+    /// reallocated only while little of it has arrived, and an announcement alone allocates nothing.
     pub fn extend_input(&mut self, more: &[u8], announced: usize) {
         let received = self.len() + more.len();
         if self.capacity() - self.bytes.len() < more.len() {
@@ -152,7 +152,7 @@ impl OutBuf {
         self.extend(more);
     }
 
-    /// Frees the memory of a large input that was consumed, when little is left behind it.
+    /// Frees the memory of a large input that was consumed, if few bytes are still pending.
     #[inline]
     pub fn shrink_input(&mut self) {
         if self.capacity() > PLANNED_SIZE_MIN && self.len() < self.capacity() / 4 {
@@ -164,7 +164,7 @@ impl OutBuf {
         self.bytes.push(byte);
     }
 
-    /// A vector to append to. Only what was appended last may be changed.
+    /// Returns the underlying vector, to append to. The caller may change only what was appended last.
     pub const fn tail(&mut self) -> &mut Vec<u8> {
         &mut self.bytes
     }
@@ -186,7 +186,7 @@ impl OutBuf {
         }
     }
 
-    /// The same for the buffer of a peer, which is filled again in a moment.
+    /// Like `consume`, but keeps more capacity, because the buffer of a peer is soon filled again.
     pub fn consume_of_peer(&mut self, count: usize) {
         if count < self.len() || self.capacity() > KEPT_FOR_PEER {
             return self.consume(count);

@@ -1,17 +1,17 @@
-//! The values that all other crates of quorate speak in, and the protocols of clients.
+//! The basic types that all other crates of quorate share, and the client protocols.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | [`time`], [`rng`] | time and randomness, which are always arguments |
+//! | [`time`], [`rng`] | time and randomness, which are always passed as arguments |
 //! | [`buffer`] | output that waits for a socket |
 //! | [`probe`] | hooks and planted bugs for simulations, which cost nothing without their features |
 //! | [`slot`], [`record`] | the slot of a key; a key's version and value |
 //! | [`address`], [`members`] | addresses as people write them; the list of a cluster's members |
 //! | [`shards`] | the list of shards, and which of them owns which slots |
-//! | [`limits`] | every bound, with its reason |
+//! | [`limits`] | every limit, with its reason |
 //! | [`proto`] | requests and replies in RESP, as lines of text, and in HTTP |
 //!
-//! It knows no command, table, file or node, and does no I/O.
+//! This crate knows nothing of commands, tables, files or nodes, and does no I/O.
 
 pub mod address;
 pub mod buffer;

@@ -1,13 +1,13 @@
-//! The limit of every queue, buffer and input, and all timeouts, with their reasons. Those of keys,
-//! values and records are part of the format, and are in [`crate::record`].
+//! The limits of all queues, buffers and inputs, and all timeouts, with their reasons. The limits of keys, values and
+//! records are part of the format, and are in [`crate::record`].
 
 use crate::{
     record::{RECORD_SIZE_MAX, STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
     time::Millis,
 };
 
-/// What others can make a node hold or do at most. Simulations use small limits, so that each is
-/// reached.
+/// Limits on the memory and work that clients and peers can demand of a node. Simulations use small limits, so that
+/// each is reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Limits {
     /// Arguments of one request. Their positions take 8 bytes each, so at most half as much memory as the largest
@@ -17,62 +17,59 @@ pub struct Limits {
     pub bulk_size_max: usize,
     /// Bytes of one text line: Redis' limit for inline requests.
     pub line_size_max: usize,
-    /// Bytes of a longer line that are skipped while its end is looked for. A client that sends
-    /// more is disconnected, as Redis does at once.
+    /// Bytes of an overlong line that are skipped in search of its end. A client that sends more is disconnected, which
+    /// Redis does at once.
     pub line_dropped_max: usize,
     /// Bytes of one RESP request, and of a transaction with its watched keys: the setting
     /// `client-query-buffer-limit`. At most [`Limits::REQUEST_SIZE_CEILING`].
     pub request_size_max: usize,
     /// Bytes of one reply: the setting `max-reply-size`.
     pub reply_size_max: usize,
-    /// Bytes of a RESP request over a limit that are skipped, so that its sender reads the error
-    /// and goes on. A client that declares more is disconnected.
+    /// Bytes of an oversized RESP request that are skipped, so that the client can read the error and continue. A
+    /// client that declares more is disconnected.
     pub request_skipped_max: usize,
-    /// Bytes of replies that a client has not read, before its next requests wait. One reply may
-    /// exceed this. The node still reads requests while there is room for them
-    /// ([`Limits::buffers_total`]).
+    /// Bytes of unread replies at which a client's next requests are paused. One reply may exceed this. The node still
+    /// reads requests while there is room for them ([`Limits::buffers_total`]).
     pub output_pause: usize,
-    /// Bytes of replies that are held back while it is not known whether the client reads plain
-    /// lines or RESP. With 0 none are, for a driver that does not report pauses.
+    /// Bytes of replies that are held back while it is not known whether the client reads plain lines or RESP. 0
+    /// disables this, for a driver that does not report pauses in the input.
     pub held_max: usize,
-    /// Requests of one client in progress, with those answered behind them, before its next ones
-    /// wait: more than any pipeline in use has, and few enough to take a few hundred KiB.
+    /// Requests of one client in progress, including answered ones queued behind them, at which its next requests are
+    /// paused. This is more than any pipeline in use has, and takes only a few hundred KiB.
     pub requests_open_max: usize,
-    /// Scripts that are known by their hashes: a client has a handful. Beyond this the least
-    /// recently used one is evicted.
+    /// Scripts in the script cache; a client uses a handful. Beyond this the least recently used one is evicted.
     pub scripts_max: usize,
-    /// Bytes of all these scripts.
+    /// Bytes of all scripts in the script cache.
     pub scripts_size_max: usize,
-    /// Bytes of a script: as many as a value may have.
+    /// Bytes of one script: the same as the limit for a value.
     pub script_size_max: usize,
-    /// Instructions of scripts that take some 40 ms. No more scripts begin in a turn after an eighth of them. Where
-    /// the driver provides no clock, a request ends after twenty times as many.
+    /// The number of script instructions that take about 40 ms. Once a turn has used an eighth of them, it starts no
+    /// more scripts. If the driver provides no clock, a request is stopped after twenty times as many.
     pub script_steps_max: u64,
-    /// Bytes that a script holds: enough to read the largest value and compute another.
+    /// Bytes of memory that a script may use: enough to read the largest value and compute another.
     pub script_memory_max: usize,
-    /// Operations outside database 2 in progress, before no client is read any more: each takes
-    /// some hundred bytes here, and an entry in a frame to each member.
+    /// Operations in progress outside database 2 at which the node stops reading from all clients. Each takes a few
+    /// hundred bytes on this node, and an entry in a frame to each member.
     pub requests_max: usize,
-    /// Bytes of these operations and their answers, before no client is read any more. Also the
-    /// bytes of records that reads in database 1 transfer at a time besides the streams.
+    /// Bytes of the operations in `requests_max` and their answers at which the node stops reading from all clients.
+    /// Also the bytes of records that reads in database 1 transfer at a time, in addition to the streams.
     pub requests_size_max: usize,
-    /// How long a client whose requests wait may neither read nor send anything, before it is
-    /// disconnected.
+    /// How long a client whose requests are paused may neither read nor send anything, before it is disconnected.
     pub output_stall: Millis,
     /// Unread replies at which a client is closed: the class `normal` of `client-output-buffer-limit`.
     pub unread_replies: OutputLimit,
-    /// Unread messages and invalidations at which a client is closed: the class `pubsub` of that setting.
+    /// Unread Pub/Sub messages and invalidations at which a client is closed: the class `pubsub` of
+    /// `client-output-buffer-limit`.
     pub unread_messages: OutputLimit,
-    /// Bytes in the buffers of all clients. Many clients send all their requests before they read.
-    /// So the node goes on reading from a client that does not read, while that takes a small part
-    /// of what is free. If the limit is reached all the same, the client with the largest buffers
-    /// is disconnected. The default admits the largest request and its reply; the setting
-    /// `max-memory-clients` replaces it.
+    /// Bytes in the buffers of all clients. Many clients send all their requests before they read, so the node keeps
+    /// reading from a client that does not read, as long as that takes only a small part of the free space. If the
+    /// limit is reached anyway, the client with the largest buffers is disconnected. The default admits the largest
+    /// request and its reply; the setting `max-memory-clients` replaces it.
     pub buffers_total: usize,
     /// Open client connections: Redis' default.
     pub clients_max: usize,
-    /// Unacknowledged bytes of the stream to one peer. Beyond this its session ends, and repair
-    /// sends what it lacks.
+    /// Unacknowledged bytes of the stream to one peer. Beyond this the stream's session ends, and repair sends what the
+    /// peer lacks.
     pub outbox_size_max: usize,
     /// Bytes moved to the output of a peer's link at a time: several socket buffers.
     pub link_output: usize,
@@ -81,46 +78,47 @@ pub struct Limits {
     pub offer_size: usize,
     /// Slots whose digests go into one repair message: 4 KiB.
     pub repair_span: u32,
-    /// Memory of the tombstones of databases 1 and 2, before they are removed without members that
-    /// are away: some 300,000 keys, so that most restarts end before that.
+    /// Bytes of tombstones in databases 1 and 2 above which they are removed without waiting for unreachable members.
+    /// This is about 300,000 keys, so that most restarts finish before it is reached.
     pub tombstones_size_max: u64,
-    /// Bytes gathered for the log while the disk is busy, before nothing more is read and no
-    /// waiting request goes on. What one read brought may exceed this, up to the size of a batch.
+    /// Bytes buffered for the log while the disk is busy, at which the node stops reading and resumes no paused
+    /// request. The input of one read may exceed this, up to the size of a batch.
     pub log_gathered_max: usize,
-    /// Bits of the set of keys that a log batch changes: 8 KiB, so that a batch of a thousand keys
-    /// delays one read of another key in sixty.
+    /// Bits in the filter of the keys that a log batch changes: 8 KiB, so that a batch of a thousand keys delays one in
+    /// sixty reads of other keys.
     pub batch_keys_bits: usize,
-    /// Bytes logged since the last checkpoint before there is another one, however small the data:
-    /// what a restart replays in a fraction of a second. With more data, as much must be logged as
-    /// the last checkpoint was long, so that checkpoints write no more than the log.
+    /// The minimum bytes logged between two checkpoints, however small the data set: what a restart replays in a
+    /// fraction of a second. With more data, the log must grow by the size of the last checkpoint, so that checkpoints
+    /// write no more than the log does.
     pub checkpoint_log_min: u64,
-    /// For so long after a checkpoint the log may grow four times as much. Otherwise a node that is
-    /// written to as fast as it can would spend a third of its time on checkpoints.
+    /// For this long after a checkpoint, the log may grow four times as much before the next one. Otherwise a node
+    /// under full write load would spend a third of its time on checkpoints.
     pub checkpoint_rest: Millis,
     /// Bytes of a checkpoint that are encoded at a time: some 200 microseconds of work.
     pub checkpoint_slice: usize,
     /// Bytes of one piece of a large request in the log. Changes of up to four times this size are one entry.
     pub entry_piece: usize,
-    /// Bytes of the longest string that a checkpoint, a snapshot or a slot move takes whole. A longer one goes in
-    /// pieces. Releases before protocol 19 read no pieces, and take strings up to this size.
+    /// Bytes of the longest string that a checkpoint, a snapshot or a slot move stores whole. A longer one is split
+    /// into pieces. Releases before protocol 19 can't read pieces, and accept strings up to this size.
     pub whole_value_max: usize,
-    /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk takes during a sync.
+    /// Bytes of entries that a follower is sent ahead of its acknowledgements: what a fast disk writes during one sync.
     pub entries_window: u64,
     /// Bytes of entries that stay in memory for a member that lacks them. Older ones are read from the disk.
     pub entries_kept: u64,
-    /// The same from a snapshot until its member has caught up: the writes of ten seconds under the heaviest load.
+    /// Like `entries_kept`, for a member that was sent a snapshot and has not caught up yet: ten seconds of writes
+    /// under the heaviest load.
     pub entries_kept_for_snapshot: u64,
     /// Bytes of the log that are read from the disk at a time for a member: half of `entries_window`, since two reads
-    /// may be on their way. With 0 a member that lacks more than `entries_kept` gets a snapshot.
+    /// may be in flight. With 0 a member that lacks more than `entries_kept` gets a snapshot.
     pub log_read_size: usize,
 }
 
 /// How many bytes a client may leave unread, as in Redis. Zero bytes stand for no limit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct OutputLimit {
-    /// A client with more is closed at once.
+    /// A client with more unread bytes than this is closed at once.
     pub hard: usize,
-    /// A client with more is closed when that has lasted for `soft_seconds`.
+    /// A client that has had more unread bytes than this for `soft_seconds` is closed.
     pub soft: usize,
     pub soft_seconds: u32,
 }
@@ -133,7 +131,7 @@ impl Limits {
     /// The highest value that `request_size_max` can be given. Positions within a request have 32 bits.
     pub const REQUEST_SIZE_CEILING: usize = 1 << 30;
 
-    /// Of a production node.
+    /// The limits of a production node.
     pub const DEFAULT: Self = Self {
         args_max: 64 * 1024 * 1024,
         bulk_size_max: RequestLimits::DEFAULT.value_size_max,
@@ -175,19 +173,20 @@ impl Limits {
         log_read_size: 4 * 1024 * 1024,
     };
 
-    /// Connections that only clients on this machine get, so that an operator always gets in.
+    /// Returns the number of connections that are reserved for clients on this machine, so that an operator can always
+    /// connect.
     pub const fn clients_reserved(&self) -> usize {
         let few = self.clients_max / 8;
         if few < 16 { few } else { 16 }
     }
 
-    /// Bytes of a long reply that are written at a time: less than a millisecond of work.
+    /// Returns the bytes of a long reply that are written at a time: less than a millisecond of work.
     pub const fn reply_slice(&self) -> usize {
         self.output_pause.div_ceil(8)
     }
 
-    /// For requests of clients that have not logged in: room for AUTH and HELLO with the longest
-    /// names and passwords in use, and no more.
+    /// The limits for clients that have not authenticated: just enough for AUTH and HELLO with the longest names and
+    /// passwords in use.
     pub const BEFORE_LOGIN: Self = Self {
         args_max: 16,
         line_size_max: 16 * 1024,
@@ -206,7 +205,7 @@ impl Default for Limits {
     }
 }
 
-/// What one request in the strong databases may do. The node that runs the request applies its own settings.
+/// The limits of one request in the strong databases. The node that runs the request applies its own settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RequestLimits {
     /// Bytes of a string, or of an element of a collection: the setting `proto-max-bulk-len`.
@@ -225,7 +224,7 @@ impl RequestLimits {
     /// The limits of a production node.
     pub const DEFAULT: Self = Self {
         value_size_max: STRONG_VALUE_SIZE_MAX,
-        // The largest request read back, with room for the framing of a million replies.
+        // Enough to read back the largest request, plus the framing of a million replies.
         reply_size_max: (1024 + 64) * 1024 * 1024,
         // Twice the largest request, since each change is logged with its key and its version.
         changes_size_max: 2 << 30,
@@ -233,37 +232,37 @@ impl RequestLimits {
     };
 }
 
-/// How long things take, or may take.
+/// The intervals and timeouts of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// The time between heartbeats on a link.
     pub heartbeat: Millis,
-    /// A link on which nothing was heard for so long is closed: a partition leaves no other trace.
+    /// The failure-detection timeout. A link on which nothing was received for this long is closed, because a partition
+    /// shows in no other way.
     pub silence: Millis,
-    /// How long a dial may take.
+    /// The timeout for connecting to a peer.
     pub dial: Millis,
-    /// First pause before dialing again; it doubles up to `redial_max`, with jitter.
+    /// The first delay before reconnecting. It doubles up to `redial_max`, with jitter.
     pub redial_min: Millis,
     pub redial_max: Millis,
     /// Slot digests are compared with each peer at least this often. That finds records whose
     /// sender failed before they had reached everyone.
     pub repair: Millis,
-    /// The most by which clocks may differ. A node whose clock is further from those of a majority
-    /// uses theirs.
+    /// The maximum clock skew. A node whose clock is further than this from those of a majority uses their time.
     pub skew_max: Millis,
-    /// How long a request waits without a leader or a majority, and the longest time for an operation in database 1.
-    /// Then it is answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients give up after 2 or 3 seconds
-    /// and know neither; electing a leader takes less than one.
+    /// How long a request waits without a leader or a majority, and the timeout of an operation in database 1. The
+    /// request is then answered NOREPLICAS if nothing was written, otherwise INDOUBT. Clients time out after 2 or 3
+    /// seconds and then don't know which applies; electing a leader takes less than one second.
     pub request: Millis,
     /// How long a request of the strong databases waits while there is a leader with a majority, but nothing is
     /// replicated or committed: the setting `progress-timeout`.
     pub progress: Millis,
-    /// How long a stopping node waits for peers and clients to read what it owes them.
+    /// How long a node that shuts down waits for peers and clients to read its remaining output.
     pub drain: Millis,
 }
 
 impl Timing {
-    /// Of a production node.
+    /// The timing of a production node.
     pub const DEFAULT: Self = Self {
         heartbeat: Millis(90),
         silence: Millis(450),
@@ -283,12 +282,12 @@ impl Timing {
     pub const SILENCE_MIN: Millis = Millis(100);
     /// The longest `silence`.
     pub const SILENCE_MAX: Millis = Millis(60_000);
-    /// Heartbeats in the time of `silence`.
+    /// Number of heartbeats within one `silence`.
     const HEARTBEATS: u64 = 5;
-    /// `request` is at least so many times `silence`, which leaves time for an election.
+    /// `request` is at least this many times `silence`, which leaves time for an election.
     const SILENCES_PER_REQUEST: u64 = 4;
 
-    /// The timing of a production node with this `silence`. None if that is out of bounds.
+    /// Returns the timing of a production node with this `silence`, or `None` if that is out of bounds.
     pub fn with_silence(silence: Millis) -> Option<Self> {
         let heartbeat = Millis(silence.0 / Self::HEARTBEATS);
         let fits = (Self::SILENCE_MIN..=Self::SILENCE_MAX).contains(&silence);
@@ -298,7 +297,7 @@ impl Timing {
         fits.then(|| timing.with_progress(timing.progress))
     }
 
-    /// The same timing with this `progress`, which is raised to `request` if it is shorter.
+    /// Returns the same timing with this `progress`, which is raised to `request` if it is shorter.
     #[must_use]
     pub fn with_progress(self, progress: Millis) -> Self {
         Self { progress: progress.max(self.request), ..self }

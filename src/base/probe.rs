@@ -1,11 +1,10 @@
 //! Hooks and planted bugs, for the simulator.
 //!
-//! A hook counts how often a rare point is reached, so that the simulator can place a fault just
-//! there, and can tell when a batch of runs never reaches anything interesting. A mutant is a
-//! planted bug: with it the simulator's oracles must fail, otherwise they could not be trusted when
-//! they pass. Both exist only with the features `hooks` and `mutants`. Without them a probe is an
-//! empty function or a constant, and costs nothing. Their state is per thread, because a simulated
-//! cluster runs on one thread.
+//! A hook counts how often a rare point in the code is reached, so that the simulator can inject a fault just there,
+//! and can tell when a batch of runs never reaches anything interesting. A mutant is a planted bug: with it the
+//! simulator's oracles must fail, otherwise they could not be trusted when they pass. Both exist only with the features
+//! `hooks` and `mutants`. Without these features a probe is an empty function or a constant, and costs nothing. The
+//! state of the probes is per thread, because a simulated cluster runs on one thread.
 
 pub mod claims;
 
@@ -21,7 +20,7 @@ macro_rules! named {
         impl $name {
             pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-            /// The name in cases and on the command line.
+            /// The name that is used in simulation cases and on the command line.
             pub const fn name(self) -> &'static str {
                 match self { $(Self::$variant => $text,)* }
             }
@@ -99,7 +98,7 @@ mod mutants {
         FLAW.get() == Some(flaw)
     }
 
-    /// The same for a flaw.
+    /// Plants one flaw on this thread, and removes any other.
     pub fn plant_flaw(flaw: Option<Flaw>) {
         FLAW.set(flaw);
     }

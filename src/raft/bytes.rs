@@ -1,8 +1,8 @@
 //! The bytes of a proposal, shared by all entries that carry a part of it.
 //!
-//! A large proposal is sent and stored in pieces, so that no message and no write to the disk is large, and so that its
-//! progress shows. In memory it is one allocation, at the leader from the start, and at a follower once the last entry
-//! has come.
+//! A large proposal is sent and stored in pieces, so that no message and no disk write is large, and so that its
+//! progress is visible. In memory it is one allocation: at the leader from the start, and at a follower once the last
+//! entry has arrived.
 
 use std::{
     hash::{Hash, Hasher},
@@ -24,14 +24,14 @@ impl Bytes {
         &self.whole[self.own.clone()]
     }
 
-    /// The whole proposal, if these are the bytes of a [`crate::Payload::Data`] in a log.
+    /// Returns the whole proposal, if these are the bytes of a [`crate::Payload::Data`] in a log.
     #[inline]
     #[must_use]
     pub const fn whole(&self) -> &Arc<Vec<u8>> {
         &self.whole
     }
 
-    /// Splits off pieces of `size` bytes at the front, until at most as many are left.
+    /// Splits off and returns the first `size` bytes. Returns `None` if at most `size` bytes are left.
     pub(crate) fn split_off_piece(&mut self, size: usize) -> Option<Self> {
         (self.own.len() > size).then(|| {
             let own = self.own.start..self.own.start + size;

@@ -10,8 +10,8 @@ use base::{
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Candidate {
     granted: Tally,
-    /// Of those: who has no more up-to-date log, who has lost at most its unsynced end, and who accepts a disaster
-    /// recovery start.
+    /// Three subsets of `granted`: the voters whose log is not ahead of the candidate's, those that have lost at most
+    /// their unsynced tail, and those that accept a disaster recovery start.
     up_to_date: Votes,
     nearly_whole: Votes,
     accepting: Votes,
@@ -20,20 +20,20 @@ pub(crate) struct Candidate {
 /// How an election is won.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Win {
-    /// By all voters, too many of which are marked (L12).
+    /// By the votes of all voters, too many of which are recovering to form an ordinary quorum (L12).
     Disaster,
     Quorum,
 }
 
 impl Candidate {
-    /// With its own vote.
+    /// Starts a count that contains this member's own vote.
     pub(crate) fn new(local: &Local) -> Self {
         let mut candidate = Self::default();
         candidate.count_own(local);
         candidate
     }
 
-    /// Its own vote, with the mark that it has now.
+    /// Counts this member's own vote, with its current `Mark`.
     pub(crate) fn count_own(&mut self, local: &Local) {
         let mark = local.promise.mark;
         self.on_vote(
@@ -42,7 +42,8 @@ impl Candidate {
         );
     }
 
-    /// Only a member's last answer counts. A pre-vote can go on for long, and a member may find a leader meanwhile.
+    /// Records a vote. Only a member's latest answer counts, because a pre-vote can take long, and the member may find
+    /// a leader meanwhile.
     pub(crate) fn on_vote(&mut self, from: NodeId, vote: Vote) {
         self.granted.retract(from);
         for votes in [&mut self.up_to_date, &mut self.nearly_whole, &mut self.accepting] {
@@ -65,7 +66,7 @@ impl Candidate {
 
     pub(crate) fn outcome(&self, local: &Local) -> Option<Win> {
         if local.voters.is_quorum(self.granted) {
-            // Then an unmarked member can lead.
+            // With an ordinary quorum, a member that is not recovering can lead, so a recovering one must not.
             return (!local.is_marked()).then_some(Win::Quorum);
         }
         let nearly_whole = Tally { unmarked: self.nearly_whole, marked: self.up_to_date };

@@ -2,11 +2,12 @@
 //!
 //! ```text
 //!   position  term u64, index u64
-//!   entry     term u64, kind u8, size u32, then nothing (0), data (1), a map (2), or member u16, incarnation u64 (3)
+//!   entry     term u64, kind u8, size u32, then nothing (0), data (1), a configuration (2),
+//!             member u16 and incarnation u64 (3), or a piece (4)
 //!   record    kind u8, then  1 commit    position
 //!                            2 entry     position before it, entry
 //!                            3 promise   term u64, mark u8, 0 or 1 u8, and after 1 the vote u16
-//!                            4 snapshot  position, map
+//!                            4 snapshot  position, configuration
 //!   message   term u64, incarnation u64, kind u8, then its fields in the order of their declaration
 //! ```
 
@@ -19,7 +20,7 @@ use base::{
     record::fields::{Body as Out, Fields},
 };
 
-/// No term or index is higher, so that counting on from any that was read can't overflow.
+/// The highest term or index that is decoded, so that incrementing a decoded number can't overflow.
 const NUMBER_MAX: u64 = 1 << 60;
 
 impl Record {
@@ -38,7 +39,7 @@ impl Record {
         };
     }
 
-    /// Reads a record that fills `bytes`.
+    /// Decodes a record, which must take up all of `bytes`.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
@@ -93,7 +94,7 @@ impl Message {
         };
     }
 
-    /// Reads a message that fills `bytes`.
+    /// Decodes a message, which must take up all of `bytes`.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let fields = &mut Fields::of(bytes);
@@ -136,7 +137,7 @@ impl Message {
     }
 }
 
-/// The terms of a log never fall, and none is above its leader's.
+/// Decodes an `Append`. Rejects it if the terms of its entries decrease, or exceed the leader's term.
 fn append(fields: &mut Fields<'_>, leader: Term) -> Option<Append> {
     let (previous, count) = (position(fields)?, fields.u32()?);
     let entries: Vec<Entry> = (0..count).map(|_| entry(fields)).collect::<Option<_>>()?;

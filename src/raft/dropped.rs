@@ -1,5 +1,5 @@
-//! Entries for a follower that is further behind than the leader's memory reaches. The owner reads them from its disk.
-//! If the disk no longer has them, the follower gets a snapshot.
+//! Catches up a follower that needs entries which the leader has dropped from memory. The application reads them from
+//! its disk. If the disk no longer has them, the follower gets a snapshot.
 
 use crate::{
     entry::{Entry, Index, Position},
@@ -11,7 +11,7 @@ use base::{
 };
 
 impl Raft {
-    /// In a leader: the followers that wait for a dropped entry, each with the index of that entry.
+    /// In a leader: returns the followers that wait for a dropped entry, each with the index of that entry.
     #[inline]
     pub fn wanted_from_disk(&self) -> impl Iterator<Item = (NodeId, Index)> {
         let peers = self.as_leader().into_iter().flat_map(|leader| &leader.peers);
@@ -30,8 +30,9 @@ impl Raft {
             .is_some_and(|own| own.term == position.term || flawed(Flaw::SendsReplacedEntry))
     }
 
-    /// In a leader: entries [of the log](Raft::is_in_log) from `first` on, which a follower has
-    /// [wanted](Raft::wanted_from_disk). An empty list means that the disk does not have the first one.
+    /// In a leader: takes the entries [of the log](Raft::is_in_log) from `first` on that the application has read
+    /// because a follower [wanted](Raft::wanted_from_disk) them. An empty list means that the disk does not have the
+    /// first one.
     pub fn on_read_from_disk(&mut self, member: NodeId, first: Index, mut entries: Vec<Entry>) {
         let (Role::Leader(leader), log) = (&mut self.role, &self.local.log) else { return };
         if let Some(peer) = leader.peer_mut(member)

@@ -1,7 +1,7 @@
-//! Elections: when a member stands, how it votes, and when it has won.
+//! Elections: when a member campaigns, how it votes, and when it has won.
 //!
-//! A member first asks for pre-votes, which bind nobody, and only stands in a new term if it would win. So one that
-//! was cut off does not depose a leader when it returns.
+//! A member first asks for pre-votes, which bind nobody, and only starts an election in a new term if it would win. So
+//! a member that was partitioned does not depose the leader when it returns.
 
 use crate::{
     candidate::{Candidate, Win},
@@ -19,7 +19,8 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// A disaster recovery start skips so many terms, for lost disks may have had later ones than any that is left (L12).
+/// A disaster recovery start skips this many terms, because lost disks may have had higher terms than any remaining
+/// disk (L12).
 pub const TERMS_SKIPPED: u64 = 1 << 20;
 
 impl Raft {
@@ -36,7 +37,8 @@ impl Raft {
         self.plan_election(now, self.leader(), patience, rng);
     }
 
-    /// After `patience` the connected voters stand in the order of their ids, except the one that led.
+    /// Sets the election timer. After the timeout `patience`, the connected voters campaign one after another in the
+    /// order of their ids. `led`, the previous leader, is left out of that order.
     pub(crate) fn plan_election(
         &mut self,
         now: Instant,
@@ -54,11 +56,13 @@ impl Raft {
         self.stands_at = self.is_started.then(|| Timer(now + Millis(patience.0 + delay + jitter)));
     }
 
-    /// A member that the newest map leaves out must still stand while that map is not committed: it may be the only
-    /// one that has it. That includes one that was about to join, if a joint map is taken back.
+    /// Whether this member may campaign. A member that the newest configuration leaves out must still campaign while
+    /// that configuration is not committed, because it may be the only one that has it. That includes a member that was
+    /// about to join, if a joint configuration is reverted.
     ///
-    /// So must a learner whose log is too new for a candidate that counts it as a voter: that candidate may be the
-    /// best of the voters. Either leads at most until its log is committed.
+    /// A learner must also campaign if its log is ahead of a candidate that counts it as a voter, because that
+    /// candidate may be the most up to date of the voters. In both cases the member leads at most until its log is
+    /// committed.
     pub(crate) fn may_stand(&self) -> bool {
         let local = &self.local;
         let map = local.committed_map();
@@ -73,7 +77,7 @@ impl Raft {
         }
         self.wait(now, self.local.config.heartbeat, rng);
         if self.may_stand() && !self.local.holds_messages() {
-            // Earlier answers stay, or a link that is slower than the retries would never bring enough.
+            // Keep earlier answers. Otherwise links that are slower than the retries would never bring a quorum.
             self.pre_vote.get_or_insert_default().count_own(&self.local);
             self.ask_voters(true, false);
             self.count_votes(now, rng);
@@ -92,7 +96,7 @@ impl Raft {
     fn vote_for(&mut self, candidate: NodeId, is_disaster: bool) {
         self.local.promise.vote = Some(candidate);
         if is_disaster && self.local.is_marked() {
-            // If this start is cut short, the next one needs no operator.
+            // If this disaster recovery start is interrupted, the next one needs no operator.
             self.local.promise.mark = Mark::Accepted;
         }
     }
@@ -122,7 +126,7 @@ impl Raft {
         let is_free = match &self.role {
             _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
             Role::Candidate { .. } => true,
-            // So a member that can't hear a leader whom others hear does not depose it.
+            // Refuse while the leader is alive, so that a member that alone can't reach it does not depose it.
             Role::Follower(follower) => {
                 follower.leader.is_none() || follower.heard.0 + silence <= now
             }
@@ -135,7 +139,7 @@ impl Raft {
             self.pre_vote = None;
             self.wait(now, silence, rng);
         } else if is_granted && is_up_to_date && (last > own || from < self.local.me) {
-            // Of two members that ask at once, one gives way.
+            // If two members ask for pre-votes at once, one of them yields.
             self.pre_vote = None;
             self.stands_at = self.stands_at.map(|at| Timer(at.0.max(now + stagger)));
         }
@@ -143,8 +147,9 @@ impl Raft {
         self.local.send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }));
     }
 
-    /// A disaster recovery start can't go on from a damaged log, so it takes the next best one (L12). An empty one is
-    /// not worth the rest of the damaged one.
+    /// Whether this member votes for the log that ends at `last` because its own log is damaged. A disaster recovery
+    /// start can't use a damaged log, so it takes the next best one (L12). An empty log does not qualify: it is not
+    /// worth giving up what is left of the damaged one.
     fn gives_way_to(&self, last: Position) -> bool {
         self.is_damaged && self.local.promise.mark == Mark::Accepted && last.index.0 > 0
     }
@@ -155,7 +160,7 @@ impl Raft {
             (_, Role::Candidate { votes, .. }) if !vote.is_pre_vote => {
                 votes.on_vote(from, vote);
                 if !vote.is_granted {
-                    // The votes may be split.
+                    // The votes may be split, so retry soon.
                     self.wait(now, self.local.config.stagger, rng);
                 }
             }

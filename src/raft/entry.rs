@@ -1,15 +1,15 @@
-//! What a member stores: entries, its promise, and what stands for the entries that a snapshot replaces.
+//! What a member stores: log entries, its term and vote (`Promise`), and the metadata of a snapshot.
 
 use std::{fmt, sync::Arc};
 
 use crate::bytes::{Bytes, join};
 use base::{members::Map, record::NodeId};
 
-/// A term has at most one leader.
+/// A Raft term. Each term has at most one leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Term(pub u64);
 
-/// The number of an entry. The first one is 1.
+/// The index of a log entry. The first entry has index 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Index(pub u64);
 
@@ -25,8 +25,8 @@ impl Index {
     }
 }
 
-/// Names one entry, and with it all entries before. Of two logs the one whose last position is greater is more up
-/// to date.
+/// Identifies one entry, and with it all entries before it. Of two logs, the one whose last position is greater is more
+/// up to date.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Position {
     pub term: Term,
@@ -39,7 +39,7 @@ impl fmt::Display for Position {
     }
 }
 
-/// Cheap to copy.
+/// A log entry. Cloning it is cheap.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     pub term: Term,
@@ -48,15 +48,15 @@ pub struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Payload {
-    /// Bytes of the owner: a whole proposal, or the end of one that began in the pieces before this entry.
+    /// Application data: a whole proposal, or the last part of one that began in the pieces before this entry.
     Data(Bytes),
-    /// A part of a large proposal, other than the last. Pieces that no `Data` of their term follows are void.
+    /// A part of a large proposal, other than the last. Pieces are ignored unless a `Data` entry of their term follows.
     Piece(Bytes),
-    /// The first entry of a leader. Its commit also commits all that earlier leaders left.
+    /// The no-op entry with which a leader starts its term. Committing it also commits all entries of earlier terms.
     Empty,
-    /// The members from this entry on, whether or not it is committed.
+    /// A new configuration. It takes effect when it is appended, whether or not it is committed.
     Map(Arc<Map>),
-    /// When this is committed, the member's [`Mark`] goes (L10).
+    /// Ends the recovery of this incarnation of a member: its [`Mark`] is removed once this entry is committed (L10).
     Name { member: NodeId, incarnation: u64 },
 }
 
@@ -66,7 +66,7 @@ impl Entry {
         matches!(self.payload, Payload::Piece(_))
     }
 
-    /// About the bytes of memory that it takes.
+    /// Returns the approximate bytes of memory that the entry takes.
     #[must_use]
     pub fn size(&self) -> u64 {
         const OVERHEAD: u64 = 96;
@@ -77,46 +77,46 @@ impl Entry {
     }
 }
 
-/// Says that a member may have lost entries that it acknowledged, or votes that it gave.
+/// Whether a member is recovering ("marked"): it may have lost entries that it acknowledged, or votes that it cast.
 ///
-/// Raft assumes that this never happens. So a marked member counts for no quorum until the others have committed an
-/// entry that names it (L10), except in a set of two voters (L11). If too many are marked for that, all members
-/// together can elect the one with the most up-to-date log: a *disaster recovery start* (L12).
+/// Raft assumes that this never happens. So a recovering member counts for no quorum until the others have committed a
+/// `Payload::Name` entry for it (L10), except in a set of two voters (L11). If too many members are recovering for
+/// that, all members together can elect the one with the most up-to-date log: a *disaster recovery start* (L12).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Mark {
     #[default]
     None,
-    /// It lacks at most what it had not synced. Such members need no operator for a disaster recovery start.
+    /// The member has lost at most what it had not synced. Such members need no operator for a disaster recovery start.
     Tail,
-    /// It may lack anything.
+    /// The member may have lost anything.
     Lost,
-    /// The same, and an operator accepts a disaster recovery start.
+    /// Like `Lost`, and an operator has accepted a disaster recovery start.
     Accepted,
 }
 
-/// What must be synced before any other member hears of it (L1).
+/// A member's persistent state apart from its log. It must be synced before any message reveals it (L1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Promise {
     pub term: Term,
-    /// For whom this member has voted in that term.
+    /// The candidate for which this member has voted in `term`.
     pub vote: Option<NodeId>,
     pub mark: Mark,
 }
 
-/// What Raft needs of the entries that a snapshot replaces.
+/// The metadata that Raft needs about the entries that a snapshot replaces.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Snapshot {
     pub last: Position,
-    /// The members after that entry.
+    /// The configuration in force at `last`.
     pub map: Arc<Map>,
 }
 
-/// What goes to the disk. A start replays the records in the order in which they were written.
+/// A record on the disk. At startup the records are replayed in the order in which they were written.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Record {
-    /// This entry is committed.
+    /// The log is committed up to this entry.
     Commit(Position),
-    /// Replaces all entries after `previous`.
+    /// Appends an entry after `previous`, and removes any entries that followed `previous`.
     Entry {
         previous: Position,
         entry: Entry,
@@ -138,7 +138,7 @@ impl Entry {
             _ => None,
         });
         let mut parts: Vec<&mut Bytes> = pieces.collect();
-        // At the leader the parts were never apart.
+        // At the leader the parts already share one allocation.
         if parts.iter().all(|piece| Arc::ptr_eq(piece.whole(), last.whole())) {
             return;
         }

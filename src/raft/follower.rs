@@ -1,4 +1,4 @@
-//! A follower: it takes the entries of one leader, and acknowledges what its disk has.
+//! The follower role: it accepts the entries of one leader, and acknowledges those that are durable.
 
 use crate::{
     entry::{Index, Mark, Payload, Position},
@@ -11,16 +11,16 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// All of it is about the leader of the present term.
+/// The state of a follower. All of it refers to the leader of the current term.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Follower {
-    /// None until it is heard, and after it has fallen silent.
+    /// The leader. `None` until its first message arrives, and after it has timed out.
     pub(crate) leader: Option<NodeId>,
     pub(crate) heard: Timer,
     repeated: Timer,
-    /// The log is the leader's up to here.
+    /// The index up to which this log is known to match the leader's.
     matched: Index,
-    /// The highest of each that the leader has told.
+    /// The `commit`, `shared` and `round` fields of the leader's appends: the highest values received.
     commit: Index,
     shared: Index,
     round: Round,
@@ -28,7 +28,7 @@ pub(crate) struct Follower {
     acked: Index,
     owes_ack: bool,
     rejected: Option<(Index, Index)>,
-    /// The entry that names this incarnation.
+    /// The index of the `Payload::Name` entry for this incarnation, whose commit ends its recovery.
     name: Option<Index>,
 }
 
@@ -37,19 +37,20 @@ impl Follower {
         self.shared
     }
 
-    /// The highest commit index that the leader has told.
+    /// Returns the highest commit index that the leader has sent.
     pub(crate) const fn leader_commit(&self) -> Index {
         self.commit
     }
 
-    /// Returns the time from which silence counts. It may be in the future, while the leader is busy.
+    /// Records that the leader was alive at `at`. Returns the time from which the election timeout counts, which may be
+    /// in the future while the leader is busy.
     pub(crate) fn on_heard(&mut self, at: Instant, leader: NodeId) -> Instant {
         (self.leader, self.heard) = (Some(leader), Timer(at.max(self.heard.0)));
         self.heard.0
     }
 
-    /// Whether open questions are to be asked again: of a new leader, and then twice in each `silence`. Each costs
-    /// the leader a round, so more would choke a link that is slow already.
+    /// Returns whether unanswered read index requests are to be sent again: to a new leader, and then twice in each
+    /// `silence`. Each costs the leader a confirmation round, so more would congest a link that is already slow.
     pub(crate) fn poll_repeat(&mut self, now: Instant, silence: Millis) -> bool {
         let is_due = self.leader.is_none() || self.repeated.0 + Millis(silence.0 / 2) <= now;
         self.repeated = if is_due { Timer(now) } else { self.repeated };
@@ -60,7 +61,8 @@ impl Follower {
         self.owes_ack = true;
     }
 
-    /// Returns false if the entries contradict committed ones or those that this leader has sent before.
+    /// Handles an append. Returns false if its entries contradict committed ones, or those that this leader has sent
+    /// before.
     pub(crate) fn on_append(&mut self, local: &mut Local, append: Append) -> bool {
         let Append { previous, entries, commit, shared, round, is_urgent } = append;
         (self.round, self.shared) = (self.round.max(round), shared);
@@ -109,7 +111,7 @@ impl Follower {
         true
     }
 
-    /// The leader has committed its log up to an index.
+    /// Advances the commit index to the leader's `commit`, as far as this log is known to match the leader's.
     pub(crate) fn on_commit(&mut self, local: &mut Local, commit: Index) {
         self.commit = self.commit.max(commit);
         let verified =
@@ -117,7 +119,7 @@ impl Follower {
         local.log.commit_to(self.commit.min(verified));
     }
 
-    /// The log was replaced by a snapshot that ends at this index.
+    /// Records that the log was replaced by a snapshot that ends at this index.
     pub(crate) const fn on_installed(&mut self, index: Index) {
         (self.matched, self.rejected, self.owes_ack, self.name) = (index, None, true, None);
     }
@@ -142,12 +144,14 @@ impl Follower {
     }
 }
 
-/// Whether the entry that names this incarnation is committed, and on its disk (L10).
+/// Whether the `Payload::Name` entry at index `name` is committed and durable on this member, which ends its recovery
+/// (L10).
 pub(crate) fn has_recovered(local: &Local, name: Index) -> bool {
     name <= local.log.durable() && (name <= local.log.commit() || flawed(Flaw::UnmarksUncommitted))
 }
 
-/// It may have voted in this term and forgotten it, so it votes from the next term on.
+/// Ends this member's recovery. It may have voted in this term and forgotten it, so it votes only from the next term
+/// on.
 pub(crate) const fn unmark(local: &mut Local) {
     local.promise.mark = Mark::None;
     if local.promise.vote.is_none() {

@@ -1,4 +1,4 @@
-//! A leader: it replicates its log, commits what a quorum has, and has itself confirmed for reads.
+//! The leader role: it replicates its log, commits what a quorum has, and confirms its leadership for reads.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -17,23 +17,25 @@ use base::{
     time::{Earliest, Instant, Millis},
 };
 
-/// A round first goes only to the members that make a quorum, and a new commit index only to those that wait for
-/// it. The others get both so much later, unless entries have brought them.
+/// A confirmation round first goes only to enough members for a quorum, and a new commit index only to the members that
+/// wait for it. The others get both after this delay, unless an append with entries has carried them.
 const SOON: Millis = Millis(5);
-/// Questions of followers that wait for a round. One that is dropped is asked again.
+/// The maximum number of read index requests that wait for a confirmation round. A follower repeats a request that is
+/// dropped.
 const ASKERS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
     pub(crate) peers: Vec<Progress>,
-    /// The first entry of its term.
+    /// The index of the first entry of this leader's term.
     first: Index,
-    /// It was elected in a disaster recovery start, so all voters together are a quorum, marked or not (L12). That
-    /// ends when an ordinary quorum has its first entry: the next disaster needs a start of its own.
+    /// Whether this leader was elected in a disaster recovery start, so that all voters together are a quorum,
+    /// recovering or not (L12). That ends when an ordinary quorum has its first entry: the next disaster needs a start
+    /// of its own.
     is_overruling: bool,
-    /// The entry that names this member, if it is marked.
+    /// The index of the `Payload::Name` entry for this member, if it is recovering.
     name: Option<Index>,
-    /// The last round that has begun, and the last one that a quorum has answered.
+    /// The last confirmation round that has started. `confirmed` is the last one that a quorum has answered.
     round: Round,
     confirmed: Round,
     wants_round: bool,
@@ -41,18 +43,18 @@ pub(crate) struct Leader {
     transfer: Option<Transfer>,
     heartbeat_at: Timer,
     soon_at: Option<Timer>,
-    /// No transfer begins before this time, because the last one failed.
+    /// No leadership transfer starts before this time, because the last one failed.
     rests_until: Timer,
 }
 
-/// A follower's question for a read index.
+/// A follower's request for a read index.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Asker {
     id: NodeId,
     incarnation: u64,
     number: u64,
     mark: Mark,
-    /// The first round after the question came.
+    /// The first confirmation round that starts after the request arrived.
     round: Round,
 }
 
@@ -63,13 +65,14 @@ struct Transfer {
     is_sent: bool,
 }
 
-/// Why a map is not appended.
+/// Why a proposed configuration is not appended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refused {
-    /// The last map, or the leader's first entry, is not committed yet, or the leader hands over.
+    /// The last configuration or the leader's first entry is not committed yet, or a leadership transfer is in
+    /// progress.
     Busy,
     NotLeader,
-    /// It does not follow the newest map, or changes the voters without a joint map.
+    /// The configuration's epoch is not the next one, or it changes the voters without joint consensus.
     NotNext,
 }
 
@@ -77,7 +80,7 @@ impl Leader {
     pub(crate) fn new(now: Instant, local: &mut Local, is_overruling: bool) -> Self {
         let last = local.log.last().index;
         let peers = local.peers().map(|id| Progress::new(now, id, last)).collect();
-        // After a rescue the map in force is in nobody's log.
+        // After a rescue the configuration in force is in no member's log, so it becomes the first entry.
         let (_, logged) = local.log.map_at(last);
         let map = Some(Arc::clone(local.voters.map())).filter(|map| map != logged);
         let first = local.append(map.map_or(Payload::Empty, Payload::Map));
@@ -105,7 +108,7 @@ impl Leader {
         self.peers.iter_mut().find(|peer| peer.id == id)
     }
 
-    /// Whether it knows all that earlier leaders have committed.
+    /// Whether this leader has committed an entry of its term, and so knows all that earlier leaders have committed.
     pub(crate) fn has_committed(&self, local: &Local) -> bool {
         local.log.commit() >= self.first
     }
@@ -123,13 +126,14 @@ impl Leader {
         self.confirmed
     }
 
-    /// The index up to which all members have the log.
+    /// Returns the index up to which all members have the log on disk.
     pub(crate) fn shared(&self, local: &Local) -> Index {
         self.peers.iter().map(|peer| peer.matched).fold(local.log.durable(), Index::min)
     }
 
-    /// The index after which followers need entries beyond the usual limit: those that are to follow a snapshot, and
-    /// the pieces of a large proposal, which a healthy follower may lack only because it is slower than the quorum.
+    /// Returns the index after which entries must stay in memory beyond the usual limit. These are the entries that
+    /// follow a snapshot that was sent, and the pieces of a large proposal, which a healthy follower may lack only
+    /// because it is slower than the quorum.
     pub(crate) fn pinned(&self, local: &Local) -> Option<Index> {
         let lacks_pieces = |peer: &&Progress| {
             peer.matched < local.log.last_piece()
@@ -153,8 +157,8 @@ impl Leader {
         Ok(self.append_for_all(local, Payload::Map(Arc::clone(next.map()))))
     }
 
-    /// Hands over to a voter, once that has the whole log. Returns false if it can't lead, or if a transfer has
-    /// just failed: each one holds up the writes.
+    /// Starts a leadership transfer to a voter, which takes over once it has the whole log. Returns false if that voter
+    /// can't lead, or if a transfer has just failed, because each attempt holds up the writes.
     pub(crate) fn begin_transfer(&mut self, now: Instant, local: &Local, to: NodeId) -> bool {
         let is_fit = self.rests_until.0 <= now
             && self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
@@ -165,13 +169,13 @@ impl Leader {
         is_fit
     }
 
-    /// The voter that can take over soonest.
+    /// Returns the voter that can take over the leadership soonest.
     pub(crate) fn successor(&self, now: Instant, local: &Local) -> Option<NodeId> {
         let fit = self.peers.iter().rev().filter(|peer| can_lead(now, local, peer));
         fit.max_by_key(|peer| peer.matched).map(|peer| peer.id)
     }
 
-    /// Returns false if it acknowledges what was never sent.
+    /// Handles an acknowledgement. Returns false if it acknowledges an entry or a round that was never sent.
     pub(crate) fn on_ack(
         &mut self,
         now: Instant,
@@ -219,7 +223,7 @@ impl Leader {
         }
     }
 
-    /// Whether the members that have answered lately are a quorum.
+    /// Whether the members that have answered within the last `silence` are a quorum (check-quorum).
     pub(crate) fn has_quorum(&self, now: Instant, local: &Local) -> bool {
         self.is_quorum(
             local,
@@ -227,7 +231,7 @@ impl Leader {
         )
     }
 
-    /// Whether those to which there is a link are.
+    /// Whether the connected members are a quorum.
     pub(crate) fn reaches_quorum(&self, local: &Local) -> bool {
         self.is_quorum(local, self.tally(local, true, |peer| local.connected.contains(peer.id)))
     }
@@ -296,7 +300,7 @@ impl Leader {
         }
     }
 
-    /// Appends the name of each marked member that takes entries, this one included (L10).
+    /// Appends a `Payload::Name` entry for each recovering member that accepts entries, including this one (L10).
     fn name_marked(&mut self, now: Instant, local: &mut Local) {
         let (commit, patience) = (local.log.commit(), local.config.silence);
         while let Some(peer) = self.peers.iter_mut().find(|peer| peer.needs_name(commit, patience))
@@ -316,15 +320,16 @@ impl Leader {
         }
     }
 
-    /// Appends an entry whose commit all members hear of at once.
+    /// Appends an entry whose commit is sent to all members without delay.
     fn append_for_all(&mut self, local: &mut Local, payload: Payload) -> Index {
         let index = local.append(payload);
         self.peers.iter_mut().for_each(|peer| peer.awaits = index);
         index
     }
 
-    /// A read index is the commit index of a leader that has committed in its term, and was confirmed after the
-    /// question came. The asker counts towards that for its own question (L5).
+    /// Answers the read index requests for which the leadership is confirmed. A read index is the commit index of a
+    /// leader that has committed in its term, and was confirmed after the request arrived. The requesting follower
+    /// counts towards the quorum for its own request (L5).
     fn answer_askers(&mut self, local: &mut Local) {
         if self.askers.is_empty()
             || !(self.has_committed(local) || flawed(Flaw::ReadIndexBeforeCommit))
@@ -345,7 +350,7 @@ impl Leader {
         self.askers = askers;
     }
 
-    /// Enough followers to confirm this leader: those that answered last.
+    /// Picks just enough followers to confirm this leader, preferring those that answered most recently.
     fn smallest_quorum(&self, local: &Local) -> Votes {
         let mut chosen = Votes::default();
         while !self.is_quorum(local, self.tally(local, true, |peer| chosen.contains(peer.id))) {
@@ -376,7 +381,8 @@ impl Leader {
         }
     }
 
-    /// The highest value that a quorum has reached, or `least`.
+    /// Returns the highest value that a quorum has reached, but at least `least`. `own` is the leader's value, and `of`
+    /// gives a follower's.
     fn agreed(&self, local: &Local, own: u64, least: u64, of: impl Fn(&Progress) -> u64) -> u64 {
         self.peers.iter().map(&of).chain([own]).fold(least, |best, value| {
             let is_agreed =

@@ -1,38 +1,38 @@
 //! Raft, as in Diego Ongaro's thesis "Consensus: Bridging Theory and Practice" (2014).
 //!
 //! The members elect a *leader* for a *term*. It appends *entries* to its log and sends them to the *followers*. An
-//! entry is *committed* once a quorum has it durably, and a member only votes for a candidate whose log is at least
-//! as up to date as its own. So every later leader has all committed entries.
+//! entry is *committed* once a quorum has it durably, and a member only votes for a candidate whose log is at least as
+//! up to date as its own. So every later leader has all committed entries.
 //!
-//! This crate knows no key, command, link or file. Its owner hands a [`Raft`] messages, the time and randomness,
-//! and ends each turn like this:
+//! This crate knows nothing of keys, commands, connections or files. The *application* (the code that owns a [`Raft`])
+//! passes it messages, the time and randomness, and ends each turn like this:
 //!
 //! ```text
 //!   end_turn      elections and heartbeats that are due, appends, acknowledgements
 //!   poll_write    records for the disk;  on_written when they are durable
-//!   poll_message  messages for other members; they may be lost, doubled or overtaken
-//!   entry         the owner applies what is committed;  compact then frees it
+//!   poll_message  messages for other members; they may be lost, duplicated or reordered
+//!   entry         the application applies what is committed;  compact then frees it
 //! ```
 //!
-//! From the thesis it also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint consensus,
-//! and the leader writes its own disk while it sends. Beyond the thesis, a member may lose its disk: see [`Mark`].
-//! Comments cite the rules L1 to L13 of `docs/protocol.md`.
+//! From the thesis the crate also has pre-vote, check-quorum, ReadIndex, leadership transfer, learners and joint
+//! consensus, and the leader writes to its own disk while it sends. Beyond the thesis, a member may lose its disk: see
+//! [`Mark`]. Comments cite the rules L1 to L13 of `docs/protocol.md`.
 //!
-//! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the owner
-//! copies; and any change of the members that the owner did not propose.
+//! Deliberately left out: leases, so that no read depends on a clock; the contents of snapshots, which the application
+//! transfers; and any membership change that the application did not propose.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `entry`, `message`, `codec` | what is stored and sent, and its encoding |
 //! | `log` | the entries in memory, and how many of them the disk has |
-//! | `voters` | the members that count, and which answers are a quorum |
-//! | `local` | what a member has in every role |
+//! | `voters` | the members that vote, and which answers are a quorum |
+//! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
 //! | `questions` | the read indexes that a follower waits for |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
 //! | `raft`, `queries`, `election`, `writing` | the interface, the changes of role, and what goes to the disk |
 //!
-//! `sim/raft` has its scripted tests, a random simulation and an exhaustive search.
+//! `sim/raft` has the crate's scripted tests, a random simulation and an exhaustive search.
 
 mod bytes;
 mod candidate;

@@ -1,4 +1,4 @@
-//! What a member has in every role: its promise, its log, the members, and the messages that it has yet to send.
+//! The state that a member has in every role: its term and vote, its log, the configuration, and its unsent messages.
 
 use std::{
     collections::VecDeque,
@@ -19,26 +19,28 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// Times and sizes. Safety depends on none of them.
+/// Timeouts and size limits. Safety depends on none of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Config {
     pub heartbeat: Millis,
-    /// After so long without a word, a follower gives up on its leader, and a leader on its quorum.
+    /// The election timeout. After this long without a message, a follower gives up on its leader, and a leader that
+    /// lacks answers from a quorum steps down.
     pub silence: Millis,
-    /// Each member waits so much longer than the one before it until it stands, so that votes are seldom split.
+    /// Added to the election timeout for each position in the member list, to avoid split votes.
     pub stagger: Millis,
     /// Bytes of entries that a follower is sent ahead of its acknowledgements. One entry may be larger.
     pub window: u64,
     /// Bytes of applied entries that stay in memory for members that lack them.
     pub kept: u64,
-    /// The same for a member that is sent a snapshot, until it has caught up with the entries after it.
+    /// Like `kept`, for a member that is sent a snapshot, until it has caught up with the entries after the snapshot.
     pub kept_for_snapshot: u64,
-    /// For how many terms the owner is asked to read dropped entries from its disk ([`crate::Raft::wanted_from_disk`]).
-    /// With 0 a member that lacks a dropped entry always gets a snapshot.
+    /// Number of recent terms whose dropped entries the application may be asked to read from its disk
+    /// ([`crate::Raft::wanted_from_disk`]). With 0 a member that lacks a dropped entry always gets a snapshot.
     pub terms_kept: usize,
 }
 
-/// A time that does not tell two states apart, for the exhaustive search.
+/// A point in time that is left out of the hash, so that the exhaustive search treats states that differ only in time
+/// as equal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Timer(pub(crate) Instant);
 
@@ -54,16 +56,16 @@ pub(crate) struct Local {
     pub(crate) promise: Promise,
     pub(crate) log: Log,
     pub(crate) fitness: Fitness,
-    /// The members to which the owner has a link.
+    /// The members to which the application has a connection.
     pub(crate) connected: Votes,
-    /// The newest of `known` and the maps in the log.
+    /// The configuration by which quorums are counted: the newest among `known` and those in the log.
     pub(crate) voters: Voters,
-    /// The newest map that the owner knows to be in force.
+    /// The newest configuration that the application knows to be in force.
     known: Arc<Map>,
-    /// The promise that the disk has been given, and the one that it has synced.
+    /// The term, vote and mark that were last handed to the disk. `synced` has those that were last synced.
     writing: Promise,
     synced: Promise,
-    /// The commit index that the disk has been given, and when it gets a newer one at the latest.
+    /// The commit index that was last handed to the disk. `commit_due` is the deadline for writing a newer one.
     written_commit: Index,
     commit_due: Option<Timer>,
     outbox: VecDeque<(NodeId, Message)>,
@@ -93,12 +95,12 @@ impl Local {
         self.promise.mark != Mark::None
     }
 
-    /// The other members, learners included.
+    /// Returns the other members, including learners.
     pub(crate) fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.voters.map().those(|member| member.id != self.me)
     }
 
-    /// Whether this member's own disk is a quorum.
+    /// Whether this member is the only voter, so that its own disk is a quorum.
     pub(crate) fn is_sole_voter(&self) -> bool {
         self.voters.all() == Votes::from_iter([self.me])
     }
@@ -110,7 +112,7 @@ impl Local {
         }
     }
 
-    /// To be called after the log has changed.
+    /// Updates `voters` to the newest configuration. Must be called after the log has changed.
     pub(crate) fn count_by_newest_map(&mut self) {
         let (_, logged) = self.log.map_at(self.log.last().index);
         let newest = if logged.epoch > self.known.epoch { logged } else { &self.known };
@@ -119,7 +121,7 @@ impl Local {
         }
     }
 
-    /// The newest map that is known to be committed.
+    /// Returns the newest configuration that is known to be committed.
     pub(crate) fn committed_map(&self) -> &Arc<Map> {
         let (_, logged) = self.log.map_at(self.log.commit());
         if logged.epoch > self.known.epoch { logged } else { &self.known }
@@ -141,7 +143,7 @@ impl Local {
 
     pub(crate) fn send(&mut self, to: NodeId, body: Body) {
         if self.holds_messages() {
-            // A disk may take long, and a newer message of a kind makes the older one useless.
+            // The sync may take long, and a newer message makes an older one of the same kind useless.
             self.outbox.retain(|(other, old)| *other != to || !body.supersedes(&old.body));
         }
         self.outbox.push_back((
@@ -150,7 +152,7 @@ impl Local {
         ));
     }
 
-    /// Nothing leaves before the promise is synced (L1).
+    /// Whether messages are held back, because the term, vote and mark are not synced yet (L1).
     pub(crate) fn holds_messages(&self) -> bool {
         (self.promise != self.synced || self.promise != self.writing)
             && !flawed(Flaw::VoteNotSynced)
@@ -160,7 +162,7 @@ impl Local {
         if self.holds_messages() { None } else { self.outbox.pop_front() }
     }
 
-    /// All that the disk has was replayed, or replaced by a snapshot.
+    /// Records that the whole log is durable, after it was replayed from the disk or replaced by a snapshot.
     pub(crate) fn on_log_restored(&mut self) {
         self.log.on_writing(self.log.last().index);
         self.log.on_written();
@@ -172,15 +174,15 @@ impl Local {
         (self.promise, self.writing, self.synced) = (promise, promise, promise);
     }
 
-    /// Whether the disk lacks something that can't wait.
+    /// Whether a disk write is due: for a changed `Promise`, new entries, or a commit index whose deadline has passed.
     pub(crate) fn has_unwritten(&self, now: Instant) -> bool {
         self.promise != self.writing
             || self.log.written() < self.log.last().index
             || self.commit_due.is_some_and(|due| due.0 <= now)
     }
 
-    /// The commit index goes to the disk with the next entries, or after a heartbeat. Only a start and a backup
-    /// need it.
+    /// Schedules the write of a new commit index. It is written with the next entries, or after a heartbeat interval,
+    /// because only a restart and a backup need it.
     pub(crate) fn plan_commit(&mut self, now: Instant) {
         if self.written_commit < self.log.before_pieces(self.log.commit().min(self.log.written())) {
             self.commit_due.get_or_insert(Timer(now + self.config.heartbeat));
@@ -200,8 +202,8 @@ impl Local {
         self.commit_due.map(|due| due.0)
     }
 
-    /// Shows what the disk lacks, with entries of at most `room` bytes. Returns whether it must be synced.
-    /// `commits` says that an entry of this term is committed once this disk has it.
+    /// Passes the unwritten records to `show`, with at most `room` bytes of entries. Returns whether they must be
+    /// synced. `commits` says that an entry of this term is committed as soon as this disk has it.
     pub(crate) fn write(
         &mut self,
         room: u64,
@@ -218,7 +220,7 @@ impl Local {
         while let Some(entry) = self.log.entry(last.index.next())
             && self.log.size(first, last.index.next()) <= room
         {
-            // A member that forgot a map could begin a disaster recovery start among voters that are long replaced.
+            // A member that forgot a configuration could begin a disaster recovery start among long-replaced voters.
             must_sync |= matches!(entry.payload, Payload::Map(_));
             show(&Record::Entry { previous: last, entry: entry.clone() });
             last = Position { term: entry.term, index: last.index.next() };

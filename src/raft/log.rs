@@ -4,9 +4,9 @@
 //!   base           durable       written          last
 //!    | on the disk  | being written | only in memory |
 //! ```
-//! Entries up to `base` are dropped: they are committed and applied. `commit` is between `base` and `last`. It may
-//! be above `durable`, for the disks of other members can be a quorum. It is never on a piece of a large proposal, so
-//! whatever follows the commit index (applying, snapshots, reads) sees a proposal whole or not at all.
+//! Entries up to `base` are dropped from memory: they are committed and applied. `commit` is between `base` and `last`.
+//! It may be above `durable`, because the disks of other members can be a quorum. It never points to a piece of a large
+//! proposal, so whatever follows the commit index (applying, snapshots, reads) sees a proposal whole or not at all.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -22,13 +22,13 @@ use base::{
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Log {
     base: Snapshot,
-    /// Each with the sum of the sizes of all entries up to it.
+    /// The entries after `base`, each with the cumulative size of all entries up to and including it.
     entries: VecDeque<(Entry, u64)>,
     /// The terms of the dropped entries, up to `base`.
     terms: Terms,
-    /// The sum of the sizes at `base`.
+    /// The cumulative size of the entries up to `base`.
     dropped: u64,
-    /// The maps among the entries, oldest first.
+    /// The configurations in `entries` with their indexes, oldest first.
     maps: Vec<(Index, Arc<Map>)>,
     /// The index of the last piece that was appended. It may have been removed since.
     last_piece: Index,
@@ -78,7 +78,7 @@ impl Log {
         self.stored(index).map(|(entry, _)| entry)
     }
 
-    /// Nothing before `base` or after the last entry.
+    /// Returns the position of the entry at `index`, or `None` if that is before `base` or after the last entry.
     pub(crate) fn position(&self, index: Index) -> Option<Position> {
         if index == self.base.last.index {
             return Some(self.base.last);
@@ -86,7 +86,7 @@ impl Log {
         self.entry(index).map(|entry| Position { term: entry.term, index })
     }
 
-    /// The lowest index whose term is known. A follower that lacks this entry needs a snapshot.
+    /// Returns the lowest index whose term is known. A follower that lacks this entry needs a snapshot.
     pub(crate) fn oldest(&self) -> Index {
         self.terms.oldest()
     }
@@ -96,29 +96,31 @@ impl Log {
         if index < self.base.last.index { self.terms.position(index) } else { self.position(index) }
     }
 
-    /// Whether it has an entry of the present leader. That leader has all dropped entries too.
+    /// Whether this log contains the current leader's entry at `position`. Dropped entries always match, because the
+    /// leader has them too.
     pub(crate) fn matches(&self, position: Position) -> bool {
         position.index < self.base.last.index || self.position(position.index) == Some(position)
     }
 
-    /// Whether a dropped entry can't have been this one: terms never go down along a log.
+    /// Whether `position` conflicts with the dropped entries: its index is at most that of `base`, but its term is
+    /// higher. Terms never decrease along a log.
     pub(crate) fn is_contradicted_by(&self, position: Position) -> bool {
         position.index <= self.base.last.index && position.term > self.base.last.term
     }
 
-    /// The highest index up to `index` whose term is at most `term`; not below `base`.
+    /// Returns the highest index up to `index` whose term is at most `term`, but no index below `base`.
     pub(crate) fn last_within(&self, index: Index, term: Term) -> Index {
         let within = self.entries.partition_point(|(entry, _)| entry.term <= term);
         Index(self.base.last.index.0 + within as u64).min(index.max(self.base.last.index))
     }
 
-    /// The size of the entries after `after` and up to `last`, as far as they are in memory.
+    /// Returns the size of the entries after `after` and up to `last`, as far as they are in memory.
     pub(crate) fn size(&self, after: Index, last: Index) -> u64 {
         let sum = |index| self.stored(index).map_or(self.dropped, |(_, sum)| *sum);
         sum(last).saturating_sub(sum(after))
     }
 
-    /// The size of the whole proposal that the first entry is a piece of, or 0 if it is no piece.
+    /// Returns the size of the whole proposal that the first entry is a piece of, or 0 if that entry is not a piece.
     pub(crate) fn first_proposal_size(&self) -> u64 {
         match self.entries.front() {
             Some((Entry { payload: Payload::Piece(bytes), .. }, _)) => bytes.whole().len() as u64,
@@ -126,7 +128,7 @@ impl Log {
         }
     }
 
-    /// The newest map up to an index, and the index of its entry.
+    /// Returns the index and the contents of the newest configuration at or before `index`.
     pub(crate) fn map_at(&self, index: Index) -> (Index, &Arc<Map>) {
         let newest = self.maps.iter().rev().find(|(at, _)| *at <= index);
         newest.map_or((self.base.last.index, &self.base.map), |(at, map)| (*at, map))
@@ -136,7 +138,7 @@ impl Log {
         self.last_piece
     }
 
-    /// The highest index up to `index` that is not on a piece.
+    /// Returns the highest index up to `index` whose entry is not a piece.
     pub(crate) fn before_pieces(&self, mut index: Index) -> Index {
         while index <= self.last_piece
             && self.entry(index).is_some_and(Entry::is_piece)
@@ -177,12 +179,12 @@ impl Log {
         }
     }
 
-    /// The disk has been given the entries up to an index.
+    /// Records that the entries up to `index` were handed to the disk.
     pub(crate) const fn on_writing(&mut self, index: Index) {
         self.written = index;
     }
 
-    /// It has all that it was given.
+    /// Records that all entries that were handed to the disk are durable.
     pub(crate) const fn on_written(&mut self) {
         self.durable = self.written;
     }

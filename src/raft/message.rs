@@ -1,4 +1,4 @@
-//! What members say to each other.
+//! The messages that members send to each other.
 
 use std::{fmt, mem::discriminant};
 
@@ -23,27 +23,29 @@ pub enum Body {
         mark: Mark,
     },
     Campaign(Campaign),
-    /// Answers a message of an earlier term.
+    /// The reply to a message of an earlier term. It tells the sender the current term.
     Outdated,
-    /// Answers the questions of this incarnation up to this number.
+    /// Answers the read index requests (`Ask`) of this incarnation up to this number.
     ReadIndex {
         incarnation: u64,
         number: u64,
         index: Index,
     },
-    /// The leader hands over: the receiver stands at once, without a pre-vote.
+    /// Leadership transfer (TimeoutNow in the thesis): the receiver starts an election at once, without a pre-vote.
     Stand,
     Vote(Vote),
 }
 
 impl Body {
-    /// Whether it answers another message. An owner with two links to a member can send it back on the same link.
+    /// Whether this is a reply to another message. An application with two connections to a member can send it back on
+    /// the connection of the request.
     #[must_use]
     pub const fn is_answer(&self) -> bool {
         matches!(self, Self::Ack(_) | Self::Outdated | Self::ReadIndex { .. } | Self::Vote(_))
     }
 
-    /// Whether both are of one kind. A pre-vote does not stand in for a vote.
+    /// Whether this message makes `older` unnecessary, because both are of the same kind. A pre-vote and a vote are
+    /// different kinds.
     pub(crate) fn supersedes(&self, older: &Self) -> bool {
         match (self, older) {
             (Self::Vote(new), Self::Vote(old)) => new.is_pre_vote == old.is_pre_vote,
@@ -52,57 +54,60 @@ impl Body {
     }
 }
 
-/// Entries of the leader. Without any it is a heartbeat.
+/// Raft's AppendEntries request. Without entries it is a heartbeat.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Append {
-    /// The follower must have this entry.
+    /// The entry before `entries`, which the follower must already have.
     pub previous: Position,
     pub entries: Vec<Entry>,
     pub commit: Index,
-    /// All members have the entries up to here, so no later leader needs to send them.
+    /// The index up to which all members have the log, so that no later leader needs to send those entries.
     pub shared: Index,
     pub round: Round,
-    /// The follower answers at once, and not only when its disk has more.
+    /// Whether the follower must answer at once, and not only when more entries are durable.
     pub is_urgent: bool,
 }
 
-/// The leader numbers the times at which it wants to be confirmed (L4). An answer that repeats a number shows that
-/// its sender still followed after that time.
+/// The number of a round in which the leader confirms its leadership (L4). An acknowledgement that echoes the number
+/// shows that its sender still followed this leader after the round started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Round(pub u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Ack {
-    /// The follower's disk has the leader's entries up to here.
+    /// The index up to which the follower has the leader's entries on disk.
     pub durable: Index,
-    /// It lacked the entry before an append: that index, and the highest one at which the logs may match.
+    /// Set if the follower lacked the `previous` entry of an append: the index of that entry, and the highest index at
+    /// which the logs may match.
     pub rejected: Option<(Index, Index)>,
     pub round: Round,
     pub mark: Mark,
     pub fitness: Fitness,
 }
 
-/// How well a member could lead.
+/// How suitable a member is as a leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Fitness {
     #[default]
     Fit,
-    /// It leads only if nobody else does, and hands over when it can: it stops, say, or its disk is full.
+    /// The member leads only if no other does, and transfers the leadership when it can. For example, it is shutting
+    /// down, or its disk is full.
     Reluctant,
-    /// Its owner has no state to apply entries to. It votes by its log, takes no entries, and needs a snapshot.
+    /// The application has no state to apply entries to. The member votes by its log, accepts no entries, and needs a
+    /// snapshot.
     ///
-    /// The snapshot replaces its whole log. That is safe if it became void for a snapshot that it
-    /// [wanted](crate::Raft::wants_snapshot). For any other cause the owner must also [mark](crate::Raft::set_mark)
-    /// it, because it may give up entries that it has acknowledged.
+    /// The snapshot replaces the member's whole log. That is safe if the member became `Void` for a snapshot that it
+    /// [wanted](crate::Raft::wants_snapshot). For any other cause the application must also
+    /// [mark](crate::Raft::set_mark) it as recovering, because it may discard entries that it has acknowledged.
     Void,
 }
 
-/// Asks for a vote.
+/// Raft's RequestVote request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Campaign {
-    /// It only asks whether the receiver would vote. That begins no term.
+    /// Whether the sender only asks if the receiver would vote for it. A pre-vote starts no new term.
     pub is_pre_vote: bool,
-    /// The election begins a disaster recovery start (L12).
+    /// Whether the election begins a disaster recovery start (L12).
     pub is_disaster: bool,
     pub last: Position,
 }
@@ -111,17 +116,19 @@ pub struct Campaign {
 pub struct Vote {
     pub is_pre_vote: bool,
     pub is_granted: bool,
-    /// The candidate's log is at least as up to date as the voter's. A marked voter grants also without that (L11).
+    /// Whether the candidate's log is at least as up to date as the voter's. A recovering voter grants its vote even if
+    /// not (L11).
     pub is_up_to_date: bool,
     pub mark: Mark,
 }
 
-/// A record or message that no correct member writes.
+/// The error for a record or message that no correct member produces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Unfit(pub &'static str);
 
 impl Unfit {
-    /// A disaster recovery start can cause this one at a learner, whose log its election has not seen (L12).
+    /// A disaster recovery start can cause this error at a learner, because the election ignores the logs of learners
+    /// (L12).
     pub const CONTRADICTION: Self = Self("the leader's log contradicts entries that must stay");
 }
 

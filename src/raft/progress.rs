@@ -1,4 +1,4 @@
-//! What a leader knows of one follower, and which entries that one gets next.
+//! What a leader knows about one follower, and which entries it sends to that follower next.
 
 use crate::{
     entry::{Entry, Index, Mark, Position},
@@ -15,27 +15,29 @@ use base::{
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Progress {
     pub(crate) id: NodeId,
-    /// The newest that has answered; 0 before the first answer.
+    /// The follower's newest incarnation that has answered; 0 before the first answer.
     pub(crate) incarnation: u64,
     pub(crate) mark: Mark,
     pub(crate) fitness: Fitness,
-    /// Its disk has the leader's log up to here.
+    /// The index up to which the follower is known to have the leader's log on disk.
     pub(crate) matched: Index,
-    /// The last round that it has answered, and when its last answer came.
+    /// The last confirmation round that the follower has answered. `heard` is when its last answer arrived.
     pub(crate) round: Round,
     pub(crate) heard: Timer,
-    /// The round in which it was last asked to answer at once.
+    /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
-    /// The commit index that it was last told, and the one that it waits to be told.
+    /// The commit index that was last sent to the follower. Until that reaches `awaits`, a new one is sent without
+    /// delay.
     pub(crate) told: Index,
     pub(crate) awaits: Index,
-    /// The entry that names its incarnation, and when that was appended. None if a snapshot may hide it.
+    /// The index of the `Payload::Name` entry for the follower's incarnation, and when it was appended. Reset to `None`
+    /// if a snapshot may hide that entry from the follower.
     pub(crate) name: Option<(Index, Timer)>,
-    /// It has been sent a snapshot, has not caught up since, and needs the entries after this one.
+    /// Set while the follower catches up after a snapshot: it needs the entries after this index.
     pub(crate) pinned: Option<Index>,
     next: Index,
     flow: Flow,
-    /// Dropped entries from `next` on, which the owner has read from its disk.
+    /// Dropped entries from `next` on, which the application has read from its disk.
     from_disk: Vec<Entry>,
     /// `from_disk` is sent once the follower has this index, so that at most two such batches are in flight.
     from_disk_after: Index,
@@ -43,11 +45,12 @@ pub(crate) struct Progress {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Flow {
-    /// It is not known where the logs match. One append at a time asks.
+    /// The leader does not know where the logs match, and sends one append at a time to find out.
     Probing { is_sent: bool },
     /// Entries are sent ahead of the acknowledgements.
     Replicating,
-    /// It needs a snapshot. The index is that of the one that the owner sends.
+    /// The follower needs a snapshot. The index is that of the snapshot being sent, once the application has started to
+    /// send one.
     Snapshot(Option<Index>),
 }
 
@@ -81,18 +84,19 @@ impl Progress {
         self.flow == Flow::Snapshot(None)
     }
 
-    /// Whether it has yet to be sent entries that are no longer in memory.
+    /// Whether the follower has yet to be sent entries that are no longer in memory.
     pub(crate) fn lacks_dropped(&self, log: &Log) -> bool {
         self.next <= log.base().index
     }
 
-    /// The first of the dropped entries that it needs now.
+    /// Returns the index of the first dropped entry that must now be read from the disk for this follower, if any.
     pub(crate) fn wanted_from_disk(&self, log: &Log) -> Option<Index> {
         (self.lacks_dropped(log) && self.is_replicating() && self.from_disk.is_empty())
             .then_some(self.next)
     }
 
-    /// The owner has read entries from [`Progress::wanted_from_disk`] on. Without any, the disk does not have them.
+    /// Takes the entries that the application has read from [`Progress::wanted_from_disk`] on. An empty list means that
+    /// the disk does not have them, so the follower needs a snapshot.
     pub(crate) fn on_read(&mut self, entries: Vec<Entry>) {
         if entries.is_empty() {
             self.flow = Flow::Snapshot(None);
@@ -100,8 +104,9 @@ impl Progress {
         self.from_disk = entries;
     }
 
-    /// Whether an entry is to name it (L10). A member that is marked anew while it runs forgets the name that it has
-    /// seen. So it gets another one if the mark outlasts both the commit of that name and `patience`.
+    /// Whether a `Payload::Name` entry must be appended to end this follower's recovery (L10). A running member that is
+    /// marked again forgets the `Name` entry that it has seen. So it gets another one if it is still recovering after
+    /// that entry is committed and the timeout `patience` has passed.
     pub(crate) fn needs_name(&self, commit: Index, patience: Millis) -> bool {
         let is_spent = |(index, at): (Index, Timer)| {
             index <= commit.min(self.matched) && at.0 + patience <= self.heard.0
@@ -109,19 +114,21 @@ impl Progress {
         self.mark != Mark::None && self.is_replicating() && self.name.is_none_or(is_spent)
     }
 
-    /// The index of the snapshot that it is being sent.
+    /// Returns the index of the snapshot that the follower is being sent.
     pub(crate) const fn snapshot(&self) -> Option<Index> {
         if let Flow::Snapshot(index) = self.flow { index } else { None }
     }
 
-    /// An earlier snapshot keeps its entries: the follower may be saving it, and then declines this one.
+    /// Records that a snapshot at `index` is being sent. The entries after an earlier snapshot stay pinned, because the
+    /// follower may be saving that one, and then declines the new one.
     pub(crate) fn on_snapshot_begun(&mut self, index: Index) {
         (self.flow, self.name) = (Flow::Snapshot(Some(index)), None);
         self.from_disk = Vec::new();
         self.pinned.get_or_insert(index);
     }
 
-    /// Unpins the entries that it has. Unpins all once it lacks at most `near` bytes, or the log lacks the first.
+    /// Unpins the entries that the follower has. Unpins all entries once it lacks at most `near` bytes, or once the
+    /// first entry that it needs has been dropped.
     pub(crate) fn move_pin(&mut self, log: &Log, near: u64) {
         let Some(pinned) = self.pinned else { return };
         let has_caught_up = self.is_replicating() && log.size(self.matched, log.commit()) <= near;
@@ -129,7 +136,7 @@ impl Progress {
         self.pinned = needed.find(|index| *index >= log.base().index).filter(|_| !has_caught_up);
     }
 
-    /// What was sent may be lost.
+    /// Goes back to probing, because what was sent may be lost.
     pub(crate) fn probe(&mut self) {
         (self.flow, self.told) = (Flow::Probing { is_sent: false }, Index(0));
         (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
@@ -141,7 +148,7 @@ impl Progress {
         }
         let has_lost = ack.mark != Mark::None && self.mark == Mark::None;
         if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
-            // What it acknowledged before may be gone (L10).
+            // The follower may have lost what it acknowledged before (L10).
             (self.matched, self.round, self.name) = (Index(0), Round(0), None);
             self.probe();
         }
@@ -176,10 +183,11 @@ impl Progress {
         }
     }
 
-    /// The entry that the next append follows.
+    /// Returns the position of the entry that the next append follows.
     ///
     /// A follower may have more than the leader knows, for instance a snapshot whose acknowledgement was lost. So a
-    /// probe asks at least for the start of the log, and a heartbeat beside a snapshot for the end of that snapshot.
+    /// probe asks at least for the start of the log, and a heartbeat during a snapshot transfer asks for the end of
+    /// that snapshot.
     pub(crate) fn previous(&mut self, log: &Log) -> Position {
         let base = log.base();
         if self.next <= base.index && self.next <= log.oldest() {
@@ -198,7 +206,7 @@ impl Progress {
         position.unwrap_or(base)
     }
 
-    /// Whether a probe is to be sent. Returns true once for each.
+    /// Whether a probe is to be sent. Returns true once for each probe.
     pub(crate) fn poll_probe(&mut self) -> bool {
         let is_due = self.flow == Flow::Probing { is_sent: false };
         if is_due {
@@ -207,7 +215,7 @@ impl Progress {
         is_due
     }
 
-    /// The entries to send now: all new ones, until `window` bytes are not acknowledged.
+    /// Returns the entries to send now: all new ones, until `window` bytes are unacknowledged.
     pub(crate) fn take_entries(&mut self, log: &Log, window: u64) -> Vec<Entry> {
         if !self.from_disk.is_empty()
             && self.is_replicating()

@@ -1,4 +1,4 @@
-//! What the owner can ask a member about its term, its log and its followers.
+//! Read-only queries about a member's term, its log and its followers.
 
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ impl Raft {
         self.local.promise
     }
 
-    /// The leader that this member hears, or is.
+    /// Returns the current leader, which may be this member, or `None` if no live leader is known.
     #[must_use]
     pub const fn leader(&self) -> Option<NodeId> {
         match &self.role {
@@ -36,14 +36,14 @@ impl Raft {
         }
     }
 
-    /// The term in which this member leads, if it does.
+    /// Returns the current term if this member is the leader.
     #[must_use]
     pub fn leads(&self) -> Option<Term> {
         self.as_leader().map(|_| self.term())
     }
 
-    /// Whether a new request has a good chance: this member leads, has committed in its term, does not hand over and
-    /// has links to a quorum; or it has a link to its leader.
+    /// Whether a new request is likely to succeed. A leader must have committed in its term, have connections to a
+    /// quorum, and not be transferring its leadership. A follower must have a connection to its leader.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         match self.as_leader() {
@@ -61,7 +61,7 @@ impl Raft {
         self.local.log.commit()
     }
 
-    /// The highest commit index that this member has heard of.
+    /// Returns the highest commit index that this member knows of, even if its own log is behind.
     #[must_use]
     pub fn leader_commit(&self) -> Index {
         let Role::Follower(follower) = &self.role else { return self.commit() };
@@ -73,14 +73,14 @@ impl Raft {
         self.local.log.last()
     }
 
-    /// This member's disk has the entries up to here.
+    /// Returns the index up to which this member's log is durable.
     #[must_use]
     pub const fn durable(&self) -> Index {
         self.local.log.durable()
     }
 
-    /// The index of the last entry of the proposal that begins at `first`. None if the entries in memory don't have
-    /// that proposal whole.
+    /// Returns the index of the last entry of the proposal that begins at `first`, or `None` if that proposal is not
+    /// completely in memory.
     #[inline]
     #[must_use]
     pub fn end_of_proposal(&self, first: Position) -> Option<Index> {
@@ -91,7 +91,8 @@ impl Raft {
         Some(index)
     }
 
-    /// A number that changes whenever more is committed, or a disk has more pieces of a large proposal.
+    /// Returns a number that changes whenever more entries are committed, or a member has stored more pieces of a large
+    /// proposal.
     #[must_use]
     pub fn progress(&self) -> u64 {
         let last_piece = self.local.log.last_piece();
@@ -102,44 +103,44 @@ impl Raft {
         disks.fold(self.commit().0, |sum, index| sum.wrapping_add(index.min(last_piece).0))
     }
 
-    /// Whether the pieces of a large proposal wait for their commit.
+    /// Whether the log contains uncommitted pieces of a large proposal.
     #[must_use]
     pub fn has_open_pieces(&self) -> bool {
         self.local.log.last_piece() > self.commit()
     }
 
-    /// Whether the log has had a piece since it was last replaced.
+    /// Whether a piece has been appended since the log was last replaced.
     #[must_use]
     pub const fn has_had_pieces(&self) -> bool {
         self.local.log.last_piece().0 > 0
     }
 
-    /// Whether no message can leave, because the disk has not synced the term or the vote yet (L1).
+    /// Whether messages are held back, because the term or the vote is not synced yet (L1).
     #[must_use]
     pub fn holds_messages(&self) -> bool {
         self.local.holds_messages()
     }
 
-    /// An entry that is in memory.
+    /// Returns the entry at `index`, if it is in memory.
     #[must_use]
     pub fn entry(&self, index: Index) -> Option<&Entry> {
         self.local.log.entry(index)
     }
 
-    /// Bytes of the entries in memory after an index.
+    /// Returns the bytes of the entries in memory after `index`.
     #[must_use]
     pub fn size_after(&self, index: Index) -> u64 {
         self.local.log.size(index, self.last().index)
     }
 
-    /// What stands for the entries up to an index.
+    /// Returns the metadata for a snapshot of the entries up to `index`.
     #[must_use]
     pub fn snapshot(&self, index: Index) -> Option<Snapshot> {
         let log = &self.local.log;
         Some(Snapshot { last: log.position(index)?, map: Arc::clone(log.map_at(index).1) })
     }
 
-    /// The map by which this member counts.
+    /// Returns the configuration by which this member counts quorums. It may be uncommitted.
     #[must_use]
     pub fn map(&self) -> &Map {
         self.local.voters.map()
@@ -150,7 +151,7 @@ impl Raft {
         self.local.committed_map()
     }
 
-    /// Whether it has links to so many voters that they could be a quorum.
+    /// Whether this member and those that it is connected to could form a quorum.
     #[must_use]
     pub fn reaches_quorum(&self) -> bool {
         let unmarked = self.local.connected.with(Votes::from_iter([self.local.me]));
@@ -172,7 +173,7 @@ impl Raft {
         self.questions.readable()
     }
 
-    /// In a leader: each follower, the index up to which its disk has the log, and its mark.
+    /// In a leader: returns each follower's id, the index up to which it has the log on disk, and its `Mark`.
     pub fn followers(&self) -> impl Iterator<Item = (NodeId, Index, Mark)> {
         self.as_leader()
             .into_iter()

@@ -1,43 +1,43 @@
-//! The read indexes that a follower waits for (L5).
+//! A follower's requests for a read index, which the code calls questions (L5).
 //!
 //! A read may run when the log is committed up to an index that a leader gave after the read arrived. All reads of a
-//! turn share one question. An answer also answers the earlier questions, and stays valid when the leader changes.
+//! turn share one request. An answer also covers the earlier requests, and stays valid when the leader changes.
 
 use std::collections::VecDeque;
 
 use crate::entry::Index;
 
-/// Answers that are kept while the log is behind. Later ones replace the last.
+/// The maximum number of answers that are kept while the log is behind. Further answers replace the last one.
 const ANSWERS_MAX: usize = 64;
 
-/// The number of a question.
+/// The sequence number of a read index request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Question(pub u64);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Questions {
-    /// `readable <= answered <= asked`
+    /// The last request that was sent. `readable <= answered <= asked` always holds.
     asked: Question,
     answered: Question,
     readable: Question,
     is_wanted: bool,
-    /// Answers whose index is not committed here yet.
+    /// Answered requests whose read index is not committed on this member yet.
     answers: VecDeque<(Question, Index)>,
 }
 
 impl Questions {
-    /// A read has arrived. Returns the question that it waits for.
+    /// Registers a new read. Returns the request whose answer the read must wait for.
     pub(crate) const fn want(&mut self) -> Question {
         self.is_wanted = true;
         Question(self.asked.0 + 1)
     }
 
-    /// A question or its answer may have been lost.
+    /// Schedules a new request if one is unanswered, because it or its answer may have been lost.
     pub(crate) fn repeat(&mut self) {
         self.is_wanted |= self.answered < self.asked;
     }
 
-    /// The question to send now.
+    /// Returns the request to send now, if any.
     pub(crate) fn poll(&mut self) -> Option<Question> {
         std::mem::take(&mut self.is_wanted).then(|| {
             self.asked.0 += 1;

@@ -1,4 +1,4 @@
-//! One member: its state, and all that its owner can tell it.
+//! The state of one Raft member, and the methods through which the application drives it.
 
 use std::sync::Arc;
 
@@ -21,21 +21,23 @@ use base::{
     time::{Earliest, Instant, Millis},
 };
 
-/// One member. The [crate] says how to drive it.
+/// One Raft member. The [crate] documentation says how to drive it.
 #[derive(Clone, Debug, Hash)]
 pub struct Raft {
     pub(crate) local: Local,
     pub(crate) role: Role,
-    /// The answers to its pre-vote, which a follower or a candidate holds before it stands in the next term.
+    /// The answers to the pre-vote in progress, which a follower or a candidate runs before it campaigns in the next
+    /// term.
     pub(crate) pre_vote: Option<Candidate>,
-    /// When it asks for pre-votes, unless it hears a leader first.
+    /// The election timer: when this member asks for pre-votes, unless a leader contacts it first.
     pub(crate) stands_at: Option<Timer>,
-    /// It has no vote by its own map, but a candidate with an older log has asked for one.
+    /// Whether a candidate with an older log has asked for this member's vote, although this member is not a voter in
+    /// its own configuration. The member may then campaign itself.
     pub(crate) is_needed: bool,
     /// See [`Raft::set_damaged`].
     pub(crate) is_damaged: bool,
     pub(crate) questions: Questions,
-    /// Before that it takes no part.
+    /// Whether `start` was called. Until then the member ignores messages and does not campaign.
     pub(crate) is_started: bool,
 }
 
@@ -46,9 +48,9 @@ pub(crate) enum Role {
     Leader(Box<Leader>),
 }
 
-/// Starting.
+/// Startup.
 impl Raft {
-    /// A member with an empty log. `map` is the newest one that it knows to be in force.
+    /// Creates a member with an empty log. `map` is the newest configuration that is known to be in force.
     #[must_use]
     pub fn new(me: NodeId, map: &Map, config: Config) -> Self {
         Self {
@@ -63,10 +65,10 @@ impl Raft {
         }
     }
 
-    /// Replays a record.
+    /// Replays a record from the disk.
     ///
     /// # Errors
-    /// If records before it are missing. It has no effect then.
+    /// If records before it are missing. The record then has no effect.
     pub fn restore(&mut self, record: Record) -> Result<(), Unfit> {
         let log = &mut self.local.log;
         match record {
@@ -88,17 +90,18 @@ impl Raft {
         Ok(())
     }
 
-    /// Takes part from now on, or goes on under a higher incarnation. That must be above all earlier ones.
+    /// Starts to take part in the cluster, or continues under a new incarnation. `incarnation` must be higher than all
+    /// earlier ones.
     pub fn start(&mut self, now: Instant, incarnation: u64, rng: &mut Rng) {
         (self.is_started, self.local.incarnation) = (true, incarnation);
-        // A repaired disk may have entries without the promise of their term.
+        // A repaired disk may have entries without the `Promise` record of their term.
         let term = self.local.promise.term.max(self.local.log.last().term);
         self.follow(now, term, rng);
-        // If there is a leader, the pre-vote fails.
+        // Ask for pre-votes without a timeout. If there is a leader, the pre-vote fails.
         self.wait(now, Millis(0), rng);
     }
 
-    /// This member may have lost what it acknowledged or promised.
+    /// Marks this member as recovering: it may have lost entries that it acknowledged, or votes that it cast.
     pub fn set_mark(&mut self, now: Instant, mark: Mark, rng: &mut Rng) {
         if mark > self.local.promise.mark {
             self.local.promise.mark = mark;
@@ -106,12 +109,14 @@ impl Raft {
         }
     }
 
-    /// The owner knows that a map is in force: it is committed, or an operator has rescued the cluster with it.
+    /// Reports a configuration that the application knows to be in force: it is committed, or an operator has rescued
+    /// the cluster with it.
     pub fn learn_map(&mut self, map: &Map) {
         self.local.learn(map);
     }
 
-    /// The disk lacks a part of the state that the log begins with, so this member can never lead with that log.
+    /// Reports that the disk lacks a part of the snapshot that the log starts from, so this member can never lead with
+    /// that log.
     pub const fn set_damaged(&mut self) {
         self.is_damaged = true;
     }
@@ -123,7 +128,7 @@ impl Raft {
 
 /// Inputs.
 impl Raft {
-    /// Requests can be sent to a member, on a new link.
+    /// Reports a new connection on which requests can be sent to a member.
     pub fn on_connected(&mut self, member: NodeId) {
         self.local.connected.add(member);
         self.questions.repeat();
@@ -137,7 +142,8 @@ impl Raft {
         self.local.connected.retract(member);
     }
 
-    /// Nothing more can come from a member, because its link is closed. If it led, an election begins at once.
+    /// Reports that nothing more can arrive from a member, because its connection is closed. If that member was the
+    /// leader, an election starts at once.
     pub fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         if let Role::Follower(follower) = &mut self.role
             && follower.leader.take_if(|leader| *leader == member).is_some()
@@ -146,8 +152,8 @@ impl Raft {
         }
     }
 
-    /// A part of a long message has come from a member, or one of the two will be busy until `until`. Neither is
-    /// silence.
+    /// Treats a member as alive until `until`, which postpones its timeout. Called when a part of a long message has
+    /// arrived from it, or when it or this member will be busy until then.
     pub fn on_sign_of_life(&mut self, until: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
@@ -165,13 +171,14 @@ impl Raft {
         }
     }
 
-    /// This member has been too busy to read its messages, so the silence of the others counts from `now`.
+    /// Restarts the timeouts of all other members at `now`, because this member has been too busy to read its messages.
     pub fn on_long_turn(&mut self, now: Instant, rng: &mut Rng) {
         let peers: Vec<NodeId> = self.local.peers().collect();
         peers.into_iter().for_each(|peer| self.on_sign_of_life(now, peer, rng));
     }
 
-    /// Like [`Raft::on_sign_of_life`], but it replaces what was said before, so the patience may end sooner.
+    /// Like [`Raft::on_sign_of_life`], but replaces the time that was reported before, so the timeout may expire
+    /// sooner.
     pub fn expect_at(&mut self, at: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
@@ -185,8 +192,10 @@ impl Raft {
         self.on_sign_of_life(at, member, rng);
     }
 
+    /// Handles a message from another member.
+    ///
     /// # Errors
-    /// If no correct member sends that.
+    /// If no correct member would send that message.
     pub fn handle(
         &mut self,
         now: Instant,
@@ -230,7 +239,7 @@ impl Raft {
                 self.stand(now, false, rng);
             }
             (Body::Vote(vote), _) => self.on_vote(now, from, vote, rng),
-            // For a role that this member no longer has. The term was all that `Outdated` had to say.
+            // These messages are for a role that this member has left. `Outdated` carries nothing but its term.
             (
                 Body::Ack(_)
                 | Body::Ask { .. }
@@ -243,12 +252,12 @@ impl Raft {
         Ok(())
     }
 
-    /// The disk has all that [`Raft::poll_write`] showed.
+    /// Reports that all records from [`Raft::poll_write`] are durable.
     pub fn on_written(&mut self, now: Instant, rng: &mut Rng) {
         let was_held = self.local.holds_messages();
         self.local.on_written();
         if was_held && self.local.promise.vote.is_some() && self.leader().is_none() {
-            // The vote leaves only now. A sole voter has nobody to wait for.
+            // The vote is sent only now, so restart the election timer. A sole voter has nobody to wait for.
             let patience = if self.is_sole_voter() { Millis(0) } else { self.local.config.silence };
             self.wait(now, patience, rng);
             self.count_votes(now, rng);
@@ -264,7 +273,7 @@ impl Raft {
         self.questions.on_commit(self.local.log.commit());
     }
 
-    /// Does what is due, and decides what to send.
+    /// Handles the timers that have expired, and queues the messages to send.
     pub fn end_turn(&mut self, now: Instant, rng: &mut Rng) {
         if self.stands_at.is_some_and(|at| at.0 <= now) {
             self.begin_pre_vote(now, rng);
@@ -297,7 +306,7 @@ impl Raft {
 
 /// Outputs.
 impl Raft {
-    /// When [`Raft::end_turn`] has something to do.
+    /// Returns when [`Raft::end_turn`] next has something to do.
     #[must_use]
     pub fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
@@ -337,7 +346,7 @@ impl Raft {
     }
 }
 
-/// What the owner asks of a leader, and of a follower.
+/// Requests from the application to a leader or a follower.
 impl Raft {
     /// Appends a proposal in entries of at most `piece_size` bytes, if this member [leads](Raft::leads). Returns the
     /// position of the last one, with which the proposal is committed.
@@ -351,6 +360,8 @@ impl Raft {
         Some(self.local.log.last())
     }
 
+    /// Appends a new configuration, and returns the index of its entry.
+    ///
     /// # Errors
     /// If this member can't append it now.
     pub fn propose_map(&mut self, map: &Map) -> Result<Index, Refused> {
@@ -358,18 +369,20 @@ impl Raft {
         leader.propose_map(&mut self.local, map)
     }
 
-    /// In a leader: the round that shows that it still led at this moment, once it is [confirmed](Raft::confirmed).
+    /// In a leader: requests a confirmation round, and returns its number. Once that round is
+    /// [confirmed](Raft::confirmed), this member is known to have been the leader at the time of this call.
     pub fn confirm(&mut self) -> Round {
         self.as_leader_mut().map_or(Round(u64::MAX), Leader::want_round)
     }
 
-    /// In a follower: asks for a read index. A read that has arrived by now may run once that question is
-    /// [readable](Raft::readable), and all that is committed is applied.
+    /// In a follower: requests a read index. A read that has arrived by now may run once the returned request is
+    /// [readable](Raft::readable), and all committed entries are applied.
     pub const fn ask(&mut self) -> Question {
         self.questions.want()
     }
 
-    /// In a leader: a follower waits for the commit of all entries so far, and is told of it at once.
+    /// In a leader: records that a follower waits for the commit of all current entries, so that it is sent the commit
+    /// index without delay.
     pub fn notify(&mut self, member: NodeId) {
         let last = self.local.log.last().index;
         self.as_leader_mut()
@@ -378,20 +391,21 @@ impl Raft {
             .for_each(|peer| peer.awaits = last);
     }
 
-    /// In a leader: the voter that could take over soonest.
+    /// In a leader: returns the voter that could take over the leadership soonest.
     #[must_use]
     pub fn successor(&self, now: Instant) -> Option<NodeId> {
         self.as_leader()?.successor(now, &self.local)
     }
 
-    /// In a leader: hands over to a voter. Returns false if that can't lead.
+    /// In a leader: starts a leadership transfer to a voter. Returns false if that voter can't lead, or if a transfer
+    /// has just failed.
     pub fn transfer(&mut self, now: Instant, to: NodeId) -> bool {
         let Role::Leader(leader) = &mut self.role else { return false };
         leader.begin_transfer(now, &self.local, to)
     }
 
-    /// In a leader: a follower that needs a snapshot. The owner sends it its state at the commit index. A later one
-    /// won't do: this follower may be needed to commit it.
+    /// In a leader: returns a follower that needs a snapshot, and the snapshot's metadata. The application must send
+    /// its state at the commit index. A later state won't do, because this follower may be needed to commit it.
     pub fn poll_snapshot(&mut self) -> Option<(NodeId, Snapshot)> {
         let Role::Leader(leader) = &mut self.role else { return None };
         let (connected, commit) = (self.local.connected, self.local.log.commit());
@@ -404,13 +418,13 @@ impl Raft {
         Some((id, self.snapshot(commit)?))
     }
 
-    /// In a leader: the index of the snapshot that a follower is being sent.
+    /// In a leader: returns the index of the snapshot that a follower is being sent.
     #[must_use]
     pub fn snapshot_for(&self, member: NodeId) -> Option<Index> {
         self.as_leader()?.peer(member)?.snapshot()
     }
 
-    /// In a leader: what a follower was sent may be lost, be it entries or a snapshot.
+    /// In a leader: probes a follower again, because the entries or the snapshot that it was sent may be lost.
     pub fn resend(&mut self, member: NodeId) {
         self.as_leader_mut()
             .and_then(|leader| leader.peer_mut(member))
@@ -418,17 +432,18 @@ impl Raft {
             .for_each(|peer| peer.probe());
     }
 
-    /// In a follower: whether a snapshot that a leader sends in this term would be of use. The owner then sets
-    /// [`Fitness::Void`] until it is installed.
+    /// In a follower: whether a snapshot that the leader sends in this term is needed. If so, the application sets
+    /// [`Fitness::Void`] until the snapshot is installed.
     #[must_use]
     pub fn wants_snapshot(&self, term: Term, snapshot: &Snapshot) -> bool {
         let is_current = self.is_started && term == self.term() && self.as_leader().is_none();
-        // A void member is marked, or has lacked a committed entry: then a quorum without it has all that it gives up.
+        // A `Void` member is recovering, or has lacked a committed entry. In the latter case a quorum without it has
+        // all the entries that it discards.
         is_current
             && (self.local.fitness == Fitness::Void || !self.local.log.matches(snapshot.last))
     }
 
-    /// The disk has that snapshot, whole and synced, in place of the log.
+    /// Replaces the log with a snapshot, which must already be complete and synced on the disk.
     pub fn install(&mut self, snapshot: Snapshot) {
         if let Role::Follower(follower) = &mut self.role {
             follower.on_installed(snapshot.last.index);

@@ -8,11 +8,11 @@ use std::{
 
 use crate::entry::{Index, Position};
 
-/// The oldest position that is known, and then the first one of each later term.
+/// The oldest known position, followed by the first position of each later term.
 #[derive(Clone, Debug)]
 pub(crate) struct Terms(VecDeque<Position>);
 
-/// The exhaustive searches keep no terms.
+/// Hashes nothing, because the exhaustive searches keep no terms.
 impl Hash for Terms {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -22,7 +22,8 @@ impl Terms {
         Self(VecDeque::from([oldest]))
     }
 
-    /// The entry after the last one is dropped. At most `most` terms are kept; with 0 only this position is.
+    /// Records the position of the next entry that is dropped. At most `most` terms are kept; with 0 only this position
+    /// is kept.
     #[inline]
     pub(crate) fn push(&mut self, position: Position, most: usize) {
         if most == 0 || self.0.back().is_none_or(|last| last.term != position.term) {
@@ -35,7 +36,7 @@ impl Terms {
         self.0.front().map_or(Index(0), |oldest| oldest.index)
     }
 
-    /// The position of a dropped entry. None if it is too old.
+    /// Returns the position of a dropped entry, or `None` if it is too old.
     pub(crate) fn position(&self, index: Index) -> Option<Position> {
         let first = self.0.iter().rev().find(|first| first.index <= index)?;
         Some(Position { term: first.term, index })

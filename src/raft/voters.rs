@@ -1,4 +1,4 @@
-//! Which answers are a quorum, when some of them are marked.
+//! Decides which answers are a quorum, when some of them come from recovering (marked) members.
 
 use std::sync::Arc;
 
@@ -9,14 +9,14 @@ use base::{
     record::NodeId,
 };
 
-/// A map, with its sets of voters. The two differ only if it is joint.
+/// A configuration with its old and new sets of voters. The two sets differ only in a joint configuration.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Voters {
     map: Arc<Map>,
     sets: [Votes; 2],
 }
 
-/// The members that have said yes to something.
+/// The members that have agreed to something, split by whether they are recovering (`marked`).
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Tally {
     pub(crate) unmarked: Votes,
@@ -52,13 +52,13 @@ impl Voters {
         self.all().contains(member) && self.map.get(member).is_some()
     }
 
-    /// Whether a member is a voter that the map does not let go.
+    /// Whether a member is a voter that is not being removed.
     pub(crate) fn keeps(&self, member: NodeId) -> bool {
         self.has(member) && self.map.get(member).is_some_and(|member| member.stays())
     }
 
-    /// A quorum has an unmarked majority of each set (L10). In a set of two, one unmarked member has all that is
-    /// committed, so the other one may be marked (L11).
+    /// Whether the tally is a quorum: the members that are not recovering must be a majority of each set (L10). In a
+    /// set of two, one such member has all committed entries, so the other one may be recovering (L11).
     pub(crate) fn is_quorum(&self, Tally { unmarked, marked }: Tally) -> bool {
         self.sets.iter().all(|set| {
             if set.bits() != 0 && unmarked.includes(*set) {
@@ -70,7 +70,8 @@ impl Voters {
         })
     }
 
-    /// Whether the quorums of `next` all meet those of this map: the two have a set in common.
+    /// Whether every quorum of `next` intersects every quorum of this configuration, which holds if the two have a set
+    /// of voters in common.
     pub(crate) fn may_precede(&self, next: &Self) -> bool {
         self.sets.iter().any(|set| next.sets.contains(set))
     }
@@ -84,8 +85,8 @@ mod tests {
         (0..16).map(Votes::of_bits)
     }
 
-    /// For all pairs of sets of up to four members: whoever may have lost data, two quorums share a member that
-    /// has lost nothing.
+    /// Checks, for all pairs of sets of up to four members and whichever members have lost data, that two quorums share
+    /// a member that has lost nothing.
     #[test]
     fn any_two_quorums_share_an_unmarked_member() {
         let map = Arc::new(base::members::Members::single(1).map().clone());

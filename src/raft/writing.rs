@@ -1,4 +1,4 @@
-//! What a member has for its disk.
+//! The interface through which the application gets the records to write to its disk.
 
 use crate::{
     entry::{Index, Record},
@@ -7,7 +7,7 @@ use crate::{
 use base::time::Instant;
 
 impl Raft {
-    /// When [`Raft::has_unwritten`] becomes true by itself.
+    /// Returns when [`Raft::has_unwritten`] becomes true without further input.
     #[must_use]
     pub fn next_write(&self) -> Option<Instant> {
         self.local.commit_due()
@@ -18,15 +18,16 @@ impl Raft {
         self.local.has_unwritten(now)
     }
 
-    /// Shows the records that the disk lacks, with entries of at most `room` bytes. They must become durable together
-    /// or not at all. Returns whether they must also be synced, as a promise and a map must. [`Raft::on_written`] comes
-    /// before the next call.
+    /// Passes the unwritten records to `show`, with at most `room` bytes of entries. They must become durable together
+    /// or not at all. Returns whether they must also be synced, as a `Promise` and a configuration must. The
+    /// application must call [`Raft::on_written`] before it calls this again.
     pub fn poll_write(&mut self, room: u64, show: impl FnMut(&Record)) -> bool {
         let commits = matches!(self.role, Role::Leader(_)) && self.local.is_sole_voter();
         self.local.write(room, commits, show)
     }
 
-    /// Whether the disk was shown that this entry is committed. If not, it is shown that without the usual delay.
+    /// Returns whether a commit index of at least `index` was handed to the disk. If not, the commit index is written
+    /// without the usual delay.
     pub fn write_commit(&mut self, index: Index) -> bool {
         self.local.write_commit(index)
     }

@@ -15,7 +15,7 @@ use raft_sim::{
     world::Event,
 };
 
-/// For each planted bug a script that shows it, and how.
+/// For each planted bug: a script that exposes it, and a part of the expected error message.
 const STORIES: &[(Flaw, &str, &str)] = &[
     (Flaw::VoteNotSynced, "3/3 only:01 stall:1 stand:0 only:12 crash:1 stand:2", "two leaders"),
     (Flaw::VotesForAnyLog, "3/3 stand:0 only:01 write:0 only:12 stand:2", "lacks a committed"),
@@ -97,7 +97,7 @@ fn stories_hold_and_show_their_planted_bugs() {
     }
 }
 
-/// The flaws of this crate come first. Those from `HalfARequest` on are its owner's.
+/// The flaws of the Raft crate come first in `Flaw::ALL`. Those from `HalfARequest` on are planted in the node.
 #[test]
 fn each_planted_bug_has_a_story() {
     for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
@@ -105,11 +105,12 @@ fn each_planted_bug_has_a_story() {
     }
 }
 
-/// n2 has been sent a snapshot up to entry 2, which its disk lacks, and the leader has gone on to entry 5.
+/// A script after which n2 is still saving a snapshot up to entry 2, while the leader has advanced to entry 5.
 const SAVING: &str = "3/3 window:1 kept:1 pinned:1000 stand:0 only:01 write:0 all stall:2 beat:0 \
     write:0 write:0 write:0";
 
-/// What is sent in these steps after [`SAVING`], and the bytes of entries that the leader has then.
+/// Runs [`SAVING`] and then `steps`. Returns the transcript of `steps`, and the bytes of entries that the leader then
+/// has in memory.
 fn after_saving(steps: &str) -> (String, u64) {
     let before = Script::run(SAVING).expect("no finding").transcript;
     assert!(before.contains("n0 -> n2  snapshot up to 2@1"), "{before}");
@@ -175,7 +176,7 @@ fn seeds_pass_and_reach_everything() {
 
 const STATES_MAX: usize = 300_000;
 
-/// Each search with a planted bug that it finds.
+/// The searches, each with a planted bug that it must find.
 const SEARCHES: &[(Setup<'_>, Flaw)] = &[
     (
         Setup {
@@ -238,7 +239,8 @@ fn searches_end_without_a_finding_and_find_planted_bugs() {
     }
 }
 
-/// `UPDATE_SCRIPTS=1` rewrites the transcripts. Each file begins with a comment and its script.
+/// Each file begins with a comment and a script, followed by the expected transcript. `UPDATE_SCRIPTS=1` rewrites the
+/// transcripts.
 #[test]
 fn scripts_have_their_transcripts() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");

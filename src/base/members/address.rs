@@ -1,21 +1,20 @@
-//! The address of a member, in one spelling: `localhost`, `127.0.0.1` and `[::1]` are the same host,
-//! and so are `DB1.` and `db1`. Host names are not resolved here: a member keeps its name when its IP
-//! address changes.
+//! The address of a member in canonical form: `localhost`, `127.0.0.1` and `[::1]` are the same host, and so are `DB1.`
+//! and `db1`. Host names are not resolved here: a member keeps its name when its IP address changes.
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use crate::address::{Address, AddressError, without_password};
 
-/// The most members of a cluster. Each has a link to every other one and a copy of every key, and a
-/// set of members is one 64-bit word.
+/// The maximum number of members of a cluster. Each has a link to every other one and a copy of every key, and a set of
+/// members is one 64-bit word.
 pub const MEMBERS_MAX: usize = 64;
-/// Bytes of a host name: the limit of DNS.
+/// Maximum bytes of a host name: the limit of DNS.
 const HOST_SIZE_MAX: usize = 253;
-/// Bytes of a member's name: a host name, a colon and a port.
+/// Maximum bytes of a member's name: a host name, a colon and a port.
 pub const NAME_SIZE_MAX: usize = HOST_SIZE_MAX + 6;
 
-/// Where a member is reached. Its text is the member's name.
+/// The address at which a member is reached. Its `Display` form is the member's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum MemberAddress {
     Ip(SocketAddr),
@@ -24,8 +23,8 @@ pub enum MemberAddress {
 }
 
 impl MemberAddress {
-    /// Parses the address of a member. All spellings of this host become 127.0.0.1. Other loopback
-    /// addresses stay as they are.
+    /// Parses the address of a member. `localhost` and `[::1]` become 127.0.0.1. Other loopback addresses stay as they
+    /// are.
     pub fn parse(text: &str) -> Result<Self, MembersError> {
         let shown = || without_password(text).to_owned();
         let bad = |problem| MembersError::BadAddress { address: shown(), problem };
@@ -54,7 +53,7 @@ impl MemberAddress {
         }
     }
 
-    /// Reads a member's name, which has only one spelling.
+    /// Parses a member's name. Returns `None` unless it is in canonical form.
     pub fn decode(name: &[u8]) -> Option<Self> {
         let name = str::from_utf8(name).ok()?;
         Self::parse(name).ok().filter(|address| address.to_string() == name)
@@ -67,7 +66,7 @@ impl MemberAddress {
         }
     }
 
-    /// Another port of the same host.
+    /// Returns the address of another port on the same host.
     #[must_use]
     pub fn with_port(&self, port: u16) -> Self {
         match self {
@@ -76,7 +75,7 @@ impl MemberAddress {
         }
     }
 
-    /// Whether only this machine can mean it.
+    /// Whether this is a loopback address, which other machines can't use.
     pub const fn is_loopback(&self) -> bool {
         match self {
             Self::Ip(address) => address.ip().is_loopback(),
@@ -85,7 +84,7 @@ impl MemberAddress {
     }
 }
 
-/// The member's name: the one spelling of its address.
+/// Writes the member's name: the canonical form of its address.
 impl fmt::Display for MemberAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -98,7 +97,7 @@ impl fmt::Display for MemberAddress {
     }
 }
 
-/// Whether DNS could have this name: parts of 1 to 63 bytes.
+/// Whether this is a valid DNS name: not too long, and with labels of 1 to 63 bytes.
 fn fits_dns(host: &str) -> bool {
     host.len() <= HOST_SIZE_MAX && host.split('.').all(|part| (1..=63).contains(&part.len()))
 }
@@ -119,7 +118,7 @@ pub enum MembersError {
     },
     /// A peer is listed twice.
     Duplicate {
-        /// The second spelling.
+        /// The peer as it was written the second time.
         peer: String,
         name: String,
     },

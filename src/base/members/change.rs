@@ -1,4 +1,5 @@
-//! What an operator can ask of the members, and the map that follows. Asking twice changes nothing more.
+//! The membership changes that an operator can request, and the configuration that results. Repeating a request has no
+//! further effect.
 
 use super::{
     address::{MEMBERS_MAX, MemberAddress, MembersError},
@@ -6,22 +7,22 @@ use super::{
 };
 use crate::record::NodeId;
 
-/// A rescue leaps over the epochs that only the lost majority knew of.
+/// A rescue skips this many epochs, to get past those that only the lost majority knew of.
 const RESCUE_EPOCHS: u32 = 1 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Change {
     Add(MemberAddress),
-    /// A member goes, and perhaps another one comes in the same step.
+    /// Removes a member, and adds its `successor`, if any, in the same step.
     Remove {
         id: NodeId,
         is_dead: bool,
         successor: Option<MemberAddress>,
     },
     Move(NodeId, MemberAddress),
-    /// Takes back what is under way.
+    /// Cancels the change in progress.
     Stop,
-    /// Goes on without these members, though they are a majority.
+    /// Continues without the `dead` members, although they are a majority.
     Rescue {
         dead: Vec<NodeId>,
         accepts_loss: bool,
@@ -29,7 +30,7 @@ pub enum Change {
 }
 
 impl Change {
-    /// Reads the words after MEMBERS.
+    /// Parses the arguments of the MEMBERS command.
     pub fn parse(words: &[String]) -> Result<Self, String> {
         let words: Vec<String> = words.iter().map(|word| word.to_ascii_lowercase()).collect();
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -57,7 +58,8 @@ impl Change {
         })
     }
 
-    /// The map after `map`, or nothing if that is as wanted. `answers` tells whether a member is in reach.
+    /// Returns the configuration that follows `map`, or `None` if `map` already is as requested. `answers` tells
+    /// whether a member is reachable.
     pub fn apply(
         &self,
         map: &Map,
@@ -90,7 +92,7 @@ impl Change {
     }
 }
 
-/// Nothing if the member is gone.
+/// Returns the member with this id, or `None` if it was removed. Fails if the id was never assigned.
 fn find(map: &mut Map, id: NodeId) -> Result<Option<&mut Member>, String> {
     if id.0 >= map.next_id {
         return Err(format!("there is no member {}; see the list of members", id.0));

@@ -1,4 +1,4 @@
-//! What tells a cluster from another one that was founded at the same addresses
+//! The cluster identity, which distinguishes a cluster from another one that was founded at the same addresses
 //! (`docs/protocol.md#identity`).
 
 use std::fmt;
@@ -7,17 +7,18 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use crate::record::NodeId;
 
-/// Set in every identity. A map of an earlier release has a plain time in its place.
+/// A bit that is set in every identity. A configuration from an earlier release has a plain timestamp in place of the
+/// identity.
 const MARK: u64 = 1 << 63;
-/// The low bits, which are a hash.
+/// Number of low bits of an identity that are a hash of the directory ids.
 const HASH_BITS: u32 = 21;
 
-/// Chosen once for a cluster, and kept for its whole life.
+/// The identity of a cluster. It is chosen once, and kept for the cluster's whole life.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterIdentity(u64);
 
 impl ClusterIdentity {
-    /// The identity of a cluster that has formed with these data directories.
+    /// Returns the identity of a cluster that was bootstrapped with these data directories.
     pub fn of(directory_ids: &[u64]) -> Self {
         let newest = directory_ids.iter().copied().max().unwrap_or_default();
         let bytes: Vec<u8> = directory_ids.iter().flat_map(|id| id.to_le_bytes()).collect();
@@ -32,7 +33,7 @@ impl ClusterIdentity {
         self.0
     }
 
-    /// When the newest of those directories was created, in Unix milliseconds.
+    /// Returns when the newest of the cluster's original data directories was created, in Unix milliseconds.
     pub const fn formed_ms(self) -> u64 {
         (self.0 & !MARK) >> HASH_BITS
     }
@@ -44,20 +45,21 @@ impl fmt::Display for ClusterIdentity {
     }
 }
 
-/// What a data directory knows of the cluster that it belongs to. An empty one knows nothing.
+/// What a data directory records about the cluster that it belongs to. An empty directory has the default value.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Provenance {
-    /// None in a directory of an earlier release, until its cluster has chosen one.
+    /// `None` in a directory of an earlier release, until its cluster has chosen an identity.
     pub identity: Option<ClusterIdentity>,
-    /// By member: the id of its data directory, when this one last learned of it; 0 if unknown.
+    /// The last known id of each member's data directory, indexed by member; 0 if unknown.
     pub directory_ids: Vec<u64>,
 }
 
 impl Provenance {
-    /// Whether this directory, of member `me`, and that of another member are of different clusters.
+    /// Whether this directory, of member `me`, and the directory of member `them` belong to different clusters.
     ///
-    /// Without two identities the directory ids decide. Members of one cluster may have none in common,
-    /// after enough lost disks. But none of them knows of a newer directory than the other one has.
+    /// Unless both have an identity, the directory ids decide. After enough lost disks, two members of one cluster may
+    /// have no id in common. But neither then records a newer directory for the other than the one that the other
+    /// really has.
     pub fn is_foreign(&self, me: NodeId, (them, theirs): (NodeId, &Self)) -> bool {
         if let (Some(ours), Some(theirs)) = (self.identity, theirs.identity) {
             return ours != theirs;
@@ -70,7 +72,7 @@ impl Provenance {
             && (is_replaced(me, self, theirs) || is_replaced(them, theirs, self))
     }
 
-    /// The cluster in words, as in "its data is of ...".
+    /// Describes the cluster for a message such as "its data is of ...".
     pub fn describe(&self, now_ms: u64) -> String {
         let newest = self.directory_ids.iter().copied().max();
         let formed_ms = self.identity.map(ClusterIdentity::formed_ms).or(newest);
@@ -104,7 +106,7 @@ mod tests {
         Provenance { identity: Some(ClusterIdentity::of(founders)), ..unnamed(directory_ids) }
     }
 
-    /// Between members 0 and 1, which must agree.
+    /// Compares the directories of members 0 and 1, and checks that both sides reach the same result.
     fn are_foreign(first: &Provenance, second: &Provenance) -> bool {
         let judged = first.is_foreign(NodeId(0), (NodeId(1), second));
         assert_eq!(second.is_foreign(NodeId(1), (NodeId(0), first)), judged);

@@ -1,4 +1,4 @@
-//! The map: who the members are in one epoch (`docs/reconfiguration.md`).
+//! The cluster configuration (`Map`): the list of members in one epoch (`docs/reconfiguration.md`). Its encoding:
 //!
 //! ```text
 //!  cluster u64, formed u64, epoch u32, next id u16, stage u8
@@ -13,27 +13,28 @@ use crate::record::{
     fields::{Body, Fields},
 };
 
-/// The ids of one cluster's life. Each takes 8 bytes of a heartbeat for ever.
+/// The maximum number of member ids over a cluster's life. Each id takes 8 bytes of every heartbeat, permanently.
 pub const IDS_MAX: usize = 8000;
 
-/// Bytes of an encoded map.
+/// Maximum bytes of an encoded configuration.
 pub const MAP_SIZE_MAX: usize = 23 + MEMBERS_MAX * (6 + NAME_SIZE_MAX);
 
-/// Leaves room to count on from any map that was read.
+/// The highest epoch that is decoded. It leaves room to increment any epoch without overflow.
 const EPOCH_MAX: u32 = u32::MAX / 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Map {
     /// The hash of the founders' names.
     pub cluster: u64,
-    /// The [identity](super::ClusterIdentity) of the cluster; 0 before the first change. If it had none
-    /// then, the highest directory id, which tells it from one that is founded later at the same addresses.
+    /// The [identity](super::ClusterIdentity) of the cluster; 0 before the first membership change. If the cluster had
+    /// no identity at that change, this is its highest directory id, which distinguishes it from a cluster that is
+    /// founded later at the same addresses.
     pub formed: u64,
     pub epoch: u32,
-    /// Lower ids that are not listed are gone for good.
+    /// The lowest id that a new member can get. Lower ids that are not listed are never used again.
     pub next_id: u16,
     pub stage: Stage,
-    /// By id. No two have the same [bit](NodeId::bit).
+    /// The members, sorted by id. No two have the same [bit](NodeId::bit).
     pub members: Vec<Member>,
 }
 
@@ -41,9 +42,9 @@ pub struct Map {
 pub enum Stage {
     /// A quorum is a majority of the voters.
     Steady,
-    /// It is also one of the members that stay.
+    /// Joint consensus: a quorum is both a majority of the voters and a majority of the members that stay.
     Joint,
-    /// No quorum has chosen this map, but an operator. Its members merge their disks before they vote.
+    /// An operator has forced this configuration, without a quorum. Its members merge their data before they vote.
     Rescued,
 }
 
@@ -53,7 +54,7 @@ pub struct Member {
     pub address: MemberAddress,
     /// The address as text.
     pub name: String,
-    /// Otherwise it is a learner.
+    /// Whether the member is a voter. Otherwise it is a learner.
     pub is_voter: bool,
     pub intent: Intent,
 }
@@ -61,9 +62,9 @@ pub struct Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Intent {
     Stays,
-    /// It goes once it has handed over what it has.
+    /// The member is removed once it has handed over its data.
     Leaves,
-    /// It goes, and nobody waits for it.
+    /// The member is removed without waiting for it.
     Dead,
 }
 
@@ -76,7 +77,7 @@ impl Member {
         self.intent == Intent::Stays
     }
 
-    /// Whether it is a learner that is to become a voter.
+    /// Whether this member is a learner that is to become a voter.
     pub fn joins(&self) -> bool {
         self.stays() && !self.is_voter
     }
@@ -92,7 +93,7 @@ impl Member {
 }
 
 impl Map {
-    /// The map of epoch 1.
+    /// Returns the initial configuration (epoch 1), in which all founders are voters.
     pub fn first(mut founders: Vec<MemberAddress>) -> Self {
         founders.sort_by_cached_key(ToString::to_string);
         let next_id = founders.len() as u16;
@@ -125,7 +126,7 @@ impl Map {
         self.members.iter().map(|member| member.name.clone()).collect()
     }
 
-    /// The ids of some members.
+    /// Returns the ids of the members for which `which` is true.
     pub fn those(&self, which: impl Fn(&Member) -> bool) -> impl Iterator<Item = NodeId> {
         self.members.iter().filter(move |member| which(member)).map(|member| member.id)
     }
@@ -134,19 +135,19 @@ impl Map {
         self.those(|member| member.is_voter)
     }
 
-    /// The voters, but in a joint map the next ones.
+    /// Returns the voters, or the new voters if the configuration is joint.
     pub fn candidates(&self) -> impl Iterator<Item = NodeId> {
         self.those(
             |member| if self.stage == Stage::Joint { member.stays() } else { member.is_voter },
         )
     }
 
-    /// Whether members are about to come or go.
+    /// Whether members are being added or removed.
     pub fn is_changing(&self) -> bool {
         self.members.iter().any(|member| !(member.stays() && member.is_voter))
     }
 
-    /// The next step of what is under way (M4).
+    /// Returns the next configuration of the membership change in progress (M4).
     #[must_use]
     pub fn advanced(&self) -> Self {
         let mut next = Self { epoch: self.epoch + 1, stage: Stage::Steady, ..self.clone() };
@@ -175,7 +176,8 @@ impl Map {
         out
     }
 
-    /// Nothing if the bytes are no map that a cluster can have.
+    /// Decodes a configuration. Returns `None` if the bytes are malformed, or if no cluster can have that
+    /// configuration.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let (cluster, formed, epoch, next_id) =

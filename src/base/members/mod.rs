@@ -20,17 +20,17 @@ pub use identity::{ClusterIdentity, Provenance};
 pub use map::{IDS_MAX, Intent, MAP_SIZE_MAX, Map, Member, Stage};
 pub use votes::{Ids, Quorums, Votes};
 
-/// A map, as one of its members sees it.
+/// A configuration, together with which of its members is this node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Members {
     map: Map,
     me: NodeId,
-    /// Where each member is. The map lags behind when one has moved.
+    /// The current address of each member. The configuration lags behind when a member has moved.
     addresses: BTreeMap<NodeId, MemberAddress>,
 }
 
 impl Members {
-    /// The cluster of this node, which others reach at `advertise`, and its `peers`, which may
+    /// Builds the initial configuration from this node, which others reach at `advertise`, and its `peers`, which may
     /// include the node itself.
     pub fn form(advertise: &str, peers: &[String]) -> Result<Self, MembersError> {
         let own = MemberAddress::parse(advertise)?;
@@ -54,26 +54,26 @@ impl Members {
         Ok(Self::joining(Map::first(all), &own).expect("our own address was put first"))
     }
 
-    /// A node without peers, listening on `port`.
+    /// Returns the cluster of a single node that listens on `port`.
     pub fn single(port: u16) -> Self {
         let own = MemberAddress::Ip(SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port));
         Self::joining(Map::first(vec![own.clone()]), &own).expect("it is the one member")
     }
 
-    /// The view of the member at this address, if the map lists one.
+    /// Returns the view of the member at this address, if the configuration lists one.
     pub fn joining(map: Map, address: &MemberAddress) -> Option<Self> {
         let me = map.at(address)?.id;
         Self::of(map, me)
     }
 
-    /// The view of this member, if the map lists it.
+    /// Returns the view of member `me`, if the configuration lists it.
     pub fn of(map: Map, me: NodeId) -> Option<Self> {
         let addresses =
             map.members.iter().map(|member| (member.id, member.address.clone())).collect();
         map.get(me).is_some().then_some(Self { map, me, addresses })
     }
 
-    /// The view of a later map, if that lists this node.
+    /// Returns this node's view of a later configuration, if that still lists this node.
     pub fn under(&self, map: Map) -> Option<Self> {
         let mut next = Self::of(map, self.me)?;
         for (id, address) in &self.addresses {
@@ -84,7 +84,7 @@ impl Members {
         Some(next)
     }
 
-    /// A member is at this address, whatever the map says. Returns whether that is new.
+    /// Records a member's current address, overriding the configuration. Returns whether the address changed.
     pub fn set_address(&mut self, node: NodeId, address: &MemberAddress) -> bool {
         let known = self.addresses.get_mut(&node).filter(|known| *known != address);
         known.map(|known| known.clone_from(address)).is_some()
@@ -98,7 +98,7 @@ impl Members {
         self.me
     }
 
-    /// What the map says of this node.
+    /// Returns this node's entry in the configuration.
     pub fn own(&self) -> &Member {
         self.map.get(self.me).expect("a view is that of a member")
     }
@@ -112,10 +112,10 @@ impl Members {
         self.map.get(node).map_or("a former member", |member| &member.name)
     }
 
-    /// Where others reach a member.
+    /// Returns the address at which others reach a member.
     ///
     /// # Panics
-    /// If it is no member.
+    /// If `node` is not a member.
     pub fn address(&self, node: NodeId) -> &MemberAddress {
         &self.addresses[&node]
     }
@@ -128,32 +128,33 @@ impl Members {
         self.map.members.len()
     }
 
-    /// The most links with other members: one in each direction, and those that they replace.
+    /// Returns the maximum number of links with other members: one in each direction, plus the old links that these
+    /// replace.
     pub const fn links_reserved(&self) -> usize {
         4 * self.len()
     }
 
-    /// Never, because this node is a member.
+    /// Always false, because this node is a member.
     pub const fn is_empty(&self) -> bool {
         self.map.members.is_empty()
     }
 
-    /// A majority of the voters.
+    /// Returns the size of a majority of the voters.
     pub fn quorum(&self) -> usize {
         self.map.voters().count() / 2 + 1
     }
 
-    /// All members, in order.
+    /// Returns the ids of all members, in ascending order.
     pub fn ids(&self) -> impl Iterator<Item = NodeId> {
         self.map.members.iter().map(|member| member.id)
     }
 
-    /// All other members.
+    /// Returns the ids of all members except this node.
     pub fn peers(&self) -> impl Iterator<Item = NodeId> {
         self.ids().filter(|node| *node != self.me)
     }
 
-    /// Clusters with different founders have different ids.
+    /// Returns the hash of the founders' names, so clusters with different founders have different ids.
     pub const fn cluster_id(&self) -> u64 {
         self.map.cluster
     }

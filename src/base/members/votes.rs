@@ -3,12 +3,12 @@
 use super::{address::MEMBERS_MAX, map::Map};
 use crate::record::NodeId;
 
-/// The members that have voted; each counts once.
+/// A set of members, such as those that have voted, with one bit per member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Votes(u64);
 
 impl Votes {
-    /// Returns whether the member had not voted before.
+    /// Adds a member. Returns whether it was not in the set before.
     pub const fn add(&mut self, node: NodeId) -> bool {
         let before = self.0;
         self.0 |= bit(node);
@@ -31,7 +31,7 @@ impl Votes {
         Self(bits)
     }
 
-    /// A bit for each member.
+    /// Returns the set as a bit mask, with one bit per member.
     pub const fn bits(self) -> u64 {
         self.0
     }
@@ -70,7 +70,7 @@ impl FromIterator<NodeId> for Votes {
     }
 }
 
-/// Whose each bit is.
+/// Maps each bit of a `Votes` back to the id of its member.
 #[derive(Clone, Copy, Debug, Hash)]
 pub struct Ids([NodeId; MEMBERS_MAX]);
 
@@ -82,7 +82,8 @@ impl Ids {
     }
 }
 
-/// A quorum is a majority of each of two sets. They differ only in a joint map.
+/// Two sets of voters, each with the number of votes that it needs. A quorum is a majority of both. The sets differ
+/// only in a joint configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Quorums([(Votes, usize); 2]);
 
@@ -92,7 +93,7 @@ impl Quorums {
         Self(sets.map(|set| (set, set.count() / 2 + 1)))
     }
 
-    /// For tests: any `needed` of the first members.
+    /// For tests: a quorum is any `needed` of the first `of` members.
     pub const fn any(needed: usize, of: u16) -> Self {
         Self([(Votes((1 << of) - 1), needed); 2])
     }
@@ -104,7 +105,7 @@ impl Quorums {
         has(old) && (new.0 == old.0 || has(new))
     }
 
-    /// Whether every majority of either set has one of these members.
+    /// Whether every majority of either set contains one of these members.
     pub fn is_covered(&self, by: Votes) -> bool {
         self.0.iter().all(|(set, needed)| set.without(by).count() < *needed)
     }
@@ -114,14 +115,15 @@ impl Quorums {
         self.0[0].0.with(self.0[1].0)
     }
 
-    /// How many of these members vote, of how many, and how many must: in the set where they are too few.
+    /// Returns how many of these members are voters, how many voters there are, and how many are needed. The numbers
+    /// are for the new set if that lacks a majority, otherwise for the old set.
     pub fn tally(&self, votes: Votes) -> (usize, usize, usize) {
         let [old, new] =
             self.0.map(|(set, needed)| (votes.among(set).count(), set.count(), needed));
         if new.0 < new.2 { new } else { old }
     }
 
-    /// For planted bugs.
+    /// For planted bugs: if `is_planted`, changes the number of needed votes by `votes`.
     pub fn off_by(self, votes: isize, is_planted: bool) -> Self {
         if is_planted {
             Self(self.0.map(|(set, needed)| (set, needed.saturating_add_signed(votes))))

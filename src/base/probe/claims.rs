@@ -1,11 +1,11 @@
-//! Claims: what a node relies on or tells others, reported at the line of code where it does so.
-//! The simulator sees all nodes, and judges whether a claim is true. Without the feature `hooks`
-//! claims are not recorded, and cost nothing.
+//! Claims: facts that a node relies on or reports to others, recorded at the line of code where it does so. The
+//! simulator sees all nodes, and checks whether each claim is true. Without the feature `hooks` claims are not
+//! recorded, and cost nothing.
 
 /// Whether claims are recorded. Otherwise nothing is computed for them.
 pub const HEARD: bool = cfg!(feature = "hooks");
 
-/// What a node relies on or says about a version of a key.
+/// A fact about a version of a key that a node relies on or reports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     pub db: u8,
@@ -14,13 +14,13 @@ pub struct Claim {
     pub says: Says,
 }
 
-/// What a claim says about a version.
+/// What a claim asserts about a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Says {
-    /// These members have it or a newer one; one bit each.
+    /// These members (one bit each) have this version or a newer one.
     HeldBy(u64),
     HeldByMajority,
-    /// The node removes it.
+    /// The node removes this version.
     TakenOut,
     /// A client is told that the key exists.
     Told,
@@ -30,22 +30,22 @@ pub enum Says {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Acknowledged {
     pub by: u16,
-    /// That of the sender at that moment. It may take a higher one later in the same turn.
+    /// The incarnation of the stream's sender at that moment. The sender may take a higher one later in the same turn.
     pub incarnation: u64,
     pub generation: u64,
     pub pos: u64,
 }
 
-/// Anything else that a node does or hears.
+/// Any other event that a node reports to the simulator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Word {
-    /// A rule that must hold does not.
+    /// The invariant with this description is violated.
     Broken(&'static str),
-    /// The node has recovered, because this peer has shown all that a voting member has.
+    /// The node has recovered, because this peer has offered it all the data that a voting member has.
     RecoveredFrom(u16),
-    /// A peer begins to show all that it has.
+    /// A repair pass has started, in which this peer offers all its data.
     RepairPassBegun(u16),
-    /// A peer has shown all that it has.
+    /// The repair pass from this peer has ended: the peer has offered all its data.
     RepairPassEnded(u16),
 }
 
@@ -57,19 +57,19 @@ pub struct Heard {
     pub words: Vec<Word>,
 }
 
-/// From now on a node relies on a majority having this version of a key, or a newer one.
+/// Claims that a majority has this version of a key, or a newer one. The node relies on that from here on.
 #[inline]
 pub fn held_by_majority(db: u8, key: &[u8], version: u128) {
     claim(Says::HeldByMajority, db, key, version);
 }
 
-/// The same of these members; one bit each.
+/// Claims that these members (one bit each) have this version of a key, or a newer one.
 #[inline]
 pub fn held_by(members: u64, db: u8, key: &[u8], version: u128) {
     claim(Says::HeldBy(members), db, key, version);
 }
 
-/// A node removes this version of a key, which all others have or have removed.
+/// Claims that the node removes this version of a key, and that all other members have it or have removed it.
 #[inline]
 pub fn taken_out(db: u8, key: &[u8], version: u128) {
     claim(Says::TakenOut, db, key, version);
@@ -80,7 +80,7 @@ fn claim(says: Says, db: u8, key: &[u8], version: u128) {
     hear(|heard| heard.claims.push(Claim { db, key: key.to_vec(), version, says }));
 }
 
-/// A node relies on this member having applied this session durably up to `pos`.
+/// Claims that member `by` has durably applied the stream of this session up to `pos`.
 #[inline]
 pub fn acknowledged(by: u16, (incarnation, generation): (u64, u64), pos: u64) {
     hear(|heard| heard.acknowledged.push(Acknowledged { by, incarnation, generation, pos }));
@@ -91,7 +91,7 @@ pub fn say(word: Word) {
     hear(|heard| heard.words.push(word));
 }
 
-/// Reports this rule if it is broken. It is not checked if nobody reads claims.
+/// Reports `rule` as violated if `holds` returns false. `holds` is called only if claims are recorded.
 #[inline]
 pub fn must(holds: impl FnOnce() -> bool, rule: &'static str) {
     if HEARD && !holds() {
@@ -99,7 +99,7 @@ pub fn must(holds: impl FnOnce() -> bool, rule: &'static str) {
     }
 }
 
-/// What a search has found, until its client is told.
+/// The keys that a search has found, as (database, key, version). They are claimed when the client gets the reply.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Found(Vec<(u8, Box<[u8]>, u128)>);
 
@@ -116,8 +116,8 @@ impl Found {
     }
 }
 
-/// The keys that something touches, by their hashes. This is exact, which the node itself does not
-/// need.
+/// The exact set of the hashes of the keys that something touches. Only the checks need it to be exact, not the node
+/// itself.
 #[derive(Clone, Debug, Default)]
 pub struct Touched(Vec<u64>);
 
@@ -157,9 +157,9 @@ mod hooks {
     use super::Heard;
 
     thread_local! {
-        /// None until somebody reads claims, so that they don't pile up.
+        /// The recorded claims. `None` until somebody reads claims, so that they don't pile up.
         static HEARD: RefCell<Option<Heard>> = const { RefCell::new(None) };
-        /// Whether there is anything in it: in most turns there is not.
+        /// Whether `HEARD` contains anything. In most turns it does not.
         static ANY: Cell<bool> = const { Cell::new(false) };
     }
 
@@ -172,8 +172,8 @@ mod hooks {
         });
     }
 
-    /// What the nodes on this thread have claimed since the last call, if anything. The first call
-    /// begins the recording.
+    /// Returns what the nodes on this thread have claimed since the last call, if anything. The first call starts the
+    /// recording.
     pub fn take_heard() -> Option<Heard> {
         if ANY.take() {
             return HEARD.replace(Some(Heard::default()));

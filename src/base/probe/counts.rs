@@ -10,7 +10,7 @@ const WORDS: usize = Hook::ALL.len().div_ceil(64);
 
 thread_local! {
     static PASSED: [Cell<u32>; Hook::ALL.len()] = const { [const { Cell::new(0) }; Hook::ALL.len()] };
-    /// A bit for each hook that was reached since the last call: most turns reach none or few.
+    /// A bit for each hook that was reached since the last `take_reached`. Most turns reach few or none.
     static WHICH: [Cell<u64>; WORDS] = const { [const { Cell::new(0) }; WORDS] };
 }
 
@@ -23,7 +23,7 @@ pub fn reached(hook: Hook) {
     });
 }
 
-/// The hooks that this thread has reached since the last call, and how often.
+/// Returns the hooks that this thread has reached since the last call, and how often.
 pub fn take_reached() -> Passed {
     let mut taken = Vec::new();
     WHICH.with(|which| {
