@@ -60,7 +60,7 @@ pub struct Spec {
     /// Whether the command can block on a key.
     pub blocks: bool,
     /// Whether the command runs as a function, names a key or a channel first, and has a reply that the node passes on
-    /// without further handling.
+    /// without further handling. A connection takes consecutive requests of this kind as one batch.
     pub is_plain: bool,
     /// Whether the command is EXEC, or a function that may have to be atomic over keys in several slots.
     pub is_compound: bool,

@@ -1,7 +1,8 @@
-//! Members in the order of their hashes, as large hashes, sets and sorted sets have them.
+//! Members ordered by their hashes, which is how large hashes, sets and sorted sets store them.
 //!
-//! Such an element begins with the [`hash`] of its member. So a member is found by a search, no table is ever rebuilt,
-//! and a cursor is a hash: it stays valid while the collection grows or shrinks, and at another leader.
+//! Such an element starts with the [`hash`] of its member. So a member is found by an ordered search, no table is ever
+//! rehashed, and a scan cursor is a hash, which stays valid while the collection grows or shrinks, and on another
+//! leader.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -19,7 +20,7 @@ use crate::{
 use base::{proto::Args, rng::Rng};
 
 pub(super) const HASH_SIZE: usize = 4;
-/// Elements that one call looks at, whatever COUNT says. They take about a millisecond.
+/// Maximum number of elements that one scan call examines, regardless of COUNT. That many take about a millisecond.
 const SCANNED_MAX: usize = 16 * 1024;
 
 #[inline]
@@ -27,7 +28,7 @@ pub(super) fn hash(seed: u64, member: &[u8]) -> [u8; HASH_SIZE] {
     (xxh3_64_with_seed(member, seed) as u32).to_be_bytes()
 }
 
-/// The arguments of HSCAN, SSCAN and ZSCAN behind the key.
+/// The arguments of HSCAN, SSCAN and ZSCAN after the key.
 pub(super) struct Scan<'a> {
     cursor: u64,
     pattern: Option<&'a [u8]>,
@@ -35,12 +36,12 @@ pub(super) struct Scan<'a> {
 }
 
 impl<'a> Scan<'a> {
-    /// Redis checks the cursor before it looks at the key.
+    /// Parses only the cursor, which Redis validates before it looks up the key.
     pub(super) fn new(args: Args<'a>) -> Checked<'a, Self> {
         Ok(Self { cursor: cursor(word(args, 2))?, pattern: None, count: 10 })
     }
 
-    /// And the options only if the key exists.
+    /// Parses the options, which Redis validates only if the key exists.
     pub(super) fn with_options(mut self, args: Args<'a>) -> Checked<'a, Self> {
         for at in (3..args.len()).step_by(2) {
             match (word(args, at), args.get(at + 1)) {
@@ -65,13 +66,13 @@ impl<'a> Scan<'a> {
         self.pattern.is_none_or(|pattern| limit.matches(pattern, member))
     }
 
-    /// The hash at which it goes on.
+    /// Returns the hash at which the scan resumes.
     pub(super) const fn start(&self) -> [u8; HASH_SIZE] {
         (self.cursor as u32).to_be_bytes()
     }
 
-    /// The next page of the elements from [`Scan::start`] on, and the cursor after it. Each has its hash at byte `at`.
-    /// Elements of one hash stay together.
+    /// Returns the next page of `elements`, which start at [`Scan::start`], and the cursor after that page. Each
+    /// element has its hash at byte `at`. Elements with the same hash stay on one page.
     pub(super) fn page<'e>(&self, elements: Elements<'e>, at: usize) -> (Vec<&'e [u8]>, u64) {
         let hash_of = |element: &[u8]| {
             element
@@ -92,10 +93,10 @@ impl<'a> Scan<'a> {
     }
 }
 
-/// The ranks of the members that SRANDMEMBER, HRANDFIELD or ZRANDMEMBER answer.
+/// The ranks of the members that SRANDMEMBER, HRANDFIELD or ZRANDMEMBER return.
 pub(super) enum RandomRanks {
     Distinct(Vec<usize>),
-    /// Ranks that may repeat are not stored, because they may be billions. Each pass draws them again from `seed`.
+    /// Ranks that may repeat are not stored, because there may be billions. Each pass draws them again from `seed`.
     Repeating {
         seed: u64,
         len: usize,
@@ -130,7 +131,8 @@ impl RandomRanks {
         stored.iter().copied().chain((0..count).map(move |_| rng.below(len as u64) as usize))
     }
 
-    /// Checks that the members fit into a reply. Their collection has `total` bytes.
+    /// Checks that the chosen members fit into a reply. `total` is the size of their collection in bytes, and `size_at`
+    /// returns the size of the member at a rank.
     pub(super) fn check(
         &self,
         room: Room,
@@ -146,7 +148,8 @@ impl RandomRanks {
     }
 }
 
-/// So many different ranks below `len`, or all, in rising order. Each choice is as likely as any other.
+/// Returns `count` distinct random ranks below `len`, or all if there are fewer, in ascending order. Every subset is
+/// equally likely.
 pub(super) fn distinct_ranks(rng: &mut Rng, len: usize, count: usize) -> Vec<usize> {
     let mut below = |bound: usize| rng.below(bound as u64) as usize;
     if count >= len / 4 {

@@ -1,10 +1,10 @@
-//! The commands of the types that only the strong databases have. Each module has its functions and its rows of the
-//! table.
+//! The commands of the types that only the strong databases support. Each module has its command functions and its rows
+//! of the command table.
 //!
-//! A collection is a [sequence](crate::store::sequence) of elements. Each module says how its type is laid out in one.
-//! These layouts are in logs, checkpoints and backups, so they must not change.
+//! A collection is a [sequence](crate::store::sequence) of elements. Each module describes how its type is laid out in
+//! that sequence. These layouts are stored in logs, checkpoints and backups, so they must not change.
 //!
-//! A function checks its arguments, looks its keys up, writes its reply and makes one edit of each key.
+//! A command function validates its arguments, looks up its keys, writes its reply and makes one edit per key.
 
 pub(crate) mod bits;
 pub(crate) mod dump;
@@ -24,7 +24,7 @@ mod words;
 use super::spec::Spec;
 use crate::store::strong::{Collection, Kind};
 
-/// In the order of HELP.
+/// The rows of each type, in the order in which HELP lists them.
 pub(super) const ROWS: &[&[Spec]] = &[
     hashes::ROWS,
     lists::ROWS,
@@ -38,7 +38,7 @@ pub(super) const ROWS: &[&[Spec]] = &[
     dump::ROWS,
 ];
 
-/// What OBJECT ENCODING answers: the name of the form that Redis would have, with its default settings.
+/// Returns the reply to OBJECT ENCODING: the encoding that Redis would use with its default settings.
 pub(super) fn encoding(collection: Collection<'_>) -> &'static str {
     match collection.head.kind {
         Kind::Hash => hashes::encoding(collection),

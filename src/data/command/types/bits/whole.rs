@@ -1,4 +1,4 @@
-//! The commands that go through whole strings: BITOP and BITPOS.
+//! The commands that scan whole strings: BITOP and BITPOS.
 
 use std::{collections::BTreeMap, ops::Range};
 
@@ -12,7 +12,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// So many bytes are compared at once.
+/// Number of bytes that are compared at once.
 const BLOCK_SIZE: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,7 +47,8 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     count(size, reply)
 }
 
-/// Logs only what differs if the key holds a string without expiry that is not longer.
+/// Stores `new` under `key`. If the key holds a string that has no expiry and is not longer than `new`, only the part
+/// that differs is logged, provided it is at most half of `new`.
 fn store(tx: &mut Tx<'_>, key: Key<'_>, new: &[u8]) {
     if new.is_empty() {
         tx.delete(key);
@@ -61,7 +62,8 @@ fn store(tx: &mut Tx<'_>, key: Key<'_>, new: &[u8]) {
     }
 }
 
-/// A part of `new` that makes it of `old`. It is never empty, so that WATCH notices. None if `old` is longer.
+/// Returns the range of `new` that must be written over `old` to make them equal, or `None` if `old` is longer. The
+/// range is never empty, so that the write triggers WATCH.
 fn difference(old: &[u8], new: &[u8]) -> Option<Range<usize>> {
     let blocks = || old.chunks(BLOCK_SIZE).zip(new.chunks(BLOCK_SIZE));
     let is_same = |(old, new): &(&[u8], &[u8])| old == new;
@@ -80,7 +82,8 @@ impl Operator {
         found.map(|(_, operator)| operator).ok_or(CommandError::Syntax)
     }
 
-    /// Both are taken to go on with zeros, so the work is no more than the size of `source`.
+    /// Combines `source` into `result`. Both count as padded with zeros, so the work is bounded by the size of
+    /// `source`.
     fn combine(self, result: &mut Vec<u8>, source: &[u8], is_first: bool) {
         let (common, more) = source.split_at(source.len().min(result.len()));
         let pairs = result.iter_mut().zip(common);
@@ -121,7 +124,7 @@ pub(super) fn bitpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let places = value.len() * 8 / unit;
     let place = |at: i64| if at < 0 { (at + places as i64).max(0) } else { at } as usize;
     let bits = place(start).min(places) * unit..(place(end.unwrap_or(-1)) + 1).min(places) * unit;
-    // Without an end, the zeros behind the string count.
+    // Without an explicit end, the string counts as followed by zeros.
     let behind = (!wants_one && end.is_none() && !bits.is_empty()).then_some(bits.end);
     let found = find(value, bits.clone(), wants_one).or(behind);
     tx.charge(0, found.unwrap_or(bits.end).saturating_sub(bits.start) / 8);
@@ -129,7 +132,8 @@ pub(super) fn bitpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     Ok(())
 }
 
-/// The first such bit among some, all of which are in the string.
+/// Returns the position of the first bit in `bits` that is 1 if `wants_one`, or else 0. The range must lie within the
+/// string.
 fn find(value: &[u8], bits: Range<usize>, wants_one: bool) -> Option<usize> {
     let (first, other) = (bits.start / 8, if wants_one { 0 } else { u8::MAX });
     let (head, rest) = value.get(first..bits.end.div_ceil(8))?.split_first()?;

@@ -1,4 +1,5 @@
-//! Between the collections of the store and the [values](crate::rdb::Value) that the formats of Redis are read into.
+//! Converts between the collections of the store and the [values](crate::rdb::Value) that Redis' formats are decoded
+//! into.
 
 use crate::{
     command::types::{
@@ -13,7 +14,7 @@ use crate::{
 };
 use base::rng::Rng;
 
-/// A copy of all that a collection holds.
+/// Copies the contents of a collection into a `Value`.
 #[must_use]
 pub fn value_of(collection: Collection<'_>) -> Value {
     match collection.head.kind {
@@ -31,7 +32,7 @@ pub fn value_of(collection: Collection<'_>) -> Value {
     }
 }
 
-/// A new collection. None for a string, and for a stream that contradicts itself.
+/// Builds a new collection from `value`. Returns `None` for a string, and for an inconsistent stream.
 pub(super) fn build(rng: &mut Rng, value: &Value) -> Option<(Head, Edit)> {
     Some(match value {
         Value::Hash(all) => hashes::build(rng, all.pairs(0..all.len()).collect()),

@@ -1,6 +1,7 @@
-//! DUMP and RESTORE: a key in the [format of Redis](crate::rdb), so that it can move between that and this store.
+//! DUMP and RESTORE: a key's value in the [format of Redis](crate::rdb), so that keys can move between Redis and this
+//! store.
 //!
-//! RESTORE logs the elements, not the payload. IDLETIME and FREQ are checked and have no effect.
+//! RESTORE logs the elements, not the payload. IDLETIME and FREQ are validated but have no effect.
 
 pub(crate) mod convert;
 
@@ -61,7 +62,8 @@ fn check_size(mut room: Room, held: Collection<'_>) -> Done<'static> {
         Kind::Hash | Kind::List | Kind::Set => {
             room.check(total, held.elements.iter().map(<[u8]>::len))
         }
-        // A sorted set may store a member twice, and a stream stores the names of its fields only once.
+        // The stored size is misleading for these types: a sorted set may store a member twice, and a stream stores its
+        // field names only once.
         Kind::SortedSet => {
             room.check(total, sorted_sets::members(held).map(|(member, _)| member.len()))
         }

@@ -1,6 +1,7 @@
-//! The area of a search, and the cells that cover it: that of its centre and at most eight around that one.
+//! The area of a search, and the geohash cells that cover it: the cell of its centre and at most eight neighbours.
 //!
-//! The cells and their order are those of Redis, because a search that is not sorted, or has ANY, shows them.
+//! The cells and their order are the same as in Redis, because they affect the result of a search that is unsorted or
+//! uses ANY.
 
 use smallvec::SmallVec;
 
@@ -8,9 +9,9 @@ use super::grid::{Cell, EARTH_RADIUS_M, LEVEL_MAX, Point, RADIANS_PER_DEGREE};
 
 /// Half the width of the Mercator projection.
 const HALF_MAP_M: f64 = 20_037_726.37;
-/// Cells are so narrow beyond each of these latitudes that a search takes larger ones.
+/// Cells narrow towards the poles, so a search uses cells one level larger beyond each of these latitudes.
 const POLAR_LATITUDES: [f64; 2] = [66.0, 80.0];
-/// Steps to the east and to the north.
+/// The offsets of a cell itself and of its eight neighbours, as steps to the east and to the north.
 const AROUND: [(i32, i32); 9] =
     [(0, 0), (0, 1), (0, -1), (1, 0), (-1, 0), (1, 1), (-1, 1), (1, -1), (-1, -1)];
 
@@ -20,7 +21,7 @@ pub(super) struct Area {
     pub(super) shape: Shape,
 }
 
-/// No size is negative or NaN.
+/// The shape of a search area. No size is negative or NaN.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Shape {
     Box { width_m: f64, height_m: f64 },
@@ -28,7 +29,7 @@ pub(super) enum Shape {
 }
 
 impl Area {
-    /// The distance from the centre of a point that is in it.
+    /// Returns the distance of `point` from the centre, or `None` if it lies outside the area.
     pub(super) fn distance_m(self, point: Point) -> Option<f64> {
         match self.shape {
             Shape::Box { width_m, height_m } => {
@@ -45,7 +46,7 @@ impl Area {
 
     pub(super) fn cells(self) -> SmallVec<[Cell; 9]> {
         let (south_west, north_east) = self.corners();
-        // Whether the area goes on beyond a cell, in one of the four directions.
+        // Whether the area extends beyond `cell` in one of the four directions.
         let exceeds = |cell: Cell, direction| match direction {
             (1, _) => cell.longitudes().end < north_east.longitude,
             (-1, _) => cell.longitudes().start > south_west.longitude,
@@ -73,7 +74,8 @@ impl Area {
         cells
     }
 
-    /// Those in the south-west and the north-east of a box around it. They may be off the map.
+    /// Returns the south-west and north-east corners of the area's bounding box. They may lie outside the valid range
+    /// of coordinates.
     fn corners(self) -> (Point, Point) {
         let (east_m, north_m) = match self.shape {
             Shape::Box { width_m, height_m } => (width_m / 2.0, height_m / 2.0),
@@ -81,7 +83,7 @@ impl Area {
         };
         let Point { longitude, latitude } = self.centre;
         let north = north_m / EARTH_RADIUS_M / RADIANS_PER_DEGREE;
-        // It spans the most degrees at the edge that is nearer to a pole.
+        // The area spans the most degrees of longitude at the edge that is nearer to a pole.
         let polar = if latitude < 0.0 { latitude - north } else { latitude + north };
         let east =
             east_m / EARTH_RADIUS_M / (polar * RADIANS_PER_DEGREE).cos() / RADIANS_PER_DEGREE;
@@ -91,7 +93,7 @@ impl Area {
         )
     }
 
-    /// A guess at the finest grid in which nine cells cover it.
+    /// Estimates the finest grid level at which nine cells cover the area.
     fn level(self) -> u32 {
         let reach_m = match self.shape {
             Shape::Box { width_m, height_m } => (width_m / 2.0).hypot(height_m / 2.0),

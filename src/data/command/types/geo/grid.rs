@@ -1,19 +1,19 @@
-//! Places on the earth, the cells of the grid that their scores name, and distances.
+//! Points on the earth, the grid cells that their scores encode, and distances.
 //!
-//! The constants and the order of operations give the results of Redis, down to the last bit.
+//! The constants and the order of operations give the same results as Redis, down to the last bit.
 
 use std::{f64::consts::PI, ops::Range};
 
 const LONGITUDE_MAX: f64 = 180.0;
-/// The Mercator projection is a square up to here.
+/// The latitude up to which the Mercator projection is a square.
 const LATITUDE_MAX: f64 = 85.051_128_78;
 pub(super) const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 pub(super) const RADIANS_PER_DEGREE: f64 = PI / 180.0;
-/// Bits of each coordinate in a score.
+/// Number of bits of each coordinate in a score.
 pub(super) const LEVEL_MAX: u32 = 26;
 const BASE_32: &[u8; 32] = b"0123456789bcdefghjkmnpqrstuvwxyz";
 
-/// In degrees.
+/// A longitude and a latitude, in degrees.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Point {
     pub(super) longitude: f64,
@@ -30,7 +30,7 @@ pub(super) struct Cell {
 }
 
 impl Point {
-    /// The middle of the cell that a score names. Any score gives a point on the map.
+    /// Returns the centre of the cell that `score` encodes. Every score yields valid coordinates.
     pub(super) fn of(score: f64) -> Self {
         let bits = score as u64;
         let cell = Cell { column: gather(bits >> 1), row: gather(bits), level: LEVEL_MAX };
@@ -54,7 +54,7 @@ impl Point {
         self.cell_of_map(level, LATITUDE_MAX)
     }
 
-    /// The usual geohash, whose map goes up to the poles. A score has no bits for its last character.
+    /// Returns the standard geohash, whose latitudes range up to the poles. A score has no bits for its last character.
     pub(super) fn geohash(self) -> [u8; 11] {
         let bits = self.cell_of_map(LEVEL_MAX, 90.0).bits();
         std::array::from_fn(|at| {
@@ -62,7 +62,7 @@ impl Point {
         })
     }
 
-    /// Along a great circle, by the haversine formula.
+    /// Returns the great-circle distance in metres, by the haversine formula.
     pub(super) fn distance_m(self, to: Self) -> f64 {
         let half_sine = |from: f64, to: f64| {
             ((to * RADIANS_PER_DEGREE - from * RADIANS_PER_DEGREE) / 2.0).sin()
@@ -76,7 +76,7 @@ impl Point {
         2.0 * EARTH_RADIUS_M * (north * north + own * other * east * east).sqrt().min(1.0).asin()
     }
 
-    /// The distance between the two latitudes.
+    /// Returns the distance between the latitudes of the two points, in metres.
     pub(super) fn north_south_m(self, to: Self) -> f64 {
         EARTH_RADIUS_M
             * (to.latitude * RADIANS_PER_DEGREE - self.latitude * RADIANS_PER_DEGREE).abs()
@@ -94,7 +94,7 @@ impl Point {
 }
 
 impl Cell {
-    /// The grid wraps around in both directions.
+    /// Returns the cell at this offset. The grid wraps around in both directions.
     pub(super) fn moved(self, east: i32, north: i32) -> Self {
         let step = |index: u32, by| {
             if by == 0 { index } else { index.wrapping_add_signed(by) % (1 << self.level) }
@@ -102,7 +102,7 @@ impl Cell {
         Self { column: step(self.column, east), row: step(self.row, north), ..self }
     }
 
-    /// Those of the points in it.
+    /// Returns the range of scores of the points in this cell.
     pub(super) fn scores(self) -> Range<f64> {
         let score = |bits: u64| (bits << (2 * (LEVEL_MAX - self.level))) as f64;
         score(self.bits())..score(self.bits() + 1)
@@ -126,7 +126,7 @@ impl Cell {
     }
 }
 
-/// Mask `n` has runs of 2^`n` ones and zeros in turn, and begins with ones at the lowest bit.
+/// Mask `n` has alternating runs of 2^`n` ones and zeros, starting with ones at the lowest bit.
 const MASKS: [u64; 6] =
     [u64::MAX / 3, u64::MAX / 5, u64::MAX / 17, u64::MAX / 257, u64::MAX / 65_537, u32::MAX as u64];
 
@@ -135,7 +135,7 @@ fn spread(index: u32) -> u64 {
     (0..5).rev().fold(index.into(), |bits, n| (bits | bits << (1 << n)) & MASKS[n])
 }
 
-/// The reverse. It ignores the odd bits.
+/// The inverse of `spread`: moves bit `2n` to bit `n`, and ignores the odd bits.
 fn gather(bits: u64) -> u32 {
     (0..5).fold(bits & MASKS[0], |bits, n| (bits | bits >> (1 << n)) & MASKS[n + 1]) as u32
 }

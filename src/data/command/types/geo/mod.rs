@@ -1,11 +1,11 @@
-//! Places. They are the members of a [sorted set](super::sorted_sets), with the scores that Redis gives them.
+//! Geo commands. Locations are the members of a [sorted set](super::sorted_sets), with the same scores as in Redis.
 //!
 //! ```text
-//!   score   a whole number of 52 bits: in turn one of the column and one of the row, the highest first
+//!   score   an integer of 52 bits: the bits of the column and of the row interleaved, the highest first
 //!   column  the longitude, from -180 to 180, in 2^26 steps
 //!   row     the latitude, from -85.05112878 to 85.05112878, in 2^26 steps
 //! ```
-//! So the places in a cell of any coarser grid are one range of scores.
+//! So the locations in a cell of any coarser grid form one range of scores.
 
 mod grid;
 

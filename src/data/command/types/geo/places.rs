@@ -1,4 +1,5 @@
-//! The commands that add places and read them by name, and the arguments and replies that searches have too.
+//! The geo commands that add members and read them by name, and the argument parsers and reply writers that the
+//! searches share with them.
 
 use smallvec::SmallVec;
 
@@ -15,7 +16,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// With their lengths in metres.
+/// The units of distance, each with its length in metres.
 const UNITS: [(&str, f64); 4] = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
 
 pub(super) fn geoadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -81,7 +82,7 @@ fn write_each<'a>(
     Ok(())
 }
 
-/// The first two words.
+/// Parses the first two of `words` as a longitude and a latitude.
 pub(super) fn point(words: Args<'_>) -> Checked<'static, Point> {
     let [longitude, latitude] = [0, 1].map(|at| float(word(words, at)).ok_or(NOT_A_FLOAT));
     let point = Point { longitude: longitude?, latitude: latitude? };
@@ -98,7 +99,7 @@ pub(super) fn unit_m(word: &[u8]) -> Checked<'static, f64> {
         .ok_or(Fixed("ERR unsupported unit provided. please use M, KM, FT, MI"))
 }
 
-/// With up to 17 decimals.
+/// Writes a point's coordinates with up to 17 decimal places.
 pub(super) fn write_point(point: Point, reply: Reply<'_, '_>) {
     reply.array(2);
     for degrees in [point.longitude, point.latitude] {
@@ -108,7 +109,7 @@ pub(super) fn write_point(point: Point, reply: Reply<'_, '_>) {
     }
 }
 
-/// With four decimals. It is a string also in RESP3.
+/// Writes a distance with four decimal places. It is a string even in RESP3.
 pub(super) fn write_distance(distance: f64, reply: Reply<'_, '_>) {
     let parts = (distance * 10_000.0).round_ties_even() as u64;
     reply.bulk(format!("{}.{:04}", parts / 10_000, parts % 10_000).as_bytes());

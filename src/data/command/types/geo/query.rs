@@ -1,4 +1,4 @@
-//! The arguments of the six commands that search.
+//! The arguments of the six geo search commands.
 
 use super::{
     area::{Area, Shape},
@@ -15,7 +15,7 @@ use crate::command::{
 };
 use base::proto::Args;
 
-/// Which command it is.
+/// Which search command is being parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     /// GEORADIUSBYMEMBER.
@@ -40,12 +40,12 @@ pub(super) enum Order {
 pub(super) struct Query {
     pub(super) order: Option<Order>,
     pub(super) count: Option<usize>,
-    /// The first `count` places that are found will do.
+    /// ANY: whether the search stops at the first `count` members that it finds.
     pub(super) takes_any: bool,
     pub(super) with_distance: bool,
     pub(super) with_score: bool,
     pub(super) with_point: bool,
-    /// The index of the key that gets the result.
+    /// The argument index of the key that stores the result.
     pub(super) target: Option<usize>,
     pub(super) stores_distance: bool,
     /// The unit of distances, in metres.
@@ -56,16 +56,17 @@ pub(super) struct Query {
 }
 
 impl Form {
-    /// The index of the key that is searched.
+    /// Returns the argument index of the key that is searched.
     pub(super) fn source(self) -> usize {
         1 + usize::from(self == Self::SearchStore)
     }
 
-    /// The keys of a request that may have STORE. Of several targets the last one counts, as in [`Query::parse`].
+    /// Returns the keys of a request that may have STORE. If it names several destinations, the last one counts, as in
+    /// [`Query::parse`].
     pub(super) fn keys(self, args: Args<'_>) -> Vec<(usize, Access)> {
         let (mut at, mut target) = (self.first_option(), None);
         while at < args.len() {
-            // The only other option with an argument is COUNT, and a number is no option.
+            // The only other option with an argument is COUNT, and its number cannot be mistaken for an option.
             if self.names_target(args.from(at)) {
                 at += 1;
                 target = Some((at, Access::Overwrite));
@@ -84,7 +85,7 @@ impl Form {
         }
     }
 
-    /// Whether the first two words are an option that stores, and its key.
+    /// Whether `words` starts with STORE or STOREDIST and a key, and this command allows them.
     fn names_target(self, words: Args<'_>) -> bool {
         matches!(self, Self::Member { may_store: true } | Self::Radius { may_store: true })
             && words.len() > 1
@@ -93,7 +94,7 @@ impl Form {
 }
 
 impl Query {
-    /// The area means nothing if the set is absent.
+    /// Parses the arguments of a search in `set`. The returned area is meaningless if the set does not exist.
     pub(super) fn parse<'a>(
         form: Form,
         args: Args<'a>,
@@ -102,7 +103,7 @@ impl Query {
         let mut query =
             Self { target: (form == Form::SearchStore).then_some(1), ..Self::default() };
         match form {
-            // Redis does not look at the radius then.
+            // If the key does not exist, Redis does not validate the radius.
             Form::Member { .. } if set.is_empty() => {
                 (query.centre, query.shape) =
                     (Some(Point::default()), Some(Shape::Circle { radius_m: 0.0 }));
@@ -145,12 +146,12 @@ impl Query {
         Ok((query, Area { centre, shape }))
     }
 
-    /// How many things it answers of a place besides its name.
+    /// Returns the number of items that the reply has for each member besides its name.
     pub(super) fn details(self) -> usize {
         [self.with_distance, self.with_score, self.with_point].into_iter().map(usize::from).sum()
     }
 
-    /// Returns how many arguments the option has.
+    /// Parses the option at index `at`, and returns the number of its arguments.
     fn take_option<'a>(
         &mut self,
         form: Form,
@@ -184,7 +185,8 @@ impl Query {
         Ok(0)
     }
 
-    /// The same for a centre or a shape. Each may be given again, but only in the same way.
+    /// Parses an option that gives the centre or the shape, and returns the number of its arguments. Either may be
+    /// given again, but only with the same option.
     fn take_area(
         &mut self,
         option: &[u8],

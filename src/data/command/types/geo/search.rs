@@ -1,4 +1,4 @@
-//! Finds the places in an area. Each cell that covers it is one range of scores, and only those ranges are read.
+//! Finds the members in an area. Each cell that covers the area is one range of scores, and only those ranges are read.
 
 use std::ops::Range;
 
@@ -20,7 +20,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// A place in the area.
+/// A member that lies in the area.
 #[derive(Clone, Copy, Debug)]
 struct Hit {
     rank: usize,
@@ -72,7 +72,7 @@ pub(super) fn search<'a>(
     Ok(())
 }
 
-/// The places in the area, cell by cell. It stops once it has `enough`.
+/// Returns the members in the area, cell by cell. Stops once it has found `enough`.
 fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec<Hit> {
     let (set, enough) = (SortedSet::again(tx, key), enough.unwrap_or(usize::MAX));
     let ranks = |scores: Range<f64>| set.below(scores.start)..set.below(scores.end);
@@ -88,7 +88,8 @@ fn find(tx: &mut Tx<'_>, key: Key<'_>, area: Area, enough: Option<usize>) -> Vec
     hits
 }
 
-/// Sorts only those that are kept. Places that are equally far stay in the order of the set.
+/// Keeps the first `len` hits by `order`, and sorts only those. Members at the same distance stay in the order of the
+/// set.
 fn keep_first(hits: &mut Vec<Hit>, len: usize, order: Order) {
     let compare = |a: &Hit, b: &Hit| {
         let nearest = a.distance_m.total_cmp(&b.distance_m);

@@ -129,7 +129,7 @@ pub(super) fn hscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     members::scan(tx, (args, Hash), reply)
 }
 
-/// The value of the field that follows the key.
+/// Returns the value of the field that argument 2 names, in the hash that argument 1 names.
 #[inline(always)]
 fn value_to_read<'a, 't>(tx: &'t mut Tx<'_>, args: Args<'a>) -> Checked<'a, Option<&'t [u8]>> {
     let key = key(tx, args, 1)?;

@@ -68,17 +68,17 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Hash
         fields::hscan;
 };
 
-/// The fields with their values.
+/// Iterates over the fields of a hash with their values.
 pub(crate) fn pairs(hash: Collection<'_>) -> impl ExactSizeIterator<Item = (&[u8], &[u8])> + Clone {
     Members::from(hash).pairs()
 }
 
-/// The value of a field.
+/// Returns the value of a field.
 pub(crate) fn field<'a>(hash: Collection<'a>, field: &[u8]) -> Option<&'a [u8]> {
     Members::from(hash).value(field)
 }
 
-/// A new hash. A field that repeats gets its last value.
+/// Builds a new hash. A repeated field gets its last value.
 pub(crate) fn build(rng: &mut Rng, pairs: Vec<(&[u8], &[u8])>) -> (Head, Edit) {
     members::build(rng.bits(), Kind::Hash, pairs.into_iter())
 }

@@ -1,4 +1,4 @@
-//! PFADD, PFCOUNT, PFMERGE, and the two commands for tests.
+//! PFADD, PFCOUNT, PFMERGE, and the test commands PFDEBUG and PFSELFTEST.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// If more registers of a dense string change, all of it is logged.
+/// If more than this many registers of a dense HyperLogLog change, the whole string is logged.
 const PATCHES_MAX: usize = 64;
 
 pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -49,7 +49,8 @@ pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     count(bytes.is_some(), reply)
 }
 
-/// Raises registers of a dense string, and logs only their bytes.
+/// Raises registers of a dense HyperLogLog, and logs only the bytes that hold them. `wanted` has pairs of register
+/// index and value.
 fn patch<'a>(tx: &mut Tx<'_>, key: Key<'_>, wanted: &[(usize, u8)]) -> Done<'a> {
     for seen in wanted {
         let Some(held) = tx.get_part(key)? else { break };
@@ -95,7 +96,7 @@ pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     Ok(())
 }
 
-/// Raises the registers to those of each key. Returns whether one of them is dense.
+/// Merges the HyperLogLog of each key into `registers`. Returns whether any of them is dense.
 fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Checked<'a, bool> {
     let (mut is_dense, mut met) = (false, BTreeSet::new());
     tx.charge(0, keys.len() * REGISTERS);

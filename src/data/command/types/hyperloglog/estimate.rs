@@ -1,18 +1,19 @@
-//! From elements to registers, and from registers to a count.
+//! Maps elements to registers, and estimates the count from the registers.
 //!
 //! The hash is MurmurHash64A with Redis' seed. The estimator is the improved one of Otmar Ertl, "New cardinality
-//! estimation algorithms for HyperLogLog sketches". Both must give what Redis gives, bit for bit.
+//! estimation algorithms for HyperLogLog sketches". Both must give the same results as Redis, bit for bit.
 
 const INDEX_BITS: u32 = 14;
 pub(super) const REGISTERS: usize = 1 << INDEX_BITS;
-/// The bits of a hash that don't choose the register.
+/// Number of bits of a hash that don't select the register.
 const OTHER_BITS: usize = 64 - INDEX_BITS as usize;
 const SEED: u64 = 0xadc8_3b19;
 
 /// How many registers have each value.
 pub(super) type Histogram = [u32; 64];
 
-/// The register of an element, and the value that it must have at least.
+/// Returns the index of an element's register, and the minimum value that the register must have after adding the
+/// element.
 pub(super) fn observe(element: &[u8]) -> (usize, u8) {
     let hash = murmur(element);
     let zeros = (hash >> INDEX_BITS | 1 << OTHER_BITS).trailing_zeros();
@@ -44,7 +45,7 @@ fn sigma(share: f64) -> f64 {
     }
 }
 
-/// The correction for registers that are full. `share` is that of the others.
+/// The correction for registers that have the maximum value. `share` is the fraction of all other registers.
 fn tau(share: f64) -> f64 {
     if share <= 0.0 || share >= 1.0 {
         return 0.0;

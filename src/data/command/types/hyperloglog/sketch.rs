@@ -1,4 +1,5 @@
-//! Reads and writes the two encodings. Clients can write any bytes into a string, so nothing in one is trusted.
+//! Reads and writes the dense and the sparse encoding. Clients can write arbitrary bytes into a string, so its contents
+//! are never trusted.
 
 use super::estimate::{self, Histogram, REGISTERS};
 use crate::command::{error::CommandError::Fixed, types::words::Checked};
@@ -8,11 +9,11 @@ const HEADER_SIZE: usize = 16;
 const ENCODING_AT: usize = 4;
 const DENSE: u8 = 0;
 const SPARSE: u8 = 1;
-/// The byte and the bit that say that the cached count is stale.
+/// The offset and the mask of the bit that marks the cached count as stale.
 pub(super) const STALE_AT: usize = 15;
 pub(super) const STALE: u8 = 0x80;
 pub(super) const DENSE_SIZE: usize = HEADER_SIZE + REGISTERS * 6 / 8;
-/// A longer string is made dense, as with Redis' default setting.
+/// A sparse string that would be longer than this is converted to dense, as with Redis' default setting.
 const SPARSE_SIZE_MAX: usize = 3000;
 const SPARSE_VALUE_MAX: u8 = 32;
 const NOT_A_SKETCH: &str = "WRONGTYPE Key is not a valid HyperLogLog string value.";
@@ -20,11 +21,11 @@ const CORRUPT: &str = "INVALIDOBJ Corrupted HLL object detected";
 
 pub(super) type Registers = [u8; REGISTERS];
 
-/// A string whose header is valid, and whose size is if it is dense.
+/// A HyperLogLog string with a valid header and, if it is dense, the right size.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sketch<'a>(&'a [u8]);
 
-/// Registers in a row that have the same value.
+/// Consecutive registers that have the same value.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) value: u8,
@@ -32,7 +33,7 @@ pub(super) struct Run {
 }
 
 impl<'a> Sketch<'a> {
-    /// All registers are zero.
+    /// A sketch in which all registers are zero.
     pub(super) const EMPTY: Self = Self(b"HYLL\x01\0\0\0\0\0\0\0\0\0\0\x80\x7f\xff");
 
     pub(super) fn of(bytes: &'a [u8]) -> Checked<'static, Self> {
@@ -67,7 +68,7 @@ impl<'a> Sketch<'a> {
         Ok(estimate::count(&histogram))
     }
 
-    /// Raises each of these registers to its own.
+    /// Raises each of `registers` to the value that it has in this sketch, if that is higher.
     pub(super) fn merge_into(self, registers: &mut Registers) -> Checked<'static, ()> {
         if self.is_dense() {
             for (four, own) in registers.as_chunks_mut::<4>().0.iter_mut().zip(self.fours()) {
@@ -85,14 +86,16 @@ impl<'a> Sketch<'a> {
         Ok(())
     }
 
-    /// If this raises a register of a dense one: where three bytes change, and what they become.
+    /// For a dense sketch, returns the offset and the new contents of the three bytes that hold register `index`, or
+    /// `None` if `value` does not raise it.
     pub(super) fn patch(self, (index, value): (usize, u8)) -> Option<(usize, [u8; 3])> {
         let at = HEADER_SIZE + index / 4 * 3;
         let mut four = unpack(*self.0.get(at..)?.first_chunk()?);
         (std::mem::replace(&mut four[index % 4], value) < value).then(|| (at, pack(four)))
     }
 
-    /// A sparse one with these registers raised, if that changes any. They must be sorted. It is dense if it must be.
+    /// For a sparse sketch, returns its bytes with the `wanted` registers raised, or `None` if none changes. `wanted`
+    /// has pairs of index and value, and must be sorted. The result is dense if it does not fit the sparse encoding.
     pub(super) fn raised(self, mut wanted: &[(usize, u8)]) -> Checked<'static, Option<Vec<u8>>> {
         let (mut runs, mut at, mut is_raised) = (Vec::with_capacity(self.0.len()), 0, false);
         for Run { value, len } in self.runs()? {
@@ -113,7 +116,7 @@ impl<'a> Sketch<'a> {
         Ok(is_raised.then(|| self.with_runs(&runs)))
     }
 
-    /// Its header with a stale count, and these registers. It is sparse if it can be.
+    /// Encodes `runs` with this sketch's header and a stale count. The result is sparse if possible.
     pub(super) fn with_runs(self, runs: &[Run]) -> Vec<u8> {
         self.sparse_with(runs).unwrap_or_else(|| {
             let (mut registers, mut at) = ([0; REGISTERS], 0);
@@ -125,14 +128,14 @@ impl<'a> Sketch<'a> {
         })
     }
 
-    /// The same, but dense.
+    /// Encodes `registers` densely, with this sketch's header and a stale count.
     pub(super) fn dense_with(self, registers: &Registers) -> Vec<u8> {
         let mut bytes = self.header(DENSE, DENSE_SIZE);
         registers.as_chunks().0.iter().for_each(|four| bytes.extend(pack(*four)));
         bytes
     }
 
-    /// Those of a sparse one. They cover each register once.
+    /// Returns the runs of a sparse sketch. Fails unless they cover each register exactly once.
     pub(super) fn runs(self) -> Checked<'static, impl Iterator<Item = Run>> {
         let mut rest = &self.0[HEADER_SIZE..];
         let runs = std::iter::from_fn(move || {
@@ -140,7 +143,7 @@ impl<'a> Sketch<'a> {
             let (value, more) = match first >> 6 {
                 0 => (0, usize::from(first)),
                 1 => {
-                    // A run that is cut off is too long for any string.
+                    // A truncated run is made longer than any sketch, so that the check below fails.
                     let low = rest.split_off_first().map_or(REGISTERS, |low| usize::from(*low));
                     (0, (usize::from(first & 0x3f) << 8) + low)
                 }
@@ -180,7 +183,7 @@ impl<'a> Sketch<'a> {
         bytes
     }
 
-    /// The registers of a dense one.
+    /// Iterates over the registers of a dense sketch, four at a time.
     fn fours(self) -> impl Iterator<Item = [u8; 4]> {
         self.0[HEADER_SIZE..].as_chunks().0.iter().copied().map(unpack)
     }

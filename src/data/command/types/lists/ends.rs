@@ -1,4 +1,4 @@
-//! The commands that push and pop, and those that wait for a list.
+//! The list commands that push and pop, including their blocking variants.
 
 use smallvec::SmallVec;
 
@@ -62,8 +62,8 @@ pub(super) fn pop<'a, const IS_LEFT: bool>(
     Ok(())
 }
 
-/// Removes one element and answers it, or a list of at most so many; after the key if `is_named`. Returns false if the
-/// list does not exist.
+/// Pops one element and replies with it, or with an array of up to `most` elements if that is given. If `is_named` is
+/// set, the key precedes them in the reply. Returns false if the list does not exist.
 #[inline(always)]
 fn take<'a>(
     tx: &mut Tx<'_>,
@@ -96,7 +96,7 @@ fn take<'a>(
     Ok(true)
 }
 
-/// Takes from the first of the lists that exists. If none does and there is a `wait`, it waits so long.
+/// Pops from the first of the lists that exists. If none does and `wait` is given, the client blocks with that timeout.
 fn take_first<'a>(
     tx: &mut Tx<'_>,
     keys: Args<'a>,
@@ -174,7 +174,8 @@ fn move_one<'a>(
     let Some(all) = list.map(|list| list.elements) else {
         match wait {
             Some(timeout) if tx.wait_for_elements(awaited(), Kind::List, timeout) => {}
-            // Redis has the two kinds of nil for these two reasons.
+            // As in Redis, the reply is a null array after a timeout, and a null bulk string if the command did not
+            // block.
             Some(_) if tx.memo().is_some() => reply.null_list(),
             Some(_) | None => reply.null(),
         }
@@ -185,7 +186,8 @@ fn move_one<'a>(
         (SmallVec::<[u8; 128]>::from_slice(all.get(at).unwrap_or_default()), &mut Edit::new());
     tx.collection(target, Kind::List)?;
     edit.remove(at..at + 1);
-    // A list that gets its only element back keeps its expiry.
+    // A move within one list is a single edit, so that a list with only one element is not deleted and keeps its
+    // expiry.
     if source.bytes != target.bytes {
         tx.edit(source, LIST, edit);
         edit.clear();

@@ -1,4 +1,4 @@
-//! The commands that go by index or by value.
+//! The list commands that address elements by index or by value.
 
 use super::ends::LIST;
 use crate::{
@@ -22,7 +22,7 @@ use base::proto::Args;
 const RANK_IS_ZERO: &str = "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use \
     negative to start from the end of the list";
 
-/// An absent list has no elements.
+/// Returns the elements of a list, or none if the key does not exist.
 fn read<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Sequence<'t>> {
     Ok(tx.read_collection(key, Kind::List)?.map(|list| list.elements).unwrap_or_default())
 }
@@ -35,15 +35,15 @@ fn again<'t>(tx: &'t Tx<'_>, key: Key<'_>) -> Sequence<'t> {
     tx.peek(key).map(|list| list.elements).unwrap_or_default()
 }
 
-/// The rank of an index, if a list of `len` has it.
+/// Resolves an index, which counts from the end if negative. Returns `None` if it is outside a list of `len` elements.
 fn rank(index: i64, len: usize) -> Option<usize> {
     usize::try_from(if index < 0 { index + len as i64 } else { index })
         .ok()
         .filter(|rank| *rank < len)
 }
 
-/// The ranks of the elements that equal `wanted`, among the first `most` from one end. It takes at most `count`, after
-/// `skipped`.
+/// Returns the ranks of the elements that equal `wanted`, among the first `most` from one end. Skips the first
+/// `skipped` matches, and returns at most `count`.
 fn search(
     tx: &mut Tx<'_>,
     (key, wanted): (Key<'_>, &[u8]),
@@ -55,7 +55,7 @@ fn search(
     let equal =
         each.take(most).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
     let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
-    // Each comparison reads about as much as a few bytes of a string.
+    // Each comparison costs about as much as reading a few bytes of a string.
     tx.charge(0, compared * 16);
     found
 }
@@ -153,7 +153,7 @@ pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
     let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken);
     found.sort_unstable();
-    // From the right, so that the other ranks stay.
+    // Remove from the right, so that the remaining ranks stay valid.
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {
         edit.remove(run[0]..run[0] + run.len());
     }

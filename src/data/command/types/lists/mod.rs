@@ -1,4 +1,4 @@
-//! Lists. Each element of the sequence is one of the list, from the left to the right.
+//! Lists. The sequence holds the elements of the list from left to right.
 
 mod ends;
 mod middle;
@@ -9,7 +9,7 @@ use crate::{
 };
 use ends::{LEFT, RIGHT};
 
-/// Bytes up to which Redis keeps a list in one piece.
+/// The size in bytes up to which Redis keeps a list in a single listpack.
 const LISTPACK_SIZE_MAX: usize = 8192;
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { List

@@ -1,4 +1,4 @@
-//! Reads and makes the elements of a set or hash, and finds a member among them.
+//! Decodes and encodes the elements of a set or hash, and finds a member among them.
 
 use std::{cmp::Ordering, ops::Deref};
 
@@ -14,18 +14,18 @@ use base::proto::integer;
 /// A member and its value, which is empty in a set.
 pub(in crate::command::types) type Pair<'a> = (&'a [u8], &'a [u8]);
 
-/// A set or a hash. One that does not exist is small and empty.
+/// A set or a hash. A missing key is represented as an empty collection in the small layout.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::command::types) struct Members<'a> {
     pub(in crate::command::types) head: Head,
     pub(in crate::command::types) elements: Sequence<'a>,
 }
 
-/// Where a member is, or where it belongs.
+/// The position of a member, or the position at which it would be inserted.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Spot<'a> {
     pub(super) rank: usize,
-    /// None if the member is absent.
+    /// The member's value, or `None` if the member is absent.
     pub(super) value: Option<&'a [u8]>,
 }
 
@@ -60,25 +60,25 @@ impl<'a> Members<'a> {
         split(self.head, self.elements.get(rank).unwrap_or_default())
     }
 
-    /// The rank that 64 random bits choose.
+    /// Maps 64 random bits to a rank.
     pub(in crate::command::types) fn rank_by(self, bits: u64) -> usize {
         ((u128::from(bits) * self.len() as u128) >> 64) as usize
     }
 
-    /// None if the member is absent.
+    /// Returns the value of `member`, which is empty in a set, or `None` if the member is absent.
     #[inline]
     pub(in crate::command::types) fn value(self, member: &[u8]) -> Option<&'a [u8]> {
         self.find(hash_in(self.head, member), member).value
     }
 
-    /// Whether it is a small set of nothing but integers.
+    /// Whether this is a set in the small layout that contains only integers.
     #[inline]
     pub(in crate::command::types) fn is_of_integers(self) -> bool {
         self.head == Head::plain(Kind::Set)
             && self.elements.iter().next_back().is_none_or(|last| integer(last).is_some())
     }
 
-    /// `hash` is what [`hash_in`] returns.
+    /// Finds `member`. `hash` must be what [`hash_in`] returns for it.
     #[inline]
     pub(super) fn find(self, hash: u32, member: &[u8]) -> Spot<'a> {
         if self.head.seed.is_some() {
@@ -89,7 +89,7 @@ impl<'a> Members<'a> {
         {
             return self.find_integer(number);
         }
-        // Members often differ only at their ends, and one byte is compared without a call.
+        // Members often differ only at their ends, and comparing the last byte first needs no function call.
         let is_it = |own: &[u8]| own.last() == member.last() && own == member;
         match self.pairs().enumerate().find(|(_, (own, _))| is_it(own)) {
             Some((rank, (_, value))) => Spot { rank, value: Some(value) },
@@ -169,7 +169,7 @@ pub(super) fn split(head: Head, element: &[u8]) -> Pair<'_> {
         .unwrap_or_default()
 }
 
-/// How the elements of two members compare if they have the same hash.
+/// Compares two members that have the same hash, in the order of their encoded elements.
 #[inline]
 pub(super) fn order(kind: Kind, member: &[u8], other: &[u8]) -> Ordering {
     if kind == Kind::Hash && member.len() != other.len() {

@@ -73,7 +73,7 @@ pub(in crate::command::types) fn random_one<'a>(
     Ok(())
 }
 
-/// SRANDMEMBER and HRANDFIELD with a count. A negative one lets members repeat.
+/// SRANDMEMBER and HRANDFIELD with a count. A negative count allows members to repeat.
 pub(in crate::command::types) fn random<'a>(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
@@ -97,7 +97,7 @@ pub(in crate::command::types) fn random<'a>(
     Ok(())
 }
 
-/// SSCAN and HSCAN. A small collection is one page, whatever the cursor is.
+/// SSCAN and HSCAN. A collection in the small layout is returned as one page, regardless of the cursor.
 pub(in crate::command::types) fn scan<'a>(
     tx: &mut Tx<'_>,
     (args, kind): (Args<'a>, Kind),

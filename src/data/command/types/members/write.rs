@@ -1,7 +1,7 @@
-//! Adds and removes members, each command by one edit.
+//! Adds and removes members, with one edit per command.
 //!
-//! All ranks are looked up in the collection as it was. So the members of a command are first put into the order in
-//! which they will lie, and each rank is moved by the number of those that were inserted before it.
+//! All ranks are looked up in the collection as it was before the command. So the command's members are first sorted
+//! into the order in which they will be stored, and each rank is shifted by the number of members inserted before it.
 
 use smallvec::SmallVec;
 
@@ -17,8 +17,8 @@ use crate::{
 };
 use base::proto::{Args, integer};
 
-/// The limits of the small layout, which are Redis' defaults: bytes of a member or value; fields of a hash, or members
-/// of a set of integers; and members of any other set.
+/// The limits of the small layout, which are Redis' defaults: the size of a member or value in bytes; the number of
+/// fields of a hash, or of members of a set of integers; and the number of members of any other set.
 const SMALL_SIZE_MAX: usize = 64;
 const SMALL_LEN_MAX: usize = 512;
 const MIXED_SET_LEN_MAX: usize = 128;
@@ -27,17 +27,17 @@ const MIXED_SET_LEN_MAX: usize = 128;
 #[derive(Clone, Copy, Debug)]
 struct Entry<'a> {
     hash: u32,
-    /// Its first place among those of the command.
+    /// The position of the member's first occurrence in the command.
     place: u32,
     member: &'a [u8],
     value: &'a [u8],
 }
 
-/// Usual commands need no allocation.
+/// The entries of one command. Typical commands need no allocation.
 type Entries<'a> = SmallVec<[Entry<'a>; 16]>;
 
-/// Adds members or replaces their values, and returns how many are new. Of equal members the last one counts. With a
-/// single member it can fail only for the type of the key or for a size.
+/// Adds members or replaces their values, and returns how many are new. If a member is repeated, its last value counts.
+/// With a single member, the only possible errors are a wrong key type and a size limit.
 #[inline]
 pub(in crate::command::types) fn put<'a, 'p>(
     tx: &mut Tx<'_>,
@@ -73,14 +73,15 @@ pub(in crate::command::types) fn put<'a, 'p>(
     Ok(added)
 }
 
-/// Adds the step for one member, after so many have been inserted. Returns whether it is new.
+/// Adds the edit step for one member. `added` is the number of members that the edit has inserted so far. Returns
+/// whether the member is new.
 #[inline(always)]
 fn step(head: Head, entry: Entry<'_>, (spot, added): (Spot<'_>, usize), edit: &mut Edit) -> bool {
     let parts = [&*prefix(head, entry.hash, entry.member), entry.member, entry.value];
     match spot.value {
         None => edit.insert(spot.rank + added, &parts),
         Some(_) if head.kind == Kind::Set => {}
-        // A small hash gets its new fields at the end, so the others stay where they are.
+        // A small hash appends its new fields, so the ranks of existing fields don't shift.
         Some(_) => edit.replace(spot.rank + head.seed.map_or(0, |_| added), &parts),
     }
     spot.value.is_none()
@@ -100,14 +101,15 @@ fn rewrite<'p>(
     let (head, all) = laid_out(kind, seed, all.into_iter());
     let (added, mut edit) = (all.len() - held.len(), pushes(head, &all));
     drop(all);
-    // A set that has all these members already is not changed, as WATCH sees it.
+    // Leave a set that already contains all these members untouched, so that WATCH is not triggered.
     if added > 0 || kind == Kind::Hash {
         tx.put_collection(key, (head, end), &mut edit);
     }
     added
 }
 
-/// A new collection, with this random seed if it is a large one. Of equal members the last one counts.
+/// Builds a new collection. The random `seed` is used if it gets the large layout. If a member is repeated, its last
+/// value counts.
 pub(in crate::command::types) fn build<'p>(
     seed: u64,
     kind: Kind,
@@ -117,7 +119,7 @@ pub(in crate::command::types) fn build<'p>(
     (head, pushes(head, &all))
 }
 
-/// Each of these members once, in the order that a new set of them would have.
+/// Returns `members` without duplicates, in the order that a new set of them would have.
 pub(in crate::command::types) fn distinct<'p>(
     seed: u64,
     members: impl Iterator<Item = &'p [u8]>,
@@ -126,7 +128,7 @@ pub(in crate::command::types) fn distinct<'p>(
     all.iter().map(|entry| entry.member).collect()
 }
 
-/// Removes members, and returns how many there were.
+/// Removes members, and returns how many of them existed.
 pub(in crate::command::types) fn remove<'a>(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
@@ -142,7 +144,7 @@ pub(in crate::command::types) fn remove<'a>(
     Ok(ranks.len())
 }
 
-/// Removes elements of a collection that was just looked up. The ranks rise.
+/// Removes elements from a collection that was just looked up. `ranks` must be ascending.
 pub(in crate::command::types) fn remove_ranks(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
@@ -168,7 +170,8 @@ fn entries<'p>(
     })
 }
 
-/// The head and the entries of a new collection. `seed` is used if it is a large one.
+/// Chooses the layout of a new collection, and returns its head and its ordered entries. `seed` is used for the large
+/// layout.
 fn laid_out<'p>(
     kind: Kind,
     seed: u64,
@@ -186,7 +189,8 @@ fn laid_out<'p>(
     (Head::plain(kind), all)
 }
 
-/// Leaves one entry for each member, with its first place and its last value, in the order of the layout.
+/// Sorts the entries into the order of the layout, and keeps one for each member, with its first position and its last
+/// value.
 fn arrange(head: Head, all: &mut Entries<'_>) {
     all.sort_unstable_by(|a, b| {
         let by_member = || order(head.kind, a.member, b.member).then(a.place.cmp(&b.place));
@@ -205,7 +209,8 @@ fn arrange(head: Head, all: &mut Entries<'_>) {
 }
 
 fn sort_small(kind: Kind, all: &mut [Entry<'_>]) {
-    // Every `Ok` is less than every `Err`.
+    // Every `Ok` is less than every `Err`, so the integers of a set come first, by value, and the other members follow
+    // by position.
     all.sort_unstable_by_key(|entry| {
         (kind == Kind::Set).then(|| integer(entry.member)).flatten().ok_or(entry.place)
     });
@@ -219,7 +224,7 @@ fn pushes(head: Head, all: &[Entry<'_>]) -> Edit {
     edit
 }
 
-/// Whether the small layout holds so many members.
+/// Whether the small layout can hold `len` members.
 #[inline(always)]
 fn is_few(kind: Kind, len: usize, are_integers: impl FnOnce() -> bool) -> bool {
     len <= MIXED_SET_LEN_MAX || (len <= SMALL_LEN_MAX && (kind == Kind::Hash || are_integers()))

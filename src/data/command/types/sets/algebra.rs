@@ -1,7 +1,7 @@
-//! Intersection, union and difference. A key that does not exist is an empty set.
+//! Intersection, union and difference. A key that does not exist counts as an empty set.
 //!
-//! An intersection goes through the smallest set and a difference through the first one, and each looks those members
-//! up in the others. A difference with many small sets sorts their members instead. A union sorts all members.
+//! An intersection iterates over the smallest set and a difference over the first one, and both look those members up
+//! in the other sets. A difference with many small sets sorts their members instead. A union sorts all members.
 
 use std::collections::BTreeSet;
 
@@ -83,10 +83,10 @@ fn look_up<'a>(tx: &mut Tx<'_>, keys: Args<'a>) -> Done<'a> {
     Ok(())
 }
 
-/// The sets that matter, with the one that is gone through in front. The keys were looked up.
+/// Returns the sets that affect the result, with the one to iterate over first. The keys must have been looked up.
 fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t>> {
     let set = |key| Members::of(tx.peek(tx.key(key)), Set);
-    // A key that is named again adds nothing, but the first set of a difference may be taken from itself.
+    // A repeated key adds nothing, except that the first set of a difference may be subtracted from itself.
     let (mut seen, skipped) = (BTreeSet::new(), usize::from(HOW == DIFFERENCE));
     let others = keys.from(skipped).iter().filter(|key| seen.insert(*key)).map(set);
     let mut sets = Vec::from_iter(keys.first(skipped).iter().map(set));
@@ -97,7 +97,7 @@ fn operands<'t, const HOW: u8>(tx: &'t Tx<'_>, keys: Args<'_>) -> Vec<Members<'t
     sets
 }
 
-/// The members of the result. Those of a union may repeat.
+/// Iterates over the members of the result. For a union they may repeat.
 fn result<'t, const HOW: u8>(sets: &[Members<'t>]) -> impl Iterator<Item = &'t [u8]> {
     let members = |set: &Members<'t>| set.pairs().map(|(member, _)| member);
     let (sources, mut others) =
@@ -115,8 +115,8 @@ fn result<'t, const HOW: u8>(sets: &[Members<'t>]) -> impl Iterator<Item = &'t [
     })
 }
 
-/// Whether sorting the members of the other sets of a difference is less work than looking each member of the first set
-/// up in each of them. The items are the length and the bytes of each set.
+/// Whether sorting the members of the other sets of a difference is less work than looking up each member of the first
+/// set in each of them. `sets` yields the number of members and the size in bytes of each set.
 pub(in crate::command::types) fn has_few_to_subtract(
     mut sets: impl ExactSizeIterator<Item = (usize, usize)>,
 ) -> bool {

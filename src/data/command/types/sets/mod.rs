@@ -83,7 +83,7 @@ pub(crate) fn contains(set: Collection<'_>, member: &[u8]) -> bool {
     Members::from(set).value(member).is_some()
 }
 
-/// A new set. Members may repeat.
+/// Builds a new set. `all` may contain duplicates.
 pub(crate) fn build(rng: &mut Rng, all: Vec<&[u8]>) -> (Head, Edit) {
     members::build(rng.bits(), Kind::Set, all.into_iter().map(|member| (member, &[][..])))
 }

@@ -1,7 +1,8 @@
-//! SORT and SORT_RO, on lists, sets and sorted sets. STORE makes a list; there is no layout of their own.
+//! SORT and SORT_RO, on lists, sets and sorted sets. STORE creates a list, so these commands have no layout of their
+//! own.
 //!
-//! The patterns of BY and GET name keys that are known only while the command runs. So they are for users who may read
-//! all keys. ALPHA compares bytes, whatever the locale is, so that all nodes agree.
+//! The patterns of BY and GET name keys that are known only while the command runs, so only users who may read all keys
+//! can use them. ALPHA compares bytes regardless of the locale, so that all nodes agree.
 
 mod options;
 mod pattern;

@@ -1,5 +1,5 @@
-//! The options of SORT. The command and the check of its keys read them by one function, so they can't disagree about
-//! which word is the destination.
+//! The options of SORT. The command and the check of its keys parse them with the same function, so they can't disagree
+//! about which argument is the destination.
 
 use std::ops::Range;
 
@@ -19,11 +19,11 @@ pub(super) struct Options<'a> {
     pub(super) by: Option<Pattern<'a>>,
     pub(super) gets: Vec<Pattern<'a>>,
     pub(super) store: Option<&'a [u8]>,
-    /// Offset and count.
+    /// The offset and the count of LIMIT.
     limit: Option<(i64, i64)>,
     pub(super) is_alpha: bool,
     pub(super) is_descending: bool,
-    /// There is a BY without a star.
+    /// Whether there is a BY without a star, which skips sorting.
     pub(super) keeps_order: bool,
 }
 
@@ -38,7 +38,7 @@ enum Name {
     Store,
 }
 
-/// Each with the number of words that belong to it.
+/// The options by name, each with the number of its arguments.
 const NAMES: [(&str, Name, usize); 7] = [
     ("alpha", Name::Alpha, 0),
     ("asc", Name::Asc, 0),
@@ -92,7 +92,7 @@ impl<'a> Options<'a> {
         Ok(options)
     }
 
-    /// The places in the result of `len` elements that LIMIT leaves.
+    /// Returns the range of positions that LIMIT selects from a result of `len` elements.
     pub(super) fn window(&self, len: usize) -> Range<usize> {
         let (offset, count) = self.limit.unwrap_or((0, -1));
         let start = usize::try_from(offset).unwrap_or(0).min(len);
@@ -100,13 +100,13 @@ impl<'a> Options<'a> {
     }
 }
 
-/// The keys that a SORT names. Of several destinations the last one counts.
+/// Returns the keys that a SORT names. If it has several destinations, the last one counts.
 pub(super) fn keys(args: Args<'_>) -> Vec<(usize, Access)> {
     let store = names(args).filter(|(name, _)| *name == Some(Name::Store)).last();
     [(1, Access::Read)].into_iter().chain(store.map(|(_, at)| (at, Access::Overwrite))).collect()
 }
 
-/// The patterns of a SORT that name keys, each with what is before its star.
+/// Returns the BY and GET patterns that name keys, each with the prefix before its star.
 pub(crate) fn patterns(args: Args<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
     let given = names(args).filter(|(name, _)| matches!(name, Some(Name::By | Name::Get)));
     given.filter_map(move |(_, at)| match Pattern::of(word(args, at)) {
@@ -115,7 +115,8 @@ pub(crate) fn patterns(args: Args<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
     })
 }
 
-/// Each option, and the index of the word behind its name. It is none if it is unknown or lacks words.
+/// Iterates over the options, each with the index of the argument after its name. The option is `None` if it is unknown
+/// or lacks arguments.
 fn names(args: Args<'_>) -> impl Iterator<Item = (Option<Name>, usize)> {
     let mut at = 2;
     std::iter::from_fn(move || {

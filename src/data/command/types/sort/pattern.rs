@@ -1,7 +1,7 @@
 //! The patterns of BY and GET, and the values that they name.
 //!
-//! A lookup may delete a key that is over, so no value can be held across one. So all keys are looked up first, which
-//! also shows whether their values are too large, and the values are read in a second pass.
+//! A lookup may delete an expired key, so no value can be borrowed across one. All keys are therefore looked up first,
+//! which also shows whether their values are too large, and the values are read in a second pass.
 
 use crate::{
     command::{
@@ -14,26 +14,27 @@ use crate::{
 };
 use base::record::KEY_SIZE_MAX;
 
-/// For the time limit: the steps of a lookup, besides one for each byte that it hashes.
+/// The cost of a lookup in time-limit steps, in addition to one step for each byte that it hashes.
 const LOOKUP_STEPS: usize = 64;
-/// Patterns that take no more steps than this for each element have no time limit: about a dozen usual ones.
+/// No time limit applies if the patterns cost at most this many steps per element, which is about a dozen typical
+/// patterns.
 const UNTIMED_STEPS_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Pattern<'a> {
-    /// `#`.
+    /// `#`, which stands for the element itself.
     Element,
     /// `before*after` names a string, and `before*after->field` a field of a hash.
     Key { before: &'a [u8], after: &'a [u8], field: Option<&'a [u8]> },
-    /// It has no star.
+    /// A pattern without a star, which names nothing.
     Nothing,
 }
 
-/// Byte strings in one buffer. Some may be missing.
+/// A list of optional byte strings, stored in one buffer.
 #[derive(Debug, Default)]
 pub(super) struct Values {
     bytes: Vec<u8>,
-    /// Where each ends, and whether it exists.
+    /// The end offset of each value in `bytes`, and whether the value exists.
     ends: Vec<(usize, bool)>,
 }
 
@@ -51,7 +52,8 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// The key that the pattern names for an element, which is put together in `name`, and the field of that key.
+    /// Returns the key that the pattern names for `element`, and the hash field if it names one. The key's name is
+    /// built in `name`.
     fn key<'n>(
         self,
         tx: &Tx<'_>,
@@ -83,7 +85,7 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// The value that [`Pattern::look_up`] has found.
+    /// Returns the value that [`Pattern::look_up`] has found.
     fn value<'v>(self, tx: &'v Tx<'_>, element: &'v [u8], name: &mut Vec<u8>) -> Option<&'v [u8]> {
         if matches!(self, Self::Element) {
             return Some(element);
@@ -96,7 +98,7 @@ impl<'a> Pattern<'a> {
         }
     }
 
-    /// The bytes that a lookup hashes besides those of the element.
+    /// Returns the number of bytes that a lookup hashes in addition to those of the element.
     fn hashed_size(self) -> usize {
         let Self::Key { before, after, field } = self else { return 0 };
         before.len() + after.len() + field.map_or(0, <[u8]>::len)
@@ -105,7 +107,7 @@ impl<'a> Pattern<'a> {
 
 /// Looks up what each pattern names for each element, and checks that the values fit into `room`.
 ///
-/// Many or long patterns multiply the work, so then it ends at the time limit.
+/// Many or long patterns multiply the work, so in that case the lookups stop at the time limit.
 pub(super) fn look_up_all<'e>(
     tx: &mut Tx<'_>,
     patterns: &[Pattern<'_>],
@@ -127,7 +129,8 @@ pub(super) fn look_up_all<'e>(
     Ok(())
 }
 
-/// After [`look_up_all`]: what each of the patterns names for the first element, then for the second one, and so on.
+/// Yields the value that each pattern names for the first element, then for the second one, and so on. Call
+/// [`look_up_all`] first.
 pub(super) fn values<'v>(
     tx: &'v Tx<'_>,
     patterns: &[Pattern<'_>],

@@ -1,4 +1,4 @@
-//! Copies the elements, finds their weights, sorts as many as LIMIT needs, and answers or stores them.
+//! Executes SORT: copies the elements, finds their weights, sorts as many as LIMIT needs, and returns or stores them.
 
 use std::{cmp::Ordering, ops::Range};
 
@@ -33,7 +33,8 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
         Some((Some(kind @ (Kind::Set | Kind::SortedSet)), _)) => kind,
         _ => Kind::List,
     };
-    // The order of a set is an accident. Redis keeps that out of stored lists and scripts, where nothing may wait.
+    // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. A script is recognized here
+    // as a request that may not block.
     if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_wait) {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
@@ -66,8 +67,8 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     count(len, reply)
 }
 
-/// Copies the elements: all, or only those within LIMIT if they are not to be sorted. Returns them and the places in
-/// the result that LIMIT leaves.
+/// Copies the elements: all of them, or only those within LIMIT if they are not to be sorted. Returns them and the
+/// range of result positions that LIMIT selects.
 fn load<'a>(
     tx: &mut Tx<'_>,
     (key, kind): (Key<'_>, Kind),
@@ -103,7 +104,7 @@ fn copy(held: Collection<'_>, some: Range<usize>, out: &mut Values) {
     }
 }
 
-/// The indexes of the elements that get these places.
+/// Returns the indexes of the elements that sort into the positions in `window`.
 fn sorted<'a>(
     tx: &mut Tx<'_>,
     elements: &Values,
@@ -124,7 +125,7 @@ fn sorted<'a>(
     let all: Option<Vec<(f64, usize)>> =
         scores.zip(0..).map(|(score, at)| Some((score?, at))).collect();
     let mut all = all.ok_or(Fixed("ERR One or more scores can't be converted into double"))?;
-    // Equal numbers go by their elements. What is equal even then stays in the order that it had.
+    // Equal weights are ordered by their elements. Remaining ties keep their original order.
     let texts = if options.is_alpha { weights } else { elements };
     let compare = |a: &(f64, usize), b: &(f64, usize)| {
         let by_score = a.0.partial_cmp(&b.0).unwrap_or(Ordering::Equal);
@@ -138,7 +139,7 @@ fn sorted<'a>(
     Ok(all[window].iter().map(|(_, at)| *at).collect())
 }
 
-/// A weight as a number. One that is missing or empty is 0, and spaces may come before it.
+/// Parses a weight as a number. A missing or empty weight is 0, and leading whitespace is allowed.
 fn score(weight: Option<&[u8]>) -> Option<f64> {
     match weight.unwrap_or_default() {
         [] => Some(0.0),

@@ -28,7 +28,7 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    /// Returns false if the word is no option.
+    /// Sets the option that `word` names. Returns false if it is not an option.
     #[inline]
     fn take(&mut self, word: &[u8]) -> bool {
         *match word {
@@ -60,7 +60,7 @@ impl Options {
         }
     }
 
-    /// The new score of a member, or none if a condition fails.
+    /// Returns the new score of a member, or `None` if a condition is not met.
     #[inline]
     fn decide(self, old: Option<f64>, given: f64) -> Checked<'static, Option<f64>> {
         let Some(old) = old else { return Ok((!self.only_existing).then_some(given)) };
@@ -90,7 +90,7 @@ pub(super) fn zadd<'a, const INCREMENTS: bool>(
     add(tx, key(tx, args, 1)?, options, &mut members, reply)
 }
 
-/// Does what ZADD does once it has read its arguments. A member that is given again meets the score that it got before.
+/// Executes ZADD with parsed arguments. A repeated member sees the score that its earlier occurrence gave it.
 pub(crate) fn add<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,

@@ -9,7 +9,7 @@ use crate::command::{
 };
 use base::proto::Args;
 
-/// What the ends are.
+/// The kind of a range: by rank, by score or lexicographical.
 pub(super) type By = u8;
 pub(super) const RANK: By = 0;
 pub(super) const SCORE: By = 1;
@@ -18,12 +18,12 @@ pub(super) const LEX: By = 2;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Bounds<'a> {
     Lex(Cut<&'a [u8]>, Cut<&'a [u8]>),
-    /// With the flag they count from the highest score.
+    /// The start and stop ranks, and whether they count from the highest score.
     Rank(i64, i64, bool),
     Score(Cut<f64>, Cut<f64>),
 }
 
-/// A place between two members.
+/// A boundary between two members.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Cut<T> {
     After(T),
@@ -33,7 +33,7 @@ pub(super) enum Cut<T> {
 }
 
 impl<'a> Bounds<'a> {
-    /// The first two of `ends`. In reverse the higher end comes first.
+    /// Parses the first two of `ends` as a range. In a reverse range the higher end comes first.
     #[inline]
     pub(super) fn parse(by: By, ends: Args<'a>, is_reverse: bool) -> Checked<'a, Self> {
         let (min, max) = (word(ends, is_reverse.into()), word(ends, (!is_reverse).into()));
@@ -52,7 +52,7 @@ impl<'a> Bounds<'a> {
         }
     }
 
-    /// The ranks between them.
+    /// Returns the ranks of the members of `set` that lie within the bounds.
     #[inline]
     pub(super) fn within(self, set: SortedSet<'_>) -> Range<usize> {
         let len = set.len();
@@ -78,7 +78,8 @@ impl<'a> Bounds<'a> {
     }
 }
 
-/// Unlike a score, a bound may be empty, which is 0, or beyond what a double can hold. It ends at a zero byte.
+/// Parses a score bound. Unlike a score, a bound may be empty, which means 0, or out of the range of a double. It ends
+/// at the first zero byte.
 fn score_cut(text: &[u8], is_max: bool) -> Option<Cut<f64>> {
     let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
     let (is_open, text) = text.strip_prefix(b"(").map_or((false, text), |rest| (true, rest));
@@ -100,8 +101,8 @@ fn lex_cut(text: &[u8], is_max: bool) -> Option<Cut<&[u8]>> {
     }
 }
 
-/// How many members at the start pass a test. It ignores the scores, so it is right whenever they put the members
-/// in the order of their bytes.
+/// Returns the number of leading members for which `passes` is true, by binary search. It ignores scores, so the result
+/// is correct only if the scores leave the members in byte order.
 fn leading(set: SortedSet<'_>, passes: impl Fn(&[u8]) -> bool) -> usize {
     let (mut low, mut high) = (0, set.len());
     while low < high {

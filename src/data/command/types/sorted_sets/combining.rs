@@ -1,7 +1,7 @@
 //! Unions, intersections and differences. Their sources may be plain sets, whose members have the score 1.
 //!
-//! With distinct keys the work follows from the size of the data. A key that is named again changes the scores of a
-//! union or an intersection, so its members are gone through again. Such a request ends at the time limit.
+//! With distinct keys, the work is bounded by the size of the data. A repeated key changes the scores of a union or an
+//! intersection, so its members are processed again. Such a request is stopped at the time limit.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +28,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// For the time limit: the steps that it takes to look up or sort a member, besides one for each of its bytes.
+/// The cost of looking up or sorting a member in time-limit steps, in addition to one step for each of its bytes.
 const MEMBER_STEPS: usize = 64;
 /// A union gathers at least this many bytes of members before it merges the equal ones.
 const GATHERED_SIZE_MIN: usize = 1024 * 1024;
@@ -42,7 +42,7 @@ pub(super) enum Operation {
     Union,
 }
 
-/// What becomes of the result.
+/// What the command does with the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Output {
     Count,
@@ -62,24 +62,24 @@ struct Source<'a> {
     key: Key<'a>,
     weight: f64,
     len: usize,
-    /// Bytes.
+    /// The size of the collection in bytes.
     size: usize,
 }
 
 #[derive(Debug)]
 struct Request<'a> {
-    /// There is at least one.
+    /// The source keys, of which there is at least one.
     sources: Vec<Source<'a>>,
     aggregate: Aggregate,
     with_scores: bool,
     limit: Option<usize>,
 }
 
-/// A source while it is read.
+/// A source whose collection is borrowed for reading.
 #[derive(Clone, Copy, Debug)]
 struct Input<'t> {
     collection: Option<Collection<'t>>,
-    /// Whether it has the key of the first source.
+    /// Whether this source has the same key as the first one.
     is_first: bool,
     weight: f64,
 }
@@ -94,7 +94,7 @@ pub(super) fn combine<'a>(
     let mut request = Request::parse(tx, args, (operation, output))?;
     let (sources, mut met) = (&mut request.sources, BTreeSet::new());
     if operation == Operation::Difference {
-        // To subtract a set again changes nothing.
+        // Subtracting the same set again changes nothing.
         let others = sources.split_off(1);
         sources.extend(others.into_iter().filter(|source| met.insert(source.key.bytes)));
     } else {
@@ -133,7 +133,8 @@ pub(super) fn combine<'a>(
 }
 
 impl<'a> Request<'a> {
-    /// Redis checks the types of the keys before the options.
+    /// Parses the arguments and looks up the sources. As in Redis, the types of the keys are checked before the
+    /// options.
     fn parse(
         tx: &mut Tx<'_>,
         args: Args<'a>,
@@ -201,25 +202,25 @@ impl<'a> Source<'a> {
 }
 
 impl<'t> Input<'t> {
-    /// The collection as a plain set and as a sorted one. One of the two is absent.
+    /// Returns the collection as a plain set and as a sorted set. At most one of the two exists.
     fn split(self) -> (Option<Collection<'t>>, SortedSet<'t>) {
         let of = |kind| self.collection.filter(|collection| collection.head.kind == kind);
         (of(Kind::Set), SortedSet::of(of(Kind::SortedSet)))
     }
 
-    /// The members with the scores that they have in the collection.
+    /// Iterates over the members with their unweighted scores.
     fn unweighted(self) -> impl Iterator<Item = Scored<'t>> {
         let (plain, sorted) = self.split();
         let plain = plain.into_iter().flat_map(sets::members).map(|member| (member, 1.0));
         plain.chain(sorted.range(0..sorted.len()))
     }
 
-    /// The members with their weighted scores.
+    /// Iterates over the members with their weighted scores.
     fn members(self) -> impl Iterator<Item = Scored<'t>> {
         self.unweighted().map(move |(member, score)| (member, zero_if_nan(score * self.weight)))
     }
 
-    /// The weighted score, which may be NaN.
+    /// Returns the weighted score of `member`, which may be NaN.
     fn score(self, member: &[u8]) -> Option<f64> {
         match self.split() {
             (Some(plain), _) => sets::contains(plain, member).then_some(self.weight),
@@ -234,7 +235,7 @@ impl Aggregate {
         all.into_iter().find(|(name, _)| is(word, name)).map(|(_, aggregate)| aggregate)
     }
 
-    /// `next` may be NaN. The result never is.
+    /// Combines the aggregate so far with the next score. `next` may be NaN, but the result never is.
     fn of(self, so_far: f64, next: f64) -> f64 {
         match self {
             Self::Max if next > so_far => next,
@@ -249,8 +250,8 @@ const fn zero_if_nan(score: f64) -> f64 {
     if score.is_nan() { 0.0 } else { score }
 }
 
-/// Equal members are merged whenever the gathered ones have doubled, so the memory follows from the size of the result
-/// and of the largest input, however many inputs there are.
+/// Returns the union of `inputs`. Equal members are merged whenever the collected members have doubled in size, so
+/// memory use depends on the sizes of the result and of the largest input, not on the number of inputs.
 fn unite<'t>(inputs: &[Input<'t>], aggregate: Aggregate, limit: &mut TimeLimit) -> Vec<Scored<'t>> {
     let size_of = |some: &[Scored<'_>]| {
         some.iter().map(|(member, _)| member.len() + MEMBER_STEPS).sum::<usize>()
@@ -272,7 +273,7 @@ fn unite<'t>(inputs: &[Input<'t>], aggregate: Aggregate, limit: &mut TimeLimit) 
     all
 }
 
-/// Leaves each member once. Its scores are aggregated in the order in which they were added.
+/// Removes duplicate members, aggregating their scores in the order in which they were added.
 fn merge_equal(all: &mut Vec<Scored<'_>>, aggregate: Aggregate) {
     all.sort_by_key(|(member, _)| *member);
     all.dedup_by(|next, kept| {
