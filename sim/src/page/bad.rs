@@ -1,10 +1,9 @@
-//! The first bad event of a failed run: the earliest one after which the run can't be correct any
-//! more.
+//! Finds the first bad event of a failed run: the earliest event after which the run can't be correct.
 //!
-//! For a failed history, the same oracle is run on longer and longer parts of it; the first reply
-//! with which it fails is the first bad event. Other failures are found during the run, at the end
-//! of a turn. The rest shows only at the end. If it concerns a key, it has existed since the last
-//! change of that key on any node.
+//! If the history fails an oracle, that oracle is run on prefixes of the history, and the first reply with which it
+//! fails is the first bad event. Some other failures are detected during the run, at the end of a turn. The remaining
+//! ones show only at the end of the run; if such a failure concerns a key, it has existed since the last change of that
+//! key on any node.
 
 use super::RecordedRun;
 use crate::{
@@ -16,15 +15,15 @@ use crate::{
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Bad {
     pub at_us: u64,
-    /// The entry of the history, if the event is a reply.
+    /// Index of the entry in the history, if the event is a reply.
     pub entry: Option<usize>,
-    /// The node, if it happened in a turn.
+    /// The node, if the event happened in one of its turns.
     pub node: Option<usize>,
-    /// Explains the choice.
+    /// A sentence for the page that explains why this event was chosen.
     pub why: &'static str,
 }
 
-/// None if the run did not fail.
+/// Returns the first bad event, or `None` if the run did not fail.
 pub fn first_bad(run: &RecordedRun<'_>) -> Option<Bad> {
     let (failure, recording) = (run.report.failure.as_ref()?, run.recording);
     let history = &run.report.history;
@@ -66,12 +65,12 @@ pub fn first_bad(run: &RecordedRun<'_>) -> Option<Bad> {
     Some(Bad { at_us: recording.end_us, entry, node: None, why })
 }
 
-/// How the failure `service` describes an entry.
+/// Describes an entry in the same words as a `service` failure does.
 fn describe_entry(entry: &Entry) -> String {
     format!("n{} answered {:?} with {:?}", entry.node, entry.op, entry.outcome)
 }
 
-/// The first reply with which the oracle fails.
+/// Returns the index in the history of the first reply with which the oracle fails.
 fn first_reply(evidence: &Observed, history: &[Entry], failure: &Failure) -> Option<usize> {
     let fails = |until_us: u64| {
         let history = history.iter().filter(|entry| entry.start_us <= until_us);
@@ -82,7 +81,7 @@ fn first_reply(evidence: &Observed, history: &[Entry], failure: &Failure) -> Opt
     let mut ends: Vec<u64> = history.iter().filter_map(|entry| entry.end_us).collect();
     ends.sort_unstable();
     ends.dedup();
-    // A history that fails still fails after more replies.
+    // Binary search works because a history that fails still fails with more replies.
     let first = *ends.get(ends.partition_point(|end| !fails(*end)))?;
     let key = failure.db_key();
     let concerned = |entry: &Entry| {
@@ -94,7 +93,7 @@ fn first_reply(evidence: &Observed, history: &[Entry], failure: &Failure) -> Opt
     found.or_else(|| history.iter().position(ended))
 }
 
-/// An entry as it was known at that time.
+/// Returns an entry as it was known at `until_us`, that is, without a reply that came later.
 fn seen_by(entry: &Entry, until_us: u64) -> Entry {
     let known = entry.end_us.is_some_and(|end_us| end_us <= until_us);
     let unknown = || Entry { end_us: None, outcome: Outcome::Unknown, ..entry.clone() };

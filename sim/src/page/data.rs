@@ -1,7 +1,7 @@
-//! The data of the page: a run as JSON, in tables of short rows.
+//! The data of the HTML page: a run as JSON, in tables of short rows.
 //!
-//! Times are in microseconds, and -1 means never. Keys and kinds of messages are indices of lists.
-//! The functions below document the columns, and `model.js` reads them.
+//! Times are in microseconds, and -1 means never. Keys and message kinds are given as indices into lists. The functions
+//! below document the columns, and `model.js` reads them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,10 +17,10 @@ use crate::{
 };
 use base::{probe::Hook, record::Version, slot::Slot};
 
-/// The most letters of a request or value that are shown.
+/// Maximum number of characters shown of a request or value.
 const LETTERS_MAX: usize = 100;
 
-/// All data of the page.
+/// Returns all data of the page.
 pub(super) fn of(run: &RecordedRun<'_>) -> Value {
     let (case, report, recording) = (run.case, run.report, run.recording);
     let names = Names::of(run);
@@ -106,7 +106,8 @@ fn key_row((db, key): &DbKey, slots: u32) -> Value {
     json!([db, String::from_utf8_lossy(key), Slot::of(key, slots).0])
 }
 
-/// Client, node, database, start, end, outcome (0 ok, 1 failed, 2 unknown), request, reply, keys.
+/// Returns the row of a request: client, node, database, start, end, outcome (0 ok, 1 failed, 2 unknown), request,
+/// reply, keys.
 fn op_row(entry: &Entry, names: &Names) -> Value {
     let outcome = outcome_code(&entry.outcome);
     let end = entry.end_us.map_or(-1, |end| end as i64);
@@ -117,7 +118,7 @@ fn op_row(entry: &Entry, names: &Names) -> Value {
     json!([client, node, db, start_us, end, outcome, request, reply, keys])
 }
 
-/// 0 ok, 1 failed, 2 unknown. The worst one of several.
+/// Returns 0 for ok, 1 for failed and 2 for unknown. For several outcomes, returns the highest code.
 fn outcome_code(outcome: &Outcome) -> u8 {
     match outcome {
         Outcome::Count(_)
@@ -136,8 +137,8 @@ fn outcome_code(outcome: &Outcome) -> u8 {
     }
 }
 
-/// From, to, time sent, time of its end, fate (0 delivered, 1 lost, 2 in flight), kind, size, keys,
-/// first entry of its client's step, number of entries.
+/// Returns the row of a message: sender, receiver, time sent, time delivered or lost, fate (0 delivered, 1 lost, 2 in
+/// flight), kind, size, keys, first history entry of its client's step, number of entries.
 fn message_row(message: &Message, names: &Names) -> Value {
     let (end, fate) = match message.fate {
         Fate::Delivered(at) => (at.at_us as i64, 0),
@@ -166,8 +167,8 @@ fn change_rows(changes: &[Change], names: &Names) -> Vec<Value> {
     rows.collect()
 }
 
-/// Time, node, key, and the new record: version, beginning of the value (null for a tombstone),
-/// expiry, number of older versions. Only the first three if the key is gone.
+/// Returns the row of a change: time, node, key, and then the new record's version, beginning of its value (null for a
+/// tombstone), expiry, and number of older versions. If the key is gone, the row has only the first three columns.
 fn change_row(change: &Change, rank: usize, names: &Names) -> Value {
     let key = names.keys.get(&change.key);
     let Some(state) = &change.state else { return json!([change.at.at_us, change.node, key]) };
@@ -200,7 +201,7 @@ fn failure(run: &RecordedRun<'_>, names: &Names) -> Value {
     })
 }
 
-/// Describes a fault, and lists the hosts that it strikes.
+/// Returns the description of a fault and the hosts that it affects.
 pub(super) fn describe_fault(fault: &Fault, nodes: usize) -> (String, Vec<usize>) {
     let (mut hosts, client) = struck(fault, nodes);
     hosts.extend(usize::try_from(client).ok().map(|client| nodes + client));
@@ -213,7 +214,7 @@ fn fault_text(fault: &Fault) -> String {
     text.split_once(": ").map_or(&text[..], |(_, words)| words).to_owned()
 }
 
-/// The nodes that a fault strikes, and the client or -1.
+/// Returns the nodes that a fault affects, and the affected client or -1.
 fn struck(fault: &Fault, nodes: usize) -> (Vec<usize>, i64) {
     match fault.kind {
         FaultKind::Blackout | FaultKind::ClocksSet { .. } => ((0..nodes).collect(), -1),

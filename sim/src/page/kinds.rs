@@ -1,10 +1,10 @@
-//! Groups the kinds of messages that the page can show and hide.
+//! Sorts message kinds into the groups that the page can show and hide.
 
-/// In the order of the page.
+/// The names of the groups, in the order in which the page lists them.
 pub(super) const GROUPS: [&str; 6] =
     ["replication", "leadership", "requests", "repair", "links", "clients"];
 
-/// The group of a kind, as an index of [`GROUPS`]. Unknown kinds belong to links.
+/// Returns the group of a message kind, as an index into [`GROUPS`]. Unknown kinds belong to `links`.
 pub(super) fn group(kind: &str) -> usize {
     match kind {
         "Ack" | "Append" | "AppendAck" | "Begin" | "Flush" | "Logged" | "Part" | "Record"

@@ -1,7 +1,7 @@
-//! A run as a space-time diagram in one HTML file, and as text for ShiViz.
+//! Renders a run as a space-time diagram in one HTML file, and as text for ShiViz.
 //!
-//! The page loads no other file. It contains the run as JSON, escaped so that no key or value can
-//! end its element. The scripts in this folder draw it.
+//! The page loads no other file. It contains the run as JSON, escaped so that no key or value can close the enclosing
+//! script element. The scripts in this folder draw it.
 //!
 //! The turmoil simulator can't record its messages, so only the event simulator supports this.
 
@@ -25,13 +25,12 @@ const SCRIPTS: [&str; 4] = [
     include_str!("main.js"),
 ];
 
-/// A recorded run.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordedRun<'a> {
     pub case: &'a Case,
     pub report: &'a Report,
     pub recording: &'a Recording,
-    /// The command that runs it again.
+    /// The command line that repeats the run.
     pub command: &'a str,
 }
 pub fn html(run: &RecordedRun<'_>) -> String {

@@ -1,9 +1,9 @@
-//! A run as text for ShiViz (Beschastnikh et al., "Debugging distributed systems", 2016): a line
-//! for each event, with the vector clock of its host. Messages order the events of different hosts.
-//! Pings and their answers are left out.
+//! Renders a run as text for ShiViz (Beschastnikh et al., "Debugging distributed systems", 2016): a line for each
+//! event, with the vector clock of its host. Messages order the events of different hosts. Pings and their answers are
+//! left out.
 //!
-//! The first line is the expression that parses the others. The second one would separate several
-//! runs, and is empty.
+//! The first line is the regular expression that parses the event lines. The second line would give the delimiter
+//! between several runs, and is empty.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -13,12 +13,12 @@ use crate::{
     recording::{Fate, Message, Moment},
 };
 
-/// The expression that parses a line.
+/// The regular expression with which ShiViz parses a line.
 pub const PARSER: &str = r"(?<host>\S+) (?<clock>\{.*?\}) (?<at>\S+ ms) (?<event>.*)";
 
 /// An event at one host.
 enum Event<'a> {
-    /// An event without a message.
+    /// A local event, without a message: its host and its description.
     Own(usize, String),
     Receive(usize, &'a Message),
     Send(usize, &'a Message),
@@ -26,7 +26,7 @@ enum Event<'a> {
 
 type Clock = BTreeMap<usize, u64>;
 
-/// The contents of the file.
+/// Returns the contents of the ShiViz log file.
 pub fn shiviz(run: &RecordedRun<'_>) -> String {
     let nodes = run.case.config.nodes;
     let mut text = format!("{PARSER}\n\n");
@@ -67,7 +67,7 @@ pub fn shiviz(run: &RecordedRun<'_>) -> String {
     text
 }
 
-/// All events in order.
+/// Returns all events in chronological order.
 fn events<'a>(run: &RecordedRun<'a>) -> Vec<(Moment, Event<'a>)> {
     let (recording, history) = (run.recording, &run.report.history);
     let nodes = run.case.config.nodes;

@@ -1,8 +1,8 @@
 //! Finds the keys that a frame between nodes is about.
 //!
-//! Most frames name them. An answer only has the number of its question, and an acknowledgement a
-//! position of the stream, so these are remembered. Forwarded requests and entries of the log are
-//! encoded, so known keys are searched in their bytes.
+//! Most frames name their keys. An answer has only the id of its request, and an acknowledgement only a position in the
+//! stream, so the keys of requests and positions are remembered. Forwarded requests and log entries are encoded, so
+//! their bytes are searched for known keys.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,7 +11,7 @@ use node::wire::{Frame, keys, offers};
 
 use crate::oracle::DbKey;
 
-/// Questions by sender, receiver, kind and number.
+/// The keys of each request, by sender, receiver, kind and id.
 type Asked = BTreeMap<(usize, usize, char, u64), Vec<DbKey>>;
 
 /// The positions of frames in a stream, and their keys.
@@ -19,10 +19,10 @@ type Owed = VecDeque<(u64, Vec<DbKey>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct FrameKeys {
-    /// Longest first, since a key may begin with a shorter one.
+    /// The keys to search for, longest first, since a shorter key may be a prefix of a longer one.
     known: Vec<Vec<u8>>,
     asked: Asked,
-    /// Frames that are not acknowledged, by sender and receiver.
+    /// The unacknowledged frames, by sender and receiver.
     owed: BTreeMap<(usize, usize), Owed>,
 }
 
@@ -32,7 +32,7 @@ impl FrameKeys {
         Self { known, ..Self::default() }
     }
 
-    /// The keys of a frame, each once.
+    /// Returns the keys of a frame, sorted and without duplicates.
     pub(super) fn of(&mut self, from: usize, to: usize, frame: &Frame<'_>) -> Vec<DbKey> {
         let mut keys = self.named(from, to, frame);
         if let Frame::Record { pos, .. } = frame {
@@ -71,7 +71,7 @@ impl FrameKeys {
                 let found = keys(list).flatten().map(|key| of(db, key)).collect();
                 self.asks((from, to, 'u', id), found)
             }
-            // The others are about slots, members or the link itself.
+            // All other frames are about slots, members or the link itself.
             _ => Vec::new(),
         }
     }
@@ -82,7 +82,7 @@ impl FrameKeys {
     }
 
     fn answered(&self, question: (usize, usize, char, u64)) -> Vec<DbKey> {
-        // A question may have several answers.
+        // Keep the entry, since a request may have several answers.
         self.asked.get(&question).cloned().unwrap_or_default()
     }
 

@@ -28,7 +28,7 @@ pub use wire::{Fate, Message};
 use view::View;
 use wire::Wire;
 
-/// Hooks that only accompany a message, which is recorded itself.
+/// Hooks that are not recorded, because they only accompany a message that is recorded anyway.
 const WITH_A_MESSAGE: [Hook; 9] = [
     Hook::AckSent,
     Hook::TransferSent,
@@ -41,33 +41,32 @@ const WITH_A_MESSAGE: [Hook; 9] = [
     Hook::QuorumFetched,
 ];
 
-/// The recording of a run.
 #[derive(Debug, Default)]
 pub struct Recording {
-    /// The number of moments so far.
+    /// Number of `Moment`s created so far.
     order: u64,
-    /// How many hosts are nodes.
+    /// Number of hosts that are nodes.
     nodes: usize,
     wire: Wire,
     views: Vec<View>,
-    /// In the order of sending.
+    /// All messages, in the order in which they were sent.
     pub messages: Vec<Message>,
     pub incarnations: Vec<Incarnation>,
     pub faults: Vec<FaultSpan>,
-    /// Hooks that nodes reached, elections that they won, and changes of their vote.
+    /// Hooks that nodes reached, elections that they won, and the times at which they started or stopped voting.
     pub marks: Vec<Mark>,
     /// Every change of a node's data.
     pub changes: Vec<Change>,
     /// Every change of the leader that a node follows, or of its term.
     pub offices: Vec<Office>,
-    /// When clients asked and were answered: the entry of the history, and whether it is the
-    /// answer.
+    /// When clients sent requests and received replies: the moment, the index of the entry in the history, and whether
+    /// the event is the reply.
     pub client_events: Vec<(Moment, usize, bool)>,
-    /// When the last fault ended and only the core stayed up.
+    /// When the final phase began: the last fault had ended, and only the case's `core` nodes stayed up.
     pub quiet_us: Option<u64>,
-    /// When the simulator itself found a violation, and in whose turn.
+    /// When the simulator first detected a violation during the run, and in which node's turn.
     pub alarm: Option<(u64, usize)>,
-    /// The evidence of the oracles, without history and replicas.
+    /// The input of the oracles, without the history and the replicas.
     pub evidence: Observed,
     /// When the run ended.
     pub end_us: u64,
@@ -79,22 +78,22 @@ pub struct Recording {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Incarnation {
     pub node: usize,
-    /// Counted from 1.
+    /// The number of the incarnation, counted from 1.
     pub number: u64,
-    /// When it began.
+    /// When the incarnation began.
     pub from: Moment,
-    /// When it ended, if it has.
+    /// When the incarnation ended, if it has.
     pub to: Option<Moment>,
 }
 
-/// The time in which a fault struck.
+/// The period during which a fault was active.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FaultSpan {
     /// The index of the fault in the case.
     pub index: usize,
-    /// When it began.
+    /// When the fault began.
     pub from: Moment,
-    /// When it ended, if it has.
+    /// When the fault ended, if it has.
     pub to: Option<Moment>,
 }
 
@@ -109,16 +108,16 @@ pub struct Mark {
 /// The event of a [`Mark`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MarkKind {
-    /// The node reached a hook so many times in one turn.
+    /// The node reached a hook this many times in one turn.
     Passed(Hook, u32),
-    /// The node votes in the strong database from now on, or no longer.
+    /// The node started (`true`) or stopped (`false`) voting in the strong database.
     Votes(bool),
-    /// The node now leads in this term.
+    /// The node became the leader of this term.
     Won(Term),
 }
 
 impl Recording {
-    /// An empty recording.
+    /// Creates an empty recording for a case.
     pub fn new(case: &Case) -> Self {
         let nodes = case.config.nodes;
         let mut known: BTreeSet<DbKey> = BTreeSet::new();
@@ -142,35 +141,35 @@ impl Recording {
         Moment { at_us, order: self.order }
     }
 
-    /// Two hosts are connected. Each direction is a stream, named by its end.
+    /// Records a connection between the hosts `a` and `b`. Each direction is a stream, identified by its receiving end.
     pub fn on_connect(&mut self, ends: (usize, usize), a: usize, b: usize) {
         self.wire.on_connect(ends, a, b);
     }
 
-    /// Segment `number` of a stream is sent to `end`.
+    /// Records that segment `number` of a stream is sent to `end`.
     pub fn on_sent(&mut self, at_us: u64, end: usize, number: u64, bytes: &[u8]) {
         let at = self.moment(at_us);
         self.wire.on_sent(at, end, number, bytes, &mut self.messages);
     }
 
-    /// The owner of `end` has read `size` bytes.
+    /// Records that the owner of `end` has read `size` bytes.
     pub fn on_read(&mut self, at_us: u64, end: usize, size: usize) {
         let at = self.moment(at_us);
         self.wire.on_read(at, end, size, &mut self.messages);
     }
 
-    /// No segment up to `number` will be read at `end` any more.
+    /// Records that the unread segments up to `number` will never be read at `end`.
     pub fn on_lost(&mut self, at_us: u64, end: usize, number: u64) {
         let at = self.moment(at_us);
         self.wire.on_lost(at, end, number, &mut self.messages);
     }
 
-    /// The bytes that nodes have read of incomplete messages.
+    /// Returns the number of bytes that nodes have read of incomplete messages.
     pub fn unfinished(&self) -> u64 {
         self.wire.unfinished()
     }
 
-    /// A client sends requests, which are these entries of the history.
+    /// Records that a client sends the requests with these indexes in the history.
     pub fn on_asked(&mut self, at_us: u64, client: usize, entries: std::ops::Range<usize>) {
         for entry in entries.clone() {
             let at = self.moment(at_us);
@@ -179,19 +178,19 @@ impl Recording {
         self.wire.on_asked(self.nodes + client, entries);
     }
 
-    /// A client got a reply.
+    /// Records that a client has received the reply for this entry of the history.
     pub fn on_answered(&mut self, at_us: u64, entry: usize) {
         let at = self.moment(at_us);
         self.client_events.push((at, entry, true));
     }
 
-    /// A node starts.
+    /// Records that a node starts its incarnation `number`.
     pub fn on_started(&mut self, at_us: u64, node: usize, number: u64) {
         let from = self.moment(at_us);
         self.incarnations.push(Incarnation { node, number, from, to: None });
     }
 
-    /// A node ends.
+    /// Records that the current incarnation of a node ends.
     pub fn on_ended(&mut self, at_us: u64, node: usize) {
         let at = self.moment(at_us);
         if let Some(incarnation) =
@@ -215,7 +214,7 @@ impl Recording {
         }
     }
 
-    /// A node has reached a hook `count` times in its turn.
+    /// Records that a node has reached a hook `count` times in its turn.
     pub fn on_passed(&mut self, at_us: u64, node: usize, hook: Hook, count: u32) {
         if !WITH_A_MESSAGE.contains(&hook) {
             let at = self.moment(at_us);
@@ -223,7 +222,7 @@ impl Recording {
         }
     }
 
-    /// After a turn: records what has changed.
+    /// Records how a node's data, term, leader and voting status have changed in a turn.
     pub fn on_turn(&mut self, at_us: u64, id: usize, node: &Node) {
         let at = self.moment(at_us);
         let view = &mut self.views[id];
@@ -241,7 +240,7 @@ impl Recording {
         self.marks.extend(what.into_iter().flatten().map(|what| Mark { at, node: id, what }));
     }
 
-    /// The simulator found a violation in the turn of a node.
+    /// Records that the simulator has detected a violation in a node's turn. Only the first one is kept.
     pub fn on_alarm(&mut self, at_us: u64, node: usize) {
         self.alarm.get_or_insert((at_us, node));
     }

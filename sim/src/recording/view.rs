@@ -1,4 +1,4 @@
-//! The data and the leader of a node after its last turn.
+//! Tracks the data and the leader of a node as of its last turn, in order to detect changes.
 
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ pub struct Office {
     pub at: Moment,
     pub node: usize,
     pub term: Term,
-    /// The leader that the node follows, or is.
+    /// The leader that the node knows, which may be the node itself.
     pub leader: Option<NodeId>,
 }
 
@@ -39,8 +39,8 @@ pub(super) struct View {
 }
 
 impl View {
-    /// The node has ended. Changes of its data by the restart are recorded after the next
-    /// incarnation's first turn.
+    /// Handles the end of the node's process, and returns the change to having no leader, if it had one. Changes to its
+    /// data by the restart are recorded after the next incarnation's first turn.
     pub(super) fn forget(&mut self, at: Moment, node: usize) -> Option<Office> {
         self.votes = false;
         self.office.1.take().map(|_| Office { at, node, term: self.office.0, leader: None })
@@ -54,7 +54,7 @@ impl View {
         changes: &mut Vec<Change>,
     ) {
         let digests = Db::ALL.map(|db| digest(store, db));
-        // Tables that load a snapshot have its version before they have its keys.
+        // Tables that are loading a snapshot have its version before they have its keys.
         let is_loading = std::mem::replace(&mut self.is_loading, !is_whole) || !is_whole;
         if digests == self.digests && !is_loading {
             return;
@@ -74,7 +74,7 @@ impl View {
         changes.extend(gone.into_keys().map(|key| Change { at, node, key, state: None }));
     }
 
-    /// The term and the leader, if one of them has changed.
+    /// Returns the term and the leader if either has changed since the last call.
     pub(super) fn office_now(&mut self, at: Moment, node: usize, raft: &Raft) -> Option<Office> {
         let now @ (term, leader) = (raft.term(), raft.leader());
         (std::mem::replace(&mut self.office, now) != now).then_some(Office {
@@ -85,7 +85,7 @@ impl View {
         })
     }
 
-    /// Whether the node votes, if that has changed.
+    /// Returns `Some(votes)` if the node's voting status has changed since the last call.
     pub(super) fn votes_now(&mut self, votes: bool) -> Option<bool> {
         (std::mem::replace(&mut self.votes, votes) != votes).then_some(votes)
     }

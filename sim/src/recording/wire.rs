@@ -1,8 +1,7 @@
-//! Finds messages in the bytes of connections.
+//! Splits the byte streams of connections into messages.
 //!
-//! A message between nodes is a frame. It is sent with its last byte, and delivered when the last
-//! byte is read, because it has no effect before. What a client writes at once is one message, and
-//! so is what a node writes to a client at once.
+//! A message between nodes is a frame. It counts as sent when its last byte is sent, and as delivered when its last
+//! byte is read, because it has no effect before that. Between a client and a node, each write is one message.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -18,40 +17,41 @@ use crate::oracle::DbKey;
 pub struct Message {
     pub from: usize,
     pub to: usize,
-    /// When its last byte was sent.
+    /// When the message's last byte was sent.
     pub sent: Moment,
     pub size: usize,
-    /// The kind of its frame or of the message that ends in it, or `Request` or `Reply`.
+    /// The kind of the frame or, in the last frame of a longer message, of that message. `Request` or `Reply` if a
+    /// client is involved.
     pub kind: String,
-    /// The keys that it is about, if known.
+    /// The keys that the message is about, if known.
     pub keys: Vec<DbKey>,
-    /// The entries of the history that it belongs to, if a client is involved.
+    /// The entries of the history that the message belongs to, if a client is involved.
     pub entries: Range<usize>,
     pub fate: Fate,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
-    /// When its last byte was read.
+    /// The message's last byte was read at this moment.
     Delivered(Moment),
-    /// When its connection was gone, before it was read.
+    /// The connection was gone at this moment, before the message was read.
     Lost(Moment),
-    /// In flight when the run ended.
+    /// The message was still in flight when the run ended.
     UnderWay,
 }
 
-/// The bytes to one end of a connection.
+/// The bytes that flow to one end of a connection.
 #[derive(Debug)]
 struct Stream {
     from: usize,
     to: usize,
-    /// Begins with the byte that a connecting node sends first.
+    /// Whether the stream still begins with the single byte that a connecting node sends before its first frame.
     greets: bool,
-    /// The last requests of the client.
+    /// The history entries of the requests that a client last sent on this stream.
     entries: Range<usize>,
-    /// An incomplete frame.
+    /// The bytes of an incomplete frame.
     partial: Vec<u8>,
-    /// The parts so far of a message about the strong databases.
+    /// The parts sent so far of a message about the strong databases that spans several frames.
     parts: Vec<u8>,
     sent: u64,
     read: u64,
@@ -69,12 +69,12 @@ struct Due {
 #[derive(Debug, Default)]
 pub(super) struct Wire {
     nodes: usize,
-    /// By end.
+    /// The streams, indexed by their receiving end.
     streams: Vec<Stream>,
     frame_keys: FrameKeys,
-    /// The last requests of each client.
+    /// The history entries of each client's latest requests, by host.
     asked: BTreeMap<usize, Range<usize>>,
-    /// Bytes that nodes have read, and those of delivered messages.
+    /// Number of bytes that nodes have read. `delivered` counts those of them that belong to completely read messages.
     read: u64,
     delivered: u64,
 }
@@ -84,7 +84,7 @@ impl Wire {
         Self { nodes, frame_keys: FrameKeys::new(keys), ..Self::default() }
     }
 
-    /// `a` connects to `b`. The first end is that of `a`.
+    /// Adds the two streams of a connection from `a` to `b`. The first of `ends` is that of `a`.
     pub(super) fn on_connect(&mut self, ends: (usize, usize), a: usize, b: usize) {
         // The ends of a connection differ in the last bit only.
         assert_eq!((self.streams.len(), ends.1), (ends.0, ends.0 + 1), "ends come in pairs");
@@ -191,9 +191,10 @@ impl Wire {
     }
 }
 
-/// A long message about the strong databases has its name in its last frame. `parts` are those before.
+/// Returns the name of a frame's kind. A long message about the strong databases is named at its last frame; `parts`
+/// collects the contents of its frames until then.
 fn name(frame: &Frame<'_>, parts: &mut Vec<u8>) -> String {
-    /// Takes only the first word, because a frame may be long.
+    /// A writer that keeps only the first word, because the debug output of a frame may be long.
     struct Word(String);
 
     impl std::fmt::Write for Word {
@@ -209,7 +210,7 @@ fn name(frame: &Frame<'_>, parts: &mut Vec<u8>) -> String {
         return name.unwrap_or("Broken").to_owned();
     }
     let mut word = Word(String::new());
-    // Stops early with an error, as intended.
+    // `Word` stops the formatting early with an error, as intended.
     let _ = std::fmt::write(&mut word, format_args!("{frame:?}"));
     word.0
 }
@@ -256,7 +257,7 @@ mod tests {
     fn a_message_in_several_frames_is_named_by_the_last() {
         let parts = &mut Vec::new();
         let mut name_of = |is_last, part| name(&Frame::Strong { is_last, part }, parts);
-        // The kind of `Busy`, and then its term.
+        // The byte for the kind `Busy`, followed by the term.
         assert_eq!(name_of(false, &[4, 1, 0, 0]), "Part");
         assert_eq!(name_of(true, &[0; 5]), "Busy");
         assert_eq!(name_of(true, &[0; 5]), "Broken");

@@ -1,8 +1,7 @@
-//! Clients: each sends its part of the workload and records the replies.
+//! The simulated clients, each of which sends its part of the workload and records the replies.
 //!
-//! A client has one connection at a time. It gives up on one that fails or stays silent for too
-//! long; missing replies count as unknown. It skips steps that are too late, so every workload
-//! ends.
+//! A client has one connection at a time, and abandons it if it fails or times out; requests without a reply have an
+//! unknown outcome. A client skips steps that are too late, so every workload ends.
 
 use std::{
     cell::{Cell, RefCell},
@@ -27,10 +26,10 @@ use crate::{
 };
 
 const CONNECT: Duration = Duration::from_millis(1000);
-/// The least time that it waits for replies. A connection that is given up here ends in order,
-/// which also ends a line: the part of a request that was sent would become a whole one.
+/// The minimum timeout for replies. In this simulator an abandoned connection is closed gracefully, which also ends the
+/// current line, so a partly sent request would become a complete one.
 const PATIENCE_MIN_MS: u64 = 3000;
-/// A step is skipped if it is this late.
+/// A step that is overdue by more than this is skipped.
 const LATE_MS: u64 = 2000;
 
 pub(super) struct Client {
@@ -39,16 +38,16 @@ pub(super) struct Client {
     /// The requests and replies of all clients.
     pub(super) history: Rc<RefCell<Vec<Entry>>>,
     pub(super) trace: Rc<RefCell<Trace>>,
-    /// How many steps of all clients were torn.
+    /// Number of torn steps (those whose bytes were cut in two), over all clients.
     pub(super) torn: Rc<Cell<u64>>,
 }
 
 struct Session {
     node: usize,
     stream: TcpStream,
-    /// Received, but not decoded yet.
+    /// Bytes that have been received but not decoded yet.
     received: Vec<u8>,
-    /// The cursor of its last SCAN.
+    /// The cursor returned by the last SCAN on this connection.
     cursor: u64,
 }
 
@@ -113,7 +112,7 @@ impl Client {
             rest = requests.split_off(torn.cut(requests.len()));
             self.torn.set(self.torn.get() + 1);
         }
-        // A request that is sent only in part has no effect, so it has no entry.
+        // A request that is only partly sent has no effect, so it gets no entry in the history.
         for op in &step.ops[..whole] {
             self.history.borrow_mut().push(Entry {
                 client: self.id,
@@ -162,17 +161,17 @@ impl Client {
         timeout(self.patience(), exchange).await?
     }
 
-    /// A time that is not after now on any host.
+    /// Returns a lower bound for the current time on any host.
     fn not_after_us(&self) -> u64 {
         tick_of(now_us(), self.case.config.tick_ms).0
     }
 
-    /// A time that is not before now on any host.
+    /// Returns an upper bound for the current time on any host.
     fn not_before_us(&self) -> u64 {
         tick_of(now_us(), self.case.config.tick_ms).1
     }
 
-    /// How long it waits for all replies of a step.
+    /// Returns the timeout for all replies of a step.
     fn patience(&self) -> Duration {
         Duration::from_millis(self.case.config.patience_ms().max(PATIENCE_MIN_MS))
     }
@@ -197,11 +196,11 @@ impl Session {
     }
 }
 
-/// The range of times that the clocks of other hosts may show now.
+/// Returns the range of times that the clocks of other hosts may show now.
 ///
-/// turmoil runs one host after the other through a whole tick, and delivers messages within a tick.
-/// So what one host does at the end of a tick may reach another one at the beginning of it, and
-/// times of two hosts can be compared by ticks only. The moment between two ticks belongs to both.
+/// turmoil runs one host after the other through a whole tick, and delivers messages within a tick. So what one host
+/// does at the end of a tick may reach another one at the beginning of that tick, and the times of two hosts can be
+/// compared only by ticks. The moment between two ticks belongs to both.
 const fn tick_of(now_us: u64, tick_ms: u64) -> (u64, u64) {
     let tick_us = tick_ms * 1000;
     (now_us.saturating_sub(1) / tick_us * tick_us, (now_us / tick_us + 1) * tick_us)

@@ -32,20 +32,20 @@ use crate::{
     trace::EventKind,
 };
 
-/// A node that still has work after so many rounds without time passing never finishes.
+/// A node that still has work after this many rounds without time passing is considered to loop forever.
 const ROUNDS_MAX: usize = 1_000_000;
-/// The error of such a run.
+/// The error message of a run that exceeds `ROUNDS_MAX`.
 pub(super) const SPINS: &str = "a node goes round and round without time passing";
 
 type Accepting = Pin<Box<dyn Future<Output = io::Result<(TcpStream, SocketAddr)>>>>;
 
-/// One incarnation of a node, until its crash.
+/// Runs one incarnation of a node until it crashes.
 pub(super) async fn run(shared: Rc<Shared>, id: usize) -> turmoil::Result {
     let start = shared.starts[id].get() + 1;
     shared.starts[id].set(start);
     let listener = Rc::new(TcpListener::bind(("0.0.0.0", PORT)).await?);
     let clock_offset_ms = shared.case.config.clock_offsets_ms[id];
-    // Here nobody proves anything.
+    // This simulator uses no authentication.
     let config = NodeConfig { access: Access::default(), ..node_config(&shared.case, id, start) };
     let incarnation = config.incarnation;
     let mut node = Node::new(config, now(clock_offset_ms));
@@ -63,7 +63,7 @@ pub(super) async fn run(shared: Rc<Shared>, id: usize) -> turmoil::Result {
     Ok(())
 }
 
-/// The reply of a node to a request after the run.
+/// Sends a request directly to a node after the run, and returns the reply.
 pub(super) fn ask(node: &mut Node, now_ms: u64, request: &[u8]) -> String {
     let now = Now { mono: Instant::from_micros(now_ms * 1000), wall_ms: EPOCH_MS + now_ms };
     // No connection of the run has such a high number.
@@ -75,7 +75,7 @@ pub(super) fn ask(node: &mut Node, now_ms: u64, request: &[u8]) -> String {
 
 struct Host {
     node: Rc<RefCell<Node>>,
-    /// A batch becomes durable in the next round. The disk outlives the node.
+    /// The node's log, which outlives the node. A batch becomes durable in the round after it is written.
     disk: Rc<RefCell<MemoryLog>>,
     sockets: Sockets,
     listener: Rc<TcpListener>,
@@ -150,7 +150,7 @@ impl Host {
         Ok(busy)
     }
 
-    /// Sets the alarm for the next timeout. Returns false if that is already due.
+    /// Sets the timer for the next timeout. Returns false if that timeout is already due.
     fn falls_asleep(&mut self, context: &mut Context<'_>, node: &Node) -> bool {
         let timeout_us = node.poll_timeout().map(Instant::as_micros);
         let Some(at_us) = timeout_us.into_iter().chain(self.sockets.rested_at_us()).min() else {
@@ -171,7 +171,7 @@ fn accept(listener: &Rc<TcpListener>) -> Accepting {
     Box::pin(async move { listener.accept().await })
 }
 
-/// The clocks of a host. The wall clock has the offset of the case.
+/// Returns the clocks of a host. The wall clock is shifted by the host's offset in the case.
 fn now(clock_offset_ms: i64) -> Now {
     let now_us = now_us();
     let wall_ms = (EPOCH_MS + now_us / 1000).saturating_add_signed(clock_offset_ms);

@@ -1,15 +1,13 @@
-//! The turmoil simulator: runs a case on simulated sockets of the crate turmoil. It supports fewer
-//! faults than the event simulator.
+//! The turmoil simulator: runs a case on the simulated sockets of the turmoil crate. It supports fewer faults than the
+//! event simulator.
 //!
 //! turmoil 0.7.2 has some peculiarities:
-//! - A connection that was cut by a partition stays silent for ever, so nodes have to notice and
-//!   reconnect.
-//! - A connection attempt across a partition is refused at once, and leaks a socket. So nodes retry
-//!   rarely.
+//! - A connection that was cut by a partition stays silent forever, so nodes have to notice and reconnect.
+//! - A connection attempt across a partition is refused at once, and leaks a socket. So nodes retry rarely.
 //! - `fail_rate` undoes one-way partitions, so it is not used.
-//! - A crash closes all connections in order. For a power loss, the host is therefore cut off
-//!   first, and connected again after its restart.
-//! - Each write is one segment and one read; `sockets` cuts both.
+//! - A crash closes all connections gracefully. For a power loss, the host is therefore cut off first, and connected
+//!   again after its restart.
+//! - Each write is one segment and one read; `sockets` splits both writes and reads.
 //! - A panic in a spawned task is swallowed. So each host is one task, whose panic ends the run.
 
 use std::{
@@ -43,9 +41,9 @@ mod nemesis;
 mod shared;
 mod sockets;
 
-/// How often replicas are compared at the end.
+/// The interval at which replicas are compared at the end of a run.
 const COMPARE_MS: u64 = 100;
-/// A workload that still runs this long after its last step hangs.
+/// A workload that is still running this long after its last step counts as hung.
 const HANG_MS: u64 = 30_000;
 pub fn run(case: &Case) -> Report {
     let case = Rc::new(case.clone());
@@ -82,7 +80,7 @@ pub fn run(case: &Case) -> Report {
     let simulated_ms = run.now_ms();
     let mut coverage = run.coverage(&history.borrow());
     let observed = run.observe(history.borrow().clone(), outcome.is_ok());
-    // Hosts end here, while the simulation still exists.
+    // Drop the hosts here, while the simulation still exists.
     drop(run.sim);
     let (settled_ms, failure) = match outcome {
         Ok(settled_ms) => {
@@ -90,7 +88,7 @@ pub fn run(case: &Case) -> Report {
             coverage.undecided = checked.as_ref().copied().unwrap_or(0);
             (Some(settled_ms), checked.err())
         }
-        // A broken safety property explains more than a timeout.
+        // Prefer reporting a safety violation, which explains more than a timeout.
         Err(late) if late.kind == Kind::Liveness => {
             (None, Some(run.shared.check(&observed).err().unwrap_or(late)))
         }
@@ -137,8 +135,8 @@ struct Run {
 }
 
 impl Run {
-    /// Runs workload and faults, then waits until all replicas are identical. Returns how long that
-    /// took.
+    /// Runs the workload and the faults, then waits until all replicas are identical. Returns how many milliseconds
+    /// that wait took.
     fn play(&mut self) -> Result<u64, Failure> {
         let case = Rc::clone(&self.shared.case);
         let quiet_at_ms = case.quiet_at_ms();
@@ -176,7 +174,7 @@ impl Run {
             match difference {
                 // Followers apply the last committed entries only when a leader tells them to.
                 None if !is_led && has_time => agreed = false,
-                // Twice in a row, since messages may still have been in flight.
+                // The replicas must agree twice in a row, since messages may still have been in flight.
                 None if agreed => return Ok(now_ms - quiet_ms),
                 None => agreed = true,
                 Some(_) if has_time => agreed = false,
@@ -223,7 +221,7 @@ impl Run {
         }
     }
 
-    /// Asks the nodes for their counts.
+    /// Collects the coverage counters from the history and from each node's `INFO Replication`.
     fn coverage(&self, history: &[Entry]) -> Coverage {
         let answered = history.iter().filter(|entry| entry.end_us.is_some()).count() as u64;
         let mut coverage = Coverage { answered, ..Coverage::default() };

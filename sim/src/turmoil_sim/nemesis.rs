@@ -53,8 +53,7 @@ impl Nemesis {
                 *stage = Stage::On;
                 shared.record(now_ms, EventKind::FaultBegins, index);
                 shared.fire(fault.kind.class());
-                // A machine without power sends nothing, not even the end of its connections, so it
-                // is cut off first.
+                // A machine without power sends nothing, not even a FIN, so cut it off before crashing it.
                 self.block(sim);
                 if let FaultKind::Kill { node } | FaultKind::PowerLoss { node } = fault.kind {
                     sim.crash(node_name(node));
@@ -94,7 +93,7 @@ impl Nemesis {
                         (wanted[node][other], wanted[other][node]) = (true, true);
                     }
                 }
-                // `Case::for_turmoil` has removed all others but crashes.
+                // Of the other faults, `Case::for_turmoil` keeps only crashes, which block nothing.
                 _ => {}
             }
         }

@@ -13,7 +13,7 @@ use crate::{
     trace::{EventKind, Trace},
 };
 
-/// The port of each node.
+/// The port on which every node listens.
 pub(super) const PORT: u16 = 9000;
 /// The state that hosts, clients and the simulation share. It outlives crashes of hosts.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub(super) fn client_name(client: usize) -> String {
     format!("c{client}")
 }
 
-/// Simulated time, 0 outside of a simulation.
+/// Returns the simulated time, or 0 outside a simulation.
 pub(super) fn now_us() -> u64 {
     turmoil::sim_elapsed().map_or(0, |elapsed| elapsed.as_micros() as u64)
 }

@@ -1,7 +1,7 @@
-//! The sockets of a node: turmoil's streams behind the interface of the reactor's.
+//! The sockets of a node: turmoil's streams behind the same interface as the reactor's sockets.
 //!
-//! All calls use the host's waker and never block. Some cases cut reads and writes to a few bytes
-//! and then pause the link, so that frames and requests are spread over several turns.
+//! All calls use the host's waker and never block. Some cases cut reads and writes to a few bytes and then pause the
+//! link, so that frames and requests are spread over several turns.
 //!
 //! Invariant: the id of a closed link is not reused within the same turn.
 
@@ -25,7 +25,7 @@ use crate::{
     trace::EventKind,
 };
 
-/// The most bytes of a read that is not cut.
+/// Maximum size in bytes of a read that is not deliberately cut short.
 const READ_MAX: usize = 16 * 1024;
 /// The longest pause of a link.
 const REST_US: u64 = 20_000;
@@ -36,10 +36,10 @@ type Connecting = Pin<Box<dyn Future<Output = io::Result<TcpStream>>>>;
 pub(super) struct Sockets {
     shared: Rc<Shared>,
     host: usize,
-    /// Names the random numbers of the next link.
+    /// Seeds the random numbers of the next link.
     next_number: u64,
     table: Vec<Option<Socket>>,
-    /// Closed in this turn. Their ids are free in the next one.
+    /// Ids of the links that were closed in this turn. They can be reused from the next turn on.
     closed: Vec<usize>,
     /// Connection attempts, by member.
     dials: Vec<Option<Connecting>>,
@@ -51,12 +51,12 @@ struct Socket {
     cuts: Chance,
     /// Nothing is read before this time.
     reads_at_us: u64,
-    /// When the last bytes came.
+    /// When bytes were last received.
     heard_us: u64,
     writes: Writes,
-    /// The other side has closed.
+    /// Whether the other side has closed the connection.
     eof: bool,
-    /// The node did not want to read when it was last asked.
+    /// Whether the node did not want to read when it was last asked.
     unwanted: bool,
     failed: bool,
 }
@@ -65,9 +65,9 @@ struct Socket {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Writes {
     Open,
-    /// It took less than was offered, and pauses until this time.
+    /// The link accepted fewer bytes than were offered, and pauses until this time.
     Resting(u64),
-    /// It waits until the other side has read.
+    /// The link accepts nothing until the other side has read.
     Waiting,
 }
 
@@ -93,14 +93,14 @@ impl Sockets {
         }
     }
 
-    /// A round begins, on this waker.
+    /// Starts a round, and stores the waker of `context` for the socket calls in it.
     pub(super) fn begin(&mut self, context: &Context<'_>) {
         if !self.waker.will_wake(context.waker()) {
             self.waker = context.waker().clone();
         }
     }
 
-    /// The turn is over, so the ids of its closed links are free.
+    /// Ends a turn, which makes the ids of the links closed in it reusable.
     pub(super) fn end_turn(&mut self) {
         self.closed.clear();
     }
@@ -130,7 +130,7 @@ impl Sockets {
         link
     }
 
-    /// The connection attempts that have ended.
+    /// Removes and returns the connection attempts that have completed, with their results.
     pub(super) fn poll_dials(&mut self) -> Vec<(NodeId, io::Result<TcpStream>)> {
         let mut context = Context::from_waker(&self.waker);
         let mut ended = Vec::new();
@@ -151,7 +151,7 @@ impl Sockets {
         open.into_iter()
     }
 
-    /// The input of a link: at most one read, and only if the node wants it.
+    /// Returns the input of a link. Reads at most once, and only if the node wants to read (`wanted`).
     pub(super) fn poll_input(&mut self, link: LinkId, wanted: bool) -> Vec<Input> {
         let now_us = now_us();
         let shared = Rc::clone(&self.shared);
@@ -198,7 +198,7 @@ impl Sockets {
         socket.is_some_and(|socket| socket.unwanted && !socket.eof)
     }
 
-    /// When the next pause of a link ends.
+    /// Returns when the next pause of any link ends.
     pub(super) fn rested_at_us(&self) -> Option<u64> {
         let now_us = now_us();
         let rests = self.table.iter().flatten().flat_map(|socket| {
@@ -279,8 +279,9 @@ impl Socket {
         }
         let mut offered = bytes.len();
         let mut rests = false;
-        // A real socket takes the rest of a write when the other side has acknowledged bytes, so a node counts that as
-        // a sign of life. Turmoil never repeats what a partition has dropped, and such a link must not seem alive.
+        // A real socket accepts the rest of a write once the other side has acknowledged bytes, so a node counts that
+        // as a sign of life. turmoil never retransmits what a partition has dropped, and such a link must not seem
+        // alive, so writes are cut only on links that have recently received bytes.
         let config = &shared.case.config;
         let is_alive = now_us() < self.heard_us + config.timing.silence.0 * 1000;
         if let Some(Chop { write_max, stall_percent, .. }) = config.chop.filter(|_| is_alive) {
