@@ -1,10 +1,10 @@
-//! The memory of a database's records.
+//! The allocator for a database's records.
 //!
-//! Records of one size class lie side by side in the chunks of a pool, without a header and without
-//! an allocation of their own. A freed cell is a hole, which the next record of its class takes. If
-//! a pool has too many holes, its last record moves into one. So memory does not fragment, and goes
-//! back to the allocator in whatever order keys are deleted. Large records are left to the
-//! allocator, and replies may share them.
+//! Each size class has a pool, whose chunks hold records in adjacent cells, with no header and no allocation per
+//! record. A freed cell is a hole, which the next record of that class fills. If a pool has too many holes, its last
+//! record is moved into one. So memory does not fragment, and is returned to the global allocator no matter in which
+//! order keys are deleted. Large records get their own allocation from the global allocator, and replies may share
+//! them.
 
 use prefetch_index::prefetch_index;
 use slab::Slab;
@@ -12,22 +12,22 @@ use slab::Slab;
 use super::large::Large;
 use base::record::{Encoded, Record};
 
-/// Sizes of cells are multiples of this.
+/// Cell sizes are multiples of this many bytes.
 const STEP: usize = 8;
-/// The largest record in a pool. Each size class in use may leave most of a chunk empty.
+/// Maximum size of a record in a pool. Limited because each size class in use may leave most of a chunk empty.
 pub(super) const CELL_SIZE_MAX: usize = 2048;
 const OFFSET_BITS: u32 = 16;
-/// The largest size that the allocator packs without gaps: chunks of a mebibyte take 8 % more.
+/// The largest size that the global allocator packs without gaps: chunks of 1 MiB use 8 % more memory.
 const CHUNK_SIZE: usize = STEP << OFFSET_BITS;
-/// Holes of one pool: enough that values which change their sizes seldom move others.
+/// Maximum number of holes in one pool. Large enough that values which change size rarely cause other records to move.
 const HOLES_MAX: usize = 64;
 
-/// Where a record is: a chunk and an offset in it, or the number of a large record.
+/// The location of a record: a chunk and an offset in it, or the index of a large record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Handle(pub(super) u64);
 
 impl Handle {
-    /// Enough for 4 TiB of chunks.
+    /// Number of bits in a handle, which is enough for 4 TiB of chunks.
     pub(super) const BITS: u32 = 40;
     const LARGE: u64 = 1 << (Self::BITS - 1);
 
@@ -48,22 +48,22 @@ impl Handle {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Arena {
-    /// The length of each is the end of its last cell.
+    /// The chunks of all pools. A chunk's length is the end of its last cell.
     chunks: Slab<Vec<u8>>,
     large: Slab<Large>,
-    /// By size class.
+    /// The pools, indexed by size class.
     pools: Vec<Pool>,
 }
 
 #[derive(Clone, Debug, Default)]
 struct Pool {
-    /// All but the last are full, and none is empty.
+    /// Indexes into `Arena::chunks`. All chunks but the last are full, and none is empty.
     chunks: Vec<usize>,
     holes: Vec<Handle>,
     records: usize,
 }
 
-/// The size class of a record; none for a large one.
+/// Returns the size class for a record of `size` bytes, or `None` for a large record.
 const fn class_of(size: usize) -> Option<usize> {
     if size <= CELL_SIZE_MAX { Some(size.div_ceil(STEP)) } else { None }
 }
@@ -74,7 +74,7 @@ impl Arena {
         Encoded::at_start_of(self.bytes_from(handle))
     }
 
-    /// None for a record in a pool.
+    /// Returns the large record at `handle`, or `None` if the record is in a pool.
     #[inline]
     pub(super) fn large(&self, handle: Handle) -> Option<&Large> {
         self.large.get(handle.large()?)
@@ -84,7 +84,7 @@ impl Arena {
         self.large.get_mut(handle.large()?)
     }
 
-    /// Has the processor load the beginning of a record, without waiting for it.
+    /// Prefetches the start of a record into the CPU cache.
     #[inline]
     pub(super) fn prefetch(&self, handle: Handle) {
         let bytes = self.bytes_from(handle);
@@ -104,7 +104,7 @@ impl Arena {
         handle
     }
 
-    /// Takes over a record of an arena that is about to be freed.
+    /// Moves a record here from an arena that is about to be freed, and returns its new handle.
     pub(super) fn adopt(&mut self, from: &mut Self, handle: Handle) -> Handle {
         match handle.large() {
             Some(number) => self.insert_large(from.large.remove(number)),
@@ -123,8 +123,8 @@ impl Arena {
         fits
     }
 
-    /// Frees a record. Others of its size class may move: `moved` gets the key of each, with its
-    /// old and its new handle.
+    /// Frees a record. Other records of its size class may move: `moved` is called for each with its key, its old
+    /// handle and its new handle.
     pub(super) fn remove(&mut self, handle: Handle, mut moved: impl FnMut(&[u8], Handle, Handle)) {
         if let Some(number) = handle.large() {
             self.large.remove(number);
@@ -147,7 +147,7 @@ impl Arena {
         }
     }
 
-    /// The bytes that are allocated for records.
+    /// Returns the number of bytes that are allocated for records.
     #[cfg(test)]
     pub(super) fn allocated(&self) -> usize {
         let large = self.large.iter().map(|(_, bytes)| bytes.capacity());
@@ -159,7 +159,7 @@ impl Arena {
         self.large.len() + self.pools.iter().map(|pool| pool.records).sum::<usize>()
     }
 
-    /// Ends the arena. The caller frees its chunks and its large records.
+    /// Consumes the arena, and returns its chunks and large records for the caller to free.
     pub(super) fn into_allocations(self) -> (Slab<Vec<u8>>, Slab<Large>) {
         (self.chunks, self.large)
     }
@@ -184,7 +184,8 @@ impl Arena {
         Handle(Handle::LARGE + self.large.insert(record) as u64)
     }
 
-    /// A pool's first chunk grows as it is filled, so that a few records take little memory.
+    /// Appends a cell to the pool of `class`. A pool's first chunk grows as it fills, so that a few records take little
+    /// memory.
     fn push_cell(&mut self, class: usize) -> Handle {
         let (pool, size) = (&mut self.pools[class], class * STEP);
         let number = match pool.chunks.last() {

@@ -1,8 +1,8 @@
-//! Places in tables that change while they are read.
+//! Cursors into hash tables that change while they are read.
 //!
-//! A cursor is a bucket index. Records stay in their buckets until the table grows, or clears the marks that removals
-//! have left. Then reading that table begins anew: some records are repeated, but none is missed that was there all
-//! the time.
+//! A cursor is a bucket index. Records stay in their buckets until the table is rehashed, which happens when it grows
+//! or clears the markers that removals have left. A cursor then restarts that table: some records are repeated, but
+//! none that was present the whole time is missed.
 
 use super::{
     arena::Arena,
@@ -14,16 +14,16 @@ use base::{
     slot::SLOTS_MAX,
 };
 
-/// A SCAN cursor has, from the lowest bit, the place in the table together with a count of its moves,
-/// the size of the table, and the slot.
+/// A SCAN cursor holds, from the lowest bit: the bucket index together with a count of the table's rehashes, the size
+/// of the table, and the slot.
 const PLACE_BITS: u32 = 32;
 const SIZE_BITS: u32 = 5;
 const _: () = assert!(SLOTS_MAX as u64 <= 1 << (53 - PLACE_BITS - SIZE_BITS));
 
-/// Where to go on in a slot. It is valid only for the store that returned it.
+/// Where to continue reading a slot. Valid only for the store that returned it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct PageCursor {
-    /// The table's layout when reading began.
+    /// The table's layout (its size and rehash count) when reading started.
     layout: u64,
     next: usize,
 }
@@ -39,13 +39,13 @@ impl PageCursor {
         (self.layout, self.next as u64)
     }
 
-    /// The cursor of [`PageCursor::to_pair`]. Any other pair begins anew, or is at the end.
+    /// The inverse of [`PageCursor::to_pair`]. Any other pair gives a cursor that restarts the table or is at its end.
     pub fn from_pair((layout, next): (u64, u64)) -> Self {
         Self { layout, next: usize::try_from(next).unwrap_or(usize::MAX) }
     }
 
-    /// Shows `visit` the records from here on, until it returns false or the table ends. Returns where to go on after
-    /// that record, or none at the end.
+    /// Calls `visit` for each record from this cursor on, until it returns false or the table ends. Returns the cursor
+    /// after the last visited record, or `None` at the end.
     #[inline]
     pub(super) fn visit(
         self,
@@ -71,13 +71,13 @@ impl PageCursor {
     }
 }
 
-/// The cursor of SCAN: a slot, a place in its table, and the table's layout. It is below 2^53, for some clients keep it
-/// as a double. 0 is both the beginning and the end.
+/// The cursor of SCAN: a slot, a bucket in its table, and the table's layout. The value is below 2^53, because some
+/// clients store it as a double. 0 means both the start and the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScanCursor(pub u64);
 
 impl ScanCursor {
-    /// The beginning of a slot.
+    /// Returns the cursor at the start of a slot.
     #[must_use]
     pub const fn at(slot: u32) -> Self {
         Self((slot as u64) << (PLACE_BITS + SIZE_BITS))
@@ -88,8 +88,8 @@ impl ScanCursor {
         (self.0 >> (PLACE_BITS + SIZE_BITS)) as u32
     }
 
-    /// Goes from slot to slot. `read` reads one from a place on, and returns where it has stopped, unless that is the
-    /// end, and whether it wants more.
+    /// Reads slot after slot from this cursor on, and returns the next cursor. `read` reads one slot from the given
+    /// position. It returns where it stopped (`None` at the end of the slot), and whether it wants more.
     #[must_use]
     pub fn advance(
         self,
@@ -109,7 +109,7 @@ impl ScanCursor {
         Self(0)
     }
 
-    /// The beginning of its slot if the table's layout has changed.
+    /// Returns the position within the cursor's slot, or the start of the slot if the table's layout has changed.
     fn place(self, layout: u64) -> PageCursor {
         let within = self.0 & ((1 << (PLACE_BITS + SIZE_BITS)) - 1);
         let place = within & ((1 << size_bits(layout)) - 1);
@@ -121,27 +121,27 @@ impl ScanCursor {
     }
 }
 
-/// The cursor for a place; 0 is both the beginning and the end.
+/// Encodes a slot and a position in it as a SCAN cursor. 0 means both the start and the end.
 fn cursor(slot: u32, page: PageCursor, slots: u32) -> u64 {
     let (layout, place) = page.to_pair();
     let at = |slot: u32| ScanCursor::at(slot).0;
     match place >> size_bits(layout) {
         0 if place > 0 => at(slot) | layout_bits(layout) | place,
         0 => at(slot),
-        // The place is behind the end of the table.
+        // The position is past the end of the table.
         _ if slot + 1 < slots => at(slot + 1),
         _ => 0,
     }
 }
 
-/// The bits of a cursor for the size and the moves of a table. A larger table moves its records less
-/// often, so fewer bits are enough to count the moves.
+/// Returns the cursor bits that hold a table's size and rehash count. A larger table is rehashed less often, so fewer
+/// bits are enough for its count.
 const fn layout_bits(layout: u64) -> u64 {
     let (size, renames) = (size_bits(layout), layout >> 32);
     (size as u64) << PLACE_BITS | (renames << size) & u32::MAX as u64
 }
 
-/// How many bits the places of a table with this layout need.
+/// Returns the number of bits in a bucket index of a table with this layout.
 const fn size_bits(layout: u64) -> u32 {
     (layout as u32 | 1).ilog2()
 }

@@ -1,14 +1,14 @@
-//! Flushing a database: its records are gone at once, and their memory is freed in parts.
+//! Flushes a database: its records disappear at once, and their memory is freed incrementally.
 //!
-//! The few records that are newer than the flush move to a new arena. The old one, and tables in
-//! which every record is dead, are only set aside, and freed later.
+//! The few records that are newer than the flush move to a new arena. The old arena, and tables in which every record
+//! is dead, are only set aside, and are freed later.
 
 use super::{Counts, Database, Store, digest_item};
 use base::record::{Db, Version};
 
 impl Store {
-    /// Removes all records of `db` up to `version`, for good. Returns false if that was done
-    /// before.
+    /// Permanently removes all records of `db` up to `version`. Returns false if an earlier flush already covers that
+    /// version.
     pub fn flush(&mut self, db: Db, version: Version) -> bool {
         if version <= self.flushed(db) {
             return false;
@@ -37,7 +37,7 @@ impl Store {
         true
     }
 
-    /// Whether dead records wait to be freed.
+    /// Whether dead records are waiting to be freed.
     pub const fn has_garbage(&self) -> bool {
         !self.garbage.is_empty() || self.strong.has_garbage()
     }

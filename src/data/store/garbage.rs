@@ -1,4 +1,4 @@
-//! The memory of flushed records, which is freed in parts. Setting it aside takes constant time.
+//! The memory of flushed records, which is set aside in constant time and freed incrementally.
 
 use std::hash::{Hash, Hasher};
 
@@ -11,10 +11,10 @@ use super::{
     table::Table,
 };
 
-/// Allocations freed at a time, at least: a fraction of a millisecond of work.
+/// Minimum number of allocations that are freed in one step: a fraction of a millisecond of work.
 const FREED_MIN: usize = 32;
-/// The same as a fraction of all that wait, so that a client that fills and flushes without end
-/// can't be faster.
+/// One step also frees at least one in this many of the waiting allocations, so that a client that keeps filling and
+/// flushing can't outpace the freeing.
 const FREED_PART: usize = 1024;
 
 /// The memory of dead records, to be freed.
@@ -27,11 +27,11 @@ pub(super) struct Garbage {
     pub(super) pruned: Pruned,
 }
 
-/// Whole slabs whose items wait to be freed. None of them is empty.
+/// Whole slabs whose items are waiting to be freed. No slab in the list is empty.
 #[derive(Debug)]
 struct Dead<T>(Vec<slab::IntoIter<T>>);
 
-/// It is no part of the state.
+/// Hashes nothing: garbage does not count as part of a store's state.
 impl Hash for Garbage {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -68,7 +68,7 @@ impl Garbage {
     }
 }
 
-/// How many allocations are freed at a time while so many wait.
+/// Returns how many allocations to free in one step when `waiting` are left.
 fn part_of(waiting: usize) -> usize {
     FREED_MIN.max(waiting / FREED_PART)
 }
@@ -93,7 +93,7 @@ impl<T> Default for Dead<T> {
     }
 }
 
-/// A copy of a store has no use for copies of dead records.
+/// Returns an empty list: a clone of a store has no use for copies of dead records.
 impl<T> Clone for Dead<T> {
     fn clone(&self) -> Self {
         Self::default()

@@ -1,11 +1,11 @@
-//! A key with its slot and its hash, which are computed once for a request.
+//! A key with its slot and its hash, which are computed once per request.
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::{arena::Handle, table::Table};
 use base::slot::Slot;
 
-/// Keys that are prefetched together: about as many loads as a core has under way.
+/// Maximum number of keys that are prefetched together: about as many memory loads as a core can have in flight.
 pub const PREFETCH_MAX: usize = 32;
 
 /// A key, with what a store needs to find it.
@@ -22,21 +22,21 @@ impl<'a> Key<'a> {
         Self { bytes, slot: Slot::of(bytes, slots), hash: xxh3_64_with_seed(bytes, seed) }
     }
 
-    /// By the seed of its store.
+    /// Returns the key's hash, computed with the seed of its store.
     #[inline]
     #[must_use]
     pub const fn hash(self) -> u64 {
         self.hash
     }
 
-    /// The same key, if these are the very bytes that were hashed.
+    /// Returns this key with the lifetime of `bytes`, if `bytes` is the same slice in memory that was hashed.
     #[inline]
     #[must_use]
     pub fn of<'k>(self, bytes: &'k [u8]) -> Option<Key<'k>> {
         std::ptr::eq(self.bytes, bytes).then_some(Key { bytes, slot: self.slot, hash: self.hash })
     }
 
-    /// Its record has moved in the arena.
+    /// Updates the key's table entry after its record has moved within the arena.
     pub(super) fn relocate<S>(
         self,
         slots: &mut [S],

@@ -1,7 +1,7 @@
-//! A record that has an allocation of its own. Replies, undo and images share it instead of copying it.
+//! A record that has an allocation of its own. Replies, undo records and snapshots share it instead of copying it.
 //!
-//! The allocation always has room for an expiry: a record without one begins that many bytes later. So the key and the
-//! value stay in their place when the record gains or loses its expiry.
+//! The allocation always has room for an expiry time: a record without one starts that many bytes later. So the key and
+//! the value don't move when the record gains or loses its expiry.
 
 use std::{ops::Range, sync::Arc};
 
@@ -10,9 +10,9 @@ use base::{
     record::{Encoded, Record},
 };
 
-/// Where an encoded record has the size of its value.
+/// The bytes of an encoded record that hold the size of its value.
 const VALUE_SIZE: Range<usize> = 3..7;
-/// A value that grows gets room for one part in so many more, so that a run of appends seldom moves it.
+/// A value that grows gets its size divided by this number as spare capacity, so that a run of appends rarely moves it.
 const SPARE_PART: usize = 8;
 
 #[derive(Clone, Debug)]
@@ -22,13 +22,13 @@ pub(super) struct Large {
     start: usize,
 }
 
-/// Where a record begins in its allocation.
+/// Returns the offset at which a record starts in its allocation.
 const fn start_of(record: &Record<'_>) -> usize {
     if record.expires_at_ms.is_some() { 0 } else { size_of::<u64>() }
 }
 
 impl Large {
-    /// A copy of a record, whose value can grow by `room` bytes without moving.
+    /// Copies a record into a new allocation in which its value can grow by `room` bytes without moving.
     pub(super) fn new(record: &Record<'_>, room: usize) -> Self {
         let start = start_of(record);
         let mut allocation = Vec::with_capacity(start + record.encoded_size() + room);
@@ -43,7 +43,7 @@ impl Large {
         &self.allocation[self.start..]
     }
 
-    /// The encoded record, for a change that keeps the sizes of its parts. A shared record is copied first.
+    /// Returns the encoded record, for a change that keeps the sizes of its parts. A shared record is copied first.
     pub(super) fn bytes_mut(&mut self) -> &mut [u8] {
         &mut Arc::make_mut(&mut self.allocation)[self.start..]
     }
@@ -52,7 +52,7 @@ impl Large {
         Encoded::at_start_of(self.bytes()).record()
     }
 
-    /// The value without a copy. None for a tombstone.
+    /// Returns the value without copying it, or `None` for a tombstone.
     pub(super) fn share_value(&self) -> Option<Shared> {
         Some(Shared::end_of(&self.allocation, self.record().value?.len()))
     }

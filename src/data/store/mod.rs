@@ -1,14 +1,13 @@
 //! The records of this replica, with a digest of each slot.
 //!
-//! Each slot has a table that maps a key to its newest record, tombstones included. The store
-//! forgets a key only by [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds those
-//! that may be removed. With a table per slot, growing one rehashes a few thousandths of the data.
-//! With a digest per slot, replicas compare numbers instead of records. Tables (`table`) have only
-//! the places of records in their database's memory (`arena`).
+//! Each slot has a hash table that maps a key to its newest record, tombstones included. The store forgets a key only
+//! through [`Store::flush`] and [`Store::remove`]; [`Store::find_dead`] finds the records that may be removed. Because
+//! there is a table per slot, growing one rehashes only a few thousandths of the data. Because there is a digest per
+//! slot, replicas can compare numbers instead of records. The tables (`table`) hold only handles to the records, which
+//! are in their database's `arena`.
 //!
-//! Invariants, checked by [`Store::check`]: a slot's digest is the sum of the hashes of (version,
-//! key) over its table, the counts are those of the tables, and no record is at or below the
-//! version of its database's last flush.
+//! Invariants, checked by [`Store::check`]: a slot's digest is the sum of the hashes of (version, key) over its table,
+//! the counts match the tables, and no record is at or below the version of its database's last flush.
 
 use std::hash::{Hash, Hasher};
 
@@ -42,8 +41,8 @@ use strong::StrongDb;
 pub use sweep::{Found, Search};
 use table::Table;
 
-/// Bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
-/// and three quarters full, and what is left of its cell.
+/// Number of bytes that a record uses besides its encoding: its share of a hash table, which is between three eighths
+/// and three quarters full, and the unused rest of its cell.
 pub const RECORD_COST: usize = 20;
 
 #[derive(Clone, Debug, Hash)]
@@ -54,9 +53,9 @@ pub struct Store {
     slots: u32,
     /// Flushed records that are not freed yet.
     garbage: Garbage,
-    /// Seeds the tables' hash. Each node chooses its own, so that no client can fill one bucket.
+    /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     table_seed: u64,
-    /// Seeds the digests' hash. It is the same on all members.
+    /// The seed of the digests' hash, which is the same on all members.
     digest_seed: u64,
 }
 
@@ -64,26 +63,26 @@ pub struct Store {
 struct Database {
     slots: Vec<SlotIndex>,
     arena: Arena,
-    /// Per table: a lower bound of the clock readings of its tombstones, and of the expired records
-    /// that a sweep found. Too high only while a sweep is in the slot.
+    /// For each slot, a lower bound on the hybrid logical clock values of its tombstones, and of the expired records
+    /// that a sweep has found. The bound can be too high only while a sweep is in the slot.
     oldest: Vec<u64>,
-    /// At most the least of `oldest`.
+    /// A lower bound on all values in `oldest`.
     oldest_of_all: u64,
-    /// Per table: no value expires before this time, in Unix milliseconds, and no expired record
-    /// may be removed. Too high only while a sweep is in the slot.
+    /// For each slot, a time in Unix milliseconds before which no value expires and no expired record becomes
+    /// removable. The bound can be too high only while a sweep is in the slot.
     ends: Vec<u64>,
     counts: Counts,
     /// The version of the last flush. Records up to it are dead.
     flushed: Version,
 }
 
-/// All that a write changes of its slot, in one cache line.
+/// Everything about a slot that a write changes, in one cache line.
 #[derive(Clone, Debug)]
 #[repr(align(64))]
 struct SlotIndex {
     table: Table,
     digest: u128,
-    /// No record is newer.
+    /// An upper bound on the versions of the slot's records.
     newest: Version,
 }
 
@@ -95,20 +94,20 @@ impl SlotIndex {
     }
 }
 
-/// What a database holds.
+/// Statistics on the records of a database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Counts {
     live: u64,
     tombstones: u64,
-    /// Of the live ones.
+    /// Number of live records that have an expiry time.
     expiring: u64,
-    /// The sum of the times at which these expire, in Unix milliseconds.
+    /// The sum of the expiry times of live records, in Unix milliseconds.
     ends: u128,
-    /// Tombstones that are left of expired values.
+    /// Number of tombstones that expired values have left.
     over: u64,
-    /// Of all records.
+    /// Encoded size of all records, tombstones included.
     bytes: u64,
-    /// Of the tombstones among them.
+    /// Encoded size of the tombstones.
     dead_bytes: u64,
 }
 
@@ -144,7 +143,7 @@ impl Counts {
 }
 
 impl Database {
-    /// The bucket and the record of a key.
+    /// Returns the bucket, the handle and the record of a key.
     #[inline(always)]
     fn find(&self, key: Key<'_>) -> Option<(usize, Handle, Encoded<'_>)> {
         for (bucket, handle) in self.slots[key.slot.index()].table.candidates(key.hash) {
@@ -156,7 +155,7 @@ impl Database {
         None
     }
 
-    /// Frees a record that no table has any more.
+    /// Frees a record that no table refers to any more.
     fn free(&mut self, handle: Handle, table_seed: u64) {
         self.arena.remove(handle, |key, from, to| {
             let key = Key::new(key, self.slots.len() as u32, table_seed);
@@ -170,9 +169,10 @@ impl Database {
 }
 
 impl Store {
-    /// An empty store.
+    /// Creates an empty store.
     pub fn new(slots: u32, digest_seed: u64, table_seed: u64) -> Self {
-        // Not from 0, so that a cursor of an earlier incarnation or another node does not fit.
+        // The tables' rehash count starts at the seed, not at 0, so that a cursor from an earlier incarnation or
+        // another node does not match.
         let table = Table::new(table_seed as u32);
         let empty = SlotIndex { table, digest: 0, newest: Version::NONE };
         let database = || Database {
@@ -198,31 +198,32 @@ impl Store {
         Key::new(bytes, self.slots, self.table_seed)
     }
 
-    /// The newest record of `key`, perhaps a tombstone.
+    /// Returns the newest record of `key`, which may be a tombstone.
     pub fn get(&self, db: Db, key: &[u8]) -> Option<Record<'_>> {
         self.find(db, self.key(key))
     }
 
-    /// The same for a key that is hashed already.
+    /// Like `get`, for a key that is already hashed.
     #[inline(always)]
     pub fn find(&self, db: Db, key: Key<'_>) -> Option<Record<'_>> {
         self.database(db).find(key).map(|(.., held)| held.record())
     }
 
-    /// The value of that record without a copy, if it is large. Later writes don't change it.
+    /// Returns the value of `key` without copying it, if its record is large. Later writes don't change the returned
+    /// value.
     pub fn share(&self, db: Db, key: Key<'_>) -> Option<Shared> {
         let (_, handle, _) = self.database(db).find(key)?;
         self.database(db).arena.large(handle)?.share_value()
     }
 
-    /// The newest record of `key`, encoded.
+    /// Returns the newest record of `key` in encoded form.
     pub fn encoded(&self, db: Db, key: &[u8]) -> Option<&[u8]> {
         self.database(db).find(self.key(key)).map(|(.., held)| held.bytes())
     }
 
-    /// Has the processor load the records of the first [`PREFETCH_MAX`] keys. A lookup waits for
-    /// memory three times: for slot, bucket and record. Here all keys take each step together.
-    /// `also` gets each key, to keep it or to prefetch something else of its slot.
+    /// Prefetches the records of the first [`PREFETCH_MAX`] keys into the CPU cache. A lookup waits for memory three
+    /// times: for the slot, the bucket and the record. Here all keys take each of those steps together. `also` is
+    /// called with each hashed key, so that the caller can keep it or prefetch something else for its slot.
     pub fn prefetch<'k>(
         &self,
         keys: impl Iterator<Item = (Db, &'k [u8])>,
@@ -243,7 +244,8 @@ impl Store {
         }
     }
 
-    /// The keys of a peer's question, which are prefetched some at a time as they are taken.
+    /// Wraps an iterator over the keys of a peer's request, so that their records are prefetched in batches as it
+    /// advances.
     pub fn prefetching<'k>(
         &self,
         db: Db,
@@ -258,31 +260,31 @@ impl Store {
         })
     }
 
-    /// Keys that hold a value.
+    /// Returns the number of keys that hold a value.
     pub const fn live(&self, db: Db) -> u64 {
         self.database(db).counts.live + self.of_strong(db).0
     }
 
-    /// Keys with a value that expires, or has.
+    /// Returns the number of keys whose value has an expiry time, even if that has passed.
     pub fn expiring(&self, db: Db) -> u64 {
         let strong =
             StrongDb::all().filter(|_| db == Db::STRONG).map(|db| self.strong.counts(db).expiring);
         self.database(db).counts.expiring + strong.sum::<u64>()
     }
 
-    /// When these expire on average, in Unix milliseconds; 0 if there are none.
+    /// Returns the average expiry time of the values that have one, in Unix milliseconds, or 0 if there are none.
     pub fn average_end(&self, db: Db) -> u64 {
         let Counts { ends, expiring, .. } = self.database(db).counts;
         ends.checked_div(u128::from(expiring)).map_or(0, |end| end as u64)
     }
 
-    /// Whether any record expires, or has.
+    /// Whether any record has an expiry time, even one that has passed.
     pub const fn has_ends(&self, db: Db) -> bool {
         let counts = self.database(db).counts;
         counts.expiring + counts.over > 0
     }
 
-    /// Deleted keys that are still remembered.
+    /// Returns the number of deleted keys that are still remembered.
     pub const fn tombstones(&self, db: Db) -> u64 {
         self.database(db).counts.tombstones
     }
@@ -292,7 +294,7 @@ impl Store {
         self.database(db).counts.bytes + self.of_strong(db).1
     }
 
-    /// Bytes of memory for the values and for the tombstones of all databases of clients.
+    /// Returns the bytes of memory used by (values, tombstones) in all databases that clients can use.
     pub fn memory(&self) -> (u64, u64) {
         let (keys, bytes) = self.strong.keys_and_bytes();
         Db::ALL.into_iter().fold((bytes + keys * RECORD_COST as u64, 0), |(values, dead), db| {
@@ -308,7 +310,7 @@ impl Store {
         dead_bytes + tombstones * RECORD_COST as u64
     }
 
-    /// Records of one slot, tombstones included.
+    /// Returns the number of records in one slot, tombstones included.
     pub fn slot_len(&self, db: Db, slot: Slot) -> usize {
         self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.len())
     }
@@ -318,14 +320,14 @@ impl Store {
         self.database(db).flushed
     }
 
-    /// The sum of the digests of `count` slots from `first` on.
+    /// Returns the sum of the digests of `count` slots, starting at `first`.
     pub fn digest(&self, db: Db, first: u32, count: u32) -> u128 {
         let from = first as usize;
         let slots = self.database(db).slots.get(from..from + count as usize);
         slots.unwrap_or_default().iter().fold(0, |sum, index| sum.wrapping_add(index.digest))
     }
 
-    /// Keeps the newer one of `record` and the held record. Returns whether anything changed.
+    /// Keeps whichever is newer, `record` or the stored record of its key. Returns whether anything changed.
     pub fn merge(&mut self, record: &Record<'_>) -> bool {
         self.update(record.db, self.key(record.key), |held| {
             let held = held.map_or(Version::NONE, |held| held.version);
@@ -334,8 +336,8 @@ impl Store {
         .is_some()
     }
 
-    /// Shows `decide` the held record of `key`, and keeps the record that it returns, if any.
-    /// Returns that record's bytes. A record that a flush covers is not kept.
+    /// Calls `decide` with the stored record of `key`, and stores the record that it returns, if any. Returns the
+    /// encoded new record. A record at or below the version of the last flush is not stored.
     #[inline(always)]
     pub fn update<'r>(
         &mut self,
@@ -358,7 +360,8 @@ impl Store {
         })
     }
 
-    /// Writes over a record of the same shape, with this expiry. Nothing moves, and few counts change.
+    /// Overwrites a record of the same shape in place. `handle` and `end` are the location and the expiry time of the
+    /// old record. Nothing moves, and few counts change.
     #[inline(always)]
     fn replace(
         &mut self,
@@ -379,7 +382,8 @@ impl Store {
         bytes
     }
 
-    /// `place` is the bucket and the record that the key has now.
+    /// Stores a record and returns its encoding. `place` is the bucket and handle of the key's current record, if it
+    /// has one.
     fn put(&mut self, key: Key<'_>, place: Option<(usize, Handle)>, record: &Record<'_>) -> &[u8] {
         let (slot, seed) = (key.slot.index(), self.digest_seed);
         let database = &mut self.databases[record.db.index()];
@@ -391,7 +395,7 @@ impl Store {
             if database.arena.overwrite(old, record) {
                 old
             } else {
-                // Of another size class, so it is not among those that may move.
+                // The new record is in another size class, so freeing the old one can't move it.
                 let handle = database.arena.insert(record);
                 database.slots[slot].table.set(bucket, handle);
                 database.free(old, self.table_seed);
@@ -415,9 +419,9 @@ impl Store {
         encoded.bytes()
     }
 
-    /// Removes the record of `key` if it has this version. Returns whether it had. Unlike a flush
-    /// this is not remembered: an older record that arrives later is kept. So the caller must know
-    /// that there is none left anywhere.
+    /// Removes the record of `key` if it has this version, and returns whether it did. Unlike a flush, the removal is
+    /// not remembered: an older record that arrives later is stored. So the caller must know that no older record is
+    /// left anywhere.
     pub fn remove(&mut self, db: Db, key: &[u8], version: Version) -> bool {
         let key = self.key(key);
         let database = &mut self.databases[db.index()];
@@ -431,11 +435,11 @@ impl Store {
         true
     }
 
-    /// Frees the value of `key` if it has this version, for it has expired. Version and expiry
-    /// stay.
+    /// Frees the expired value of `key`, if its record has this version. The version and the expiry time stay, as a
+    /// tombstone.
     pub fn drop_value(&mut self, db: Db, key: &[u8], version: Version) {
         let hashed = self.key(key);
-        // The sweep that found it knows better when to look again.
+        // Keep the slot's entry in `ends`: the sweep that found the record knows better when to look again.
         let end = self.database(db).ends[hashed.slot.index()];
         self.update(db, hashed, |held| {
             let expires_at_ms = held.filter(|held| held.version == version)?.expires_at_ms;
@@ -453,7 +457,7 @@ impl Store {
     /// Checks the invariants of this module.
     ///
     /// # Panics
-    /// If one is broken.
+    /// If an invariant is broken.
     pub fn check(&self) {
         self.strong.check();
         for db in Db::STORED {
@@ -476,12 +480,14 @@ impl Store {
         }
     }
 
-    /// The record of a key as clients name it: for [`Db::STRONG`], in that strong database.
+    /// Returns the record of a key in the database that a client has selected: `strong_db` if `db` is [`Db::STRONG`],
+    /// and otherwise `db`.
     pub fn held(&self, (db, strong_db): (Db, StrongDb), key: &[u8]) -> Option<Record<'_>> {
         if db == Db::STRONG { self.strong.get(strong_db, key) } else { self.get(db, key) }
     }
 
-    /// The keys and bytes of all strong databases count as those of database 0.
+    /// Returns the (keys, bytes) of all strong databases if `db` is database 0, under which they are counted, and
+    /// otherwise zeros.
     const fn of_strong(&self, db: Db) -> (u64, u64) {
         if db.number() == Db::STRONG.number() { self.strong.keys_and_bytes() } else { (0, 0) }
     }
@@ -495,7 +501,7 @@ impl Store {
     }
 }
 
-/// Hashes what is held, not where in the tables it is.
+/// Hashes the records, regardless of their positions in the tables.
 impl Hash for Database {
     fn hash<H: Hasher>(&self, state: &mut H) {
         for index in &self.slots {
@@ -506,8 +512,8 @@ impl Hash for Database {
     }
 }
 
-/// What a record adds to its slot's digest. The value need not be part of it, since a version names
-/// one value.
+/// Returns what a record adds to its slot's digest. The value need not be hashed, because a version identifies one
+/// value.
 #[inline]
 fn digest_item(record: Encoded<'_>, seed: u64) -> u128 {
     digest_of(record.version_and_key(), seed)

@@ -1,4 +1,4 @@
-//! Reads one slot's table a page at a time while it changes.
+//! Reads one slot's table a page at a time, while the table may change between pages.
 
 use super::{Store, cursor::PageCursor};
 use base::{
@@ -7,14 +7,14 @@ use base::{
 };
 
 impl Store {
-    /// The size of a slot's table, and how often it has moved its records. While this is the same,
-    /// they stay in their places.
+    /// Returns the size of a slot's table and its rehash count, packed into one number. As long as that number is the
+    /// same, records stay in their buckets.
     pub fn layout(&self, db: Db, slot: Slot) -> u64 {
         self.database(db).slots.get(slot.index()).map_or(0, |index| index.table.layout())
     }
 
-    /// Shows `visit` the records of `slot` from `cursor` on, until it returns false or the slot
-    /// ends. Returns where to go on after that record, or none at the end.
+    /// Calls `visit` for each record of `slot` from `cursor` on, until it returns false or the slot ends. Returns the
+    /// cursor after the last visited record, or `None` at the end.
     pub fn page(
         &self,
         db: Db,
@@ -25,7 +25,7 @@ impl Store {
         self.page_encoded(db, slot, cursor, |held| visit(held.record()))
     }
 
-    /// The same without decoding them.
+    /// Like `page`, but does not decode the records.
     pub fn page_encoded(
         &self,
         db: Db,

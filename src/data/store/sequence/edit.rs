@@ -1,4 +1,5 @@
-//! Changes of a sequence: steps, each of which counts ranks after those before it.
+//! Edits of a sequence. An edit is a list of steps, and the ranks in each step refer to the sequence as the earlier
+//! steps have left it.
 //!
 //! ```text
 //!   kind u8, then  0 push     size, bytes
@@ -6,7 +7,7 @@
 //!                  2 replace  rank, size, bytes
 //!                  3 remove   rank, count
 //! ```
-//! Numbers have seven bits in each byte, the lowest first; the highest bit says that another byte follows.
+//! Numbers are varints: seven bits in each byte, lowest first, and the highest bit says that another byte follows.
 
 use std::ops::Range;
 
@@ -19,15 +20,15 @@ const PUSH: u8 = 0;
 const INSERT: u8 = 1;
 const REPLACE: u8 = 2;
 const REMOVE: u8 = 3;
-/// Bytes that are enough for the edit of a usual command.
+/// Initial capacity of an edit in bytes, which is enough for a typical command.
 const USUAL_SIZE: usize = 256;
-/// Bytes that a released edit may keep allocated.
+/// Maximum number of bytes that an edit keeps allocated after `release`.
 const KEPT_SIZE_MAX: usize = 1024 * 1024;
-/// The inverse of a step holds at most so many elements, each of at most so many bytes.
+/// The inverse of a step holds at most this many elements, each of at most `INVERTED_SIZE_MAX` bytes.
 pub(in crate::store) const INVERTED_MAX: usize = 64;
 const INVERTED_SIZE_MAX: usize = 16 * 1024;
 
-/// Steps that a command puts together. An element is given in parts, which are joined.
+/// The steps that a command builds up. Each element is passed in parts, which are concatenated.
 #[derive(Clone, Debug, Default)]
 pub struct Edit(Vec<u8>);
 
@@ -38,7 +39,7 @@ pub struct Steps<'a>(pub &'a [u8]);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step<'a> {
     Insert(usize, &'a [u8]),
-    /// Inserts behind the last element.
+    /// Appends after the last element.
     Push(&'a [u8]),
     Remove(Range<usize>),
     Replace(usize, &'a [u8]),
@@ -46,9 +47,9 @@ pub enum Step<'a> {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Effect {
-    /// How many elements there are afterwards.
+    /// Number of elements after the steps.
     pub len: usize,
-    /// How many were removed or replaced.
+    /// Number of elements that were removed or replaced.
     pub removed: usize,
 }
 
@@ -68,7 +69,7 @@ impl Edit {
         self.0.clear();
     }
 
-    /// Clears it, and frees its memory if that is much.
+    /// Clears the edit, and frees its buffer if that is large.
     #[inline]
     pub fn release(&mut self) {
         self.0.clear();
@@ -100,7 +101,7 @@ impl Edit {
         write_element(parts, &mut self.0);
     }
 
-    /// An empty range adds no step.
+    /// Adds a step that removes a range of ranks, unless the range is empty.
     #[inline]
     pub fn remove(&mut self, some: Range<usize>) {
         if !some.is_empty() {
@@ -123,7 +124,7 @@ fn write_element(parts: &[&[u8]], out: &mut Vec<u8>) {
     }
 }
 
-/// Writes the step that pushes an element of `size` bytes, without the element.
+/// Writes the header of a step that pushes an element of `size` bytes, but not the element itself.
 pub(in crate::store) fn write_push_head(size: usize, out: &mut Vec<u8>) {
     out.push(PUSH);
     write_varint(size as u64, |byte| out.push(byte));
@@ -136,7 +137,7 @@ fn write_removal(some: Range<usize>, out: &mut Vec<u8>) {
 }
 
 impl<'a> Steps<'a> {
-    /// It ends before a step that can't be read.
+    /// Iterates over the steps, and stops at the first one that can't be decoded.
     #[inline(always)]
     pub fn iter(mut self) -> impl Iterator<Item = Step<'a>> {
         std::iter::from_fn(
@@ -145,7 +146,8 @@ impl<'a> Steps<'a> {
         )
     }
 
-    /// As few of the first ones as have `size` bytes, or all.
+    /// Returns the shortest prefix of whole steps that has at least `size` bytes, or all steps if there are fewer
+    /// bytes.
     #[must_use]
     pub fn first(self, size: usize) -> Self {
         let mut rest = self;
@@ -159,7 +161,7 @@ impl<'a> Steps<'a> {
         self.0.is_empty()
     }
 
-    /// What they do to a sequence of `len` elements. None if one of their ranks is not in it.
+    /// Returns the effect of the steps on a sequence of `len` elements, or `None` if a rank is out of range.
     #[inline]
     #[must_use]
     pub fn effect_on(self, mut len: usize) -> Option<Effect> {
@@ -200,7 +202,7 @@ impl<'a> Steps<'a> {
 }
 
 impl Step<'_> {
-    /// Its ranks must be in the tree.
+    /// Applies the step. Its ranks must be within the tree.
     #[inline]
     pub fn apply(self, tree: &mut Tree, pruned: &mut Pruned) {
         match self {
@@ -211,8 +213,8 @@ impl Step<'_> {
         }
     }
 
-    /// Appends the encoded steps that take this one back, if they are applied in reverse order. Returns false, and
-    /// appends nothing, if they would have to hold many elements or a large one.
+    /// Appends the encoded steps that undo this step when they are applied in reverse order. Returns false, and appends
+    /// nothing, if they would have to hold many elements or a large one.
     #[inline]
     #[must_use]
     pub fn invert(&self, before: Sequence<'_>, out: &mut Vec<u8>) -> bool {
@@ -250,7 +252,7 @@ pub fn write_varint(mut number: u64, mut push: impl FnMut(u8)) {
     push(number as u8);
 }
 
-/// Takes such a number off the start of `bytes`.
+/// Decodes a varint at the start of `bytes`. Returns the number and the remaining bytes.
 #[inline(always)]
 #[must_use]
 pub fn split_varint(mut bytes: &[u8]) -> Option<(u64, &[u8])> {

@@ -1,4 +1,4 @@
-//! A pack with room to grow. Copies share its memory until one of them changes.
+//! A leaf of a tree: a pack of elements with spare capacity. Clones share its memory until one of them changes.
 
 use std::{iter::repeat_n, ops::Range, sync::Arc};
 
@@ -9,35 +9,37 @@ use super::{
     search::{Guess, Probe},
 };
 
-/// Bytes that a leaf takes besides its room: two counts of references, and what the allocator adds to align them.
+/// Number of bytes that a leaf allocates besides `room`: the two reference counts, and the allocator's padding to align
+/// them.
 const OVERHEAD: usize = 3 * size_of::<usize>();
-/// Bytes at which a leaf is split. An element that is larger has a leaf of its own.
+/// Size in bytes at which a leaf is split. A larger element gets a leaf of its own.
 pub(super) const LEAF_SIZE: usize = 4096 - OVERHEAD;
-/// An element of more bytes is not moved for the sake of others.
+/// When a leaf is split, a new element above this size gets its own leaf, so that changes to other elements don't move
+/// it.
 const BULKY_SIZE: usize = LEAF_SIZE / 4;
-/// A leaf does not give memory back below so many bytes, and one that is going to fill up begins with them.
+/// A leaf does not shrink below this capacity in bytes, and a leaf that is expected to fill up starts with it.
 const ROOM_MIN: usize = LEAF_SIZE / 4;
 const CACHE_LINE: usize = 64;
-/// So many lines on each side of a guess are loaded at once.
+/// Number of cache lines that are prefetched on each side of a guessed position.
 const LINES_AROUND: usize = 6;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Leaf {
     room: Arc<[u8]>,
-    /// Bytes of the pack, which is at the start.
+    /// Size of the pack, which is at the start of `room`.
     size: usize,
 }
 
 impl Leaf {
-    /// An empty one for at least so many bytes. The allocator has four sizes between two powers of two, and the leaf
-    /// uses all of the one that it gets.
+    /// Returns an empty leaf with capacity for at least `size` bytes. The allocator has four size classes between two
+    /// powers of two, so the capacity is rounded up to fill its class.
     fn with_room(size: usize) -> Self {
         let whole = size + OVERHEAD;
         let step = if size > LEAF_SIZE { 1 } else { whole.next_power_of_two() / 8 };
         Self { room: repeat_n(0, whole.next_multiple_of(step) - OVERHEAD).collect(), size: 0 }
     }
 
-    /// One with some elements of each of these packs, and room for `more` bytes.
+    /// Returns a leaf with the given range of elements from each pack, and spare capacity for `more` bytes.
     pub(super) fn joined(parts: &[(Pack<'_>, Range<usize>)], more: usize) -> Self {
         let size = |(pack, some): &(Pack<'_>, Range<usize>)| {
             pack.span(some.clone()).len() + ELEMENT_COST * some.len()
@@ -53,7 +55,7 @@ impl Leaf {
         self.size
     }
 
-    /// Bytes of its allocation.
+    /// Returns the size of the leaf's allocation in bytes.
     #[cfg(test)]
     pub(super) fn memory(&self) -> usize {
         self.room.len() + OVERHEAD
@@ -69,21 +71,21 @@ impl Leaf {
         Pack::of(self.bytes())
     }
 
-    /// Its memory, and where in that an element is.
+    /// Returns the leaf's shared memory, and the byte range of element `at` within it.
     pub(super) fn share(&self, at: usize) -> (Arc<[u8]>, Range<usize>) {
         (Arc::clone(&self.room), self.pack().span(at..at + 1))
     }
 
-    /// How many of its `len` elements are less than the probe.
+    /// Returns how many of the leaf's `len` elements are less than `probe`.
     #[inline(always)]
     pub(super) fn rank_of(&self, probe: Probe<'_>, (guess, len): (Guess, usize)) -> usize {
         let starts = self.size - ELEMENT_COST * len;
-        // A change needs the first line, for the count of references is there.
+        // Also prefetch the first cache line: a change needs the reference count, which is there.
         let lines = [self.size, starts + guess.among(ELEMENT_COST * len), 0];
         lines.into_iter().for_each(|at| prefetch_index(&self.room, at));
         let first = guess.among(starts).saturating_sub(LINES_AROUND * CACHE_LINE);
         (0..=2 * LINES_AROUND).for_each(|at| prefetch_index(&self.room, first + at * CACHE_LINE));
-        // Among hashes the guess is off by about half the root of their number.
+        // For hashes, the guess is off by about half the square root of the number of elements.
         let (pack, width) = (self.pack(), (len / 8).max(8).next_power_of_two() - 1);
         guess.count(
             len,
@@ -102,7 +104,8 @@ impl Leaf {
         self.bytes_mut().copy_from_slice(pack);
     }
 
-    /// Returns false if it is too full.
+    /// Inserts an element at rank `at`. Returns false if the leaf is too full. `is_at_an_end` says whether the rank is
+    /// at the front or back of the whole tree.
     #[inline]
     pub(super) fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> bool {
         let size = self.size + element.len() + ELEMENT_COST;
@@ -110,7 +113,7 @@ impl Leaf {
             return false;
         }
         if size > self.room.len() {
-            // At an end the leaf is going to fill up, and elsewhere it may never.
+            // At an end of the tree the leaf is likely to fill up, but elsewhere it may never.
             self.move_to(if is_at_an_end { size.max(LEAF_SIZE.min(2 * self.size)) } else { size });
         }
         self.size = size;
@@ -118,8 +121,8 @@ impl Leaf {
         true
     }
 
-    /// Inserts into a leaf that is too full, and returns the leaves that follow it then. At an end of the tree it stays
-    /// full, so that a list wastes no room.
+    /// Inserts into a leaf that is too full by splitting it, and returns the new leaves that follow it. At an end of
+    /// the tree the old elements stay together in a full leaf, so that a list wastes no space.
     #[cold]
     pub(super) fn split(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
         let (pack, cost) = (self.pack(), element.len() + ELEMENT_COST);
@@ -147,7 +150,8 @@ impl Leaf {
         leaves
     }
 
-    /// Returns false if the old element has another size, or is large and would have to be copied first.
+    /// Overwrites element `at` in place. Returns false if the old element has a different size, or is large and shared
+    /// and so would have to be copied first.
     #[inline]
     pub(super) fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         let span = self.pack().span(at..at + 1);
@@ -156,7 +160,7 @@ impl Leaf {
             .is_some()
     }
 
-    /// Returns the bytes that it has lost.
+    /// Removes a range of elements. Returns the number of bytes by which the pack has shrunk.
     #[inline]
     pub(super) fn remove(&mut self, some: Range<usize>) -> usize {
         if self.size > LEAF_SIZE && some.len() == self.pack().len() {
@@ -181,7 +185,7 @@ impl Leaf {
         &mut Arc::make_mut(&mut self.room)[..self.size]
     }
 
-    /// A copy without room that it is not going to use.
+    /// Returns a clone without excess capacity.
     fn fitted(&self) -> Self {
         let mut copy = self.clone();
         if self.size + self.size / 8 < self.room.len() {

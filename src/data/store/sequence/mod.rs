@@ -1,16 +1,17 @@
 //! The elements of a collection: a sequence of byte strings.
 //!
-//! Every type is such a sequence, and changes only by [`Edit`]s that name ranks. So the log, undo, images and followers
-//! know no type. A type that keeps its elements in the order of their bytes finds them by [`Sequence::rank_of`].
+//! Every collection type is stored as such a sequence, and changes only through [`Edit`]s, which address elements by
+//! rank (index). So the log, undo, snapshots and followers need not know the types. A type that keeps its elements
+//! sorted bytewise finds them with [`Sequence::rank_of`].
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `pack` | a few elements in one run of bytes: a small collection in its key's record, or a leaf of a tree |
-//! | `leaf` | a pack with room to grow, which is copied on write |
+//! | `pack` | a few elements in contiguous bytes: a small collection in its key's record, or a leaf of a tree |
+//! | `leaf` | a pack with spare capacity, which is copied on write |
 //! | `tree` | any number of elements, in leaves |
-//! | `search` | finding a place among elements that are in order |
+//! | `search` | finding a position among sorted elements |
 //! | `edit` | changes of a sequence, and their encoding |
-//! | `view` | reading either form |
+//! | `view` | reading a pack or a tree |
 
 mod edit;
 mod leaf;

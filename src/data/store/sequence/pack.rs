@@ -1,23 +1,23 @@
-//! A few elements in one run of bytes.
+//! A pack: a few elements in one contiguous run of bytes.
 //!
 //! ```text
 //!   the elements, one after the other
-//!   where each but the first one begins, u16 each
-//!   their number, u16
+//!   the start offset of each element but the first, u16 each
+//!   the number of elements, u16
 //! ```
-//! Integers are little-endian. No elements are no bytes. Only the last element can end beyond 64 KiB.
+//! Integers are little-endian. An empty pack has no bytes. Only the last element can end beyond 64 KiB.
 
 use std::ops::Range;
 
 use super::search::{Probe, bisect, prefix};
 
-/// Bytes that a pack needs for an element besides its own.
+/// Number of bytes that a pack needs for each element besides the element itself.
 pub(super) const ELEMENT_COST: usize = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Pack<'a> {
     data: &'a [u8],
-    /// Of all elements but the first, and then their number.
+    /// The start offsets of all elements but the first, followed by the number of elements.
     starts: &'a [[u8; 2]],
 }
 
@@ -27,7 +27,7 @@ const fn number(bytes: [u8; 2]) -> usize {
 }
 
 impl<'a> Pack<'a> {
-    /// `bytes` are a pack.
+    /// Views `bytes` as a pack. They must be a valid one.
     #[inline(always)]
     #[must_use]
     pub fn of(bytes: &'a [u8]) -> Self {
@@ -36,7 +36,7 @@ impl<'a> Pack<'a> {
         Self { data, starts: starts.as_chunks().0 }
     }
 
-    /// Whether bytes from outside are one.
+    /// Whether untrusted bytes are a valid pack.
     #[must_use]
     pub fn is_valid(bytes: &[u8]) -> bool {
         let len = bytes.last_chunk().map_or(0, |len| number(*len));
@@ -65,7 +65,7 @@ impl<'a> Pack<'a> {
         &self.data[start..end]
     }
 
-    /// How many elements are less than `probe`, if all are in order.
+    /// Returns how many elements are less than `probe`. The elements must be sorted.
     pub(super) fn rank_of(self, probe: Probe<'_>) -> usize {
         bisect(0..self.len(), |at| self.is_less(at, probe))
     }
@@ -76,7 +76,7 @@ impl<'a> Pack<'a> {
         probe.is_above(prefix(element), || element)
     }
 
-    /// Where the bytes of some elements are.
+    /// Returns the byte range that a range of elements occupies.
     #[inline(always)]
     pub(super) fn span(self, some: Range<usize>) -> Range<usize> {
         self.start(some.start)..self.start(some.end)
@@ -92,12 +92,13 @@ impl<'a> Pack<'a> {
     }
 }
 
-/// Puts an element at a rank. `bytes` are a pack, and just the room for it. Each start must stay below 64 KiB.
+/// Inserts an element at rank `at`. `bytes` must be a pack followed by exactly the space that the element needs. Every
+/// start offset must stay below 64 KiB.
 #[inline]
 pub(super) fn insert(bytes: &mut [u8], at: usize, element: &[u8]) {
     let (old, size) = (bytes.len() - element.len() - ELEMENT_COST, element.len());
     let (len, start) = (Pack::of(&bytes[..old]).len(), Pack::of(&bytes[..old]).start(at));
-    // Where the start of the next element is noted. That of the last one is not.
+    // Where the new entry goes in the table of start offsets, which has no entry for the first element.
     let noted = old - ELEMENT_COST * (len - at.saturating_sub(1));
     bytes.copy_within(noted..old, noted + size + ELEMENT_COST);
     bytes.copy_within(start..noted, start + size);
@@ -107,7 +108,7 @@ pub(super) fn insert(bytes: &mut [u8], at: usize, element: &[u8]) {
     shift(&mut starts[usize::from(at > 0)..], size as u16, len + 1);
 }
 
-/// Takes out some elements. Returns how many bytes at the end are then no longer part of the pack.
+/// Removes a range of elements. Returns how many bytes at the end of `bytes` are unused afterwards.
 #[inline]
 pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> usize {
     let (old, pack) = (bytes.len(), Pack::of(bytes));
@@ -115,7 +116,8 @@ pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> usize {
     if some.len() == len {
         return old;
     }
-    // The new first element needs no start, so its start goes in place of that of the old one.
+    // The first element has no start offset. So if the range starts at 0, the offset of the new first element is
+    // dropped instead.
     let noted = data + ELEMENT_COST * some.start.saturating_sub(1);
     let after = noted + ELEMENT_COST * some.len();
     bytes.copy_within(span.end..noted, span.start);
@@ -126,7 +128,7 @@ pub(super) fn remove(bytes: &mut [u8], some: Range<usize>) -> usize {
     lost
 }
 
-/// Moves these starts, and writes the number of elements that ends them.
+/// Adds `by` to the offsets in `starts`, and writes the number of elements into its last entry.
 #[inline]
 fn shift(starts: &mut [[u8; 2]], by: u16, len: usize) {
     let Some((count, starts)) = starts.split_last_mut() else { return };
@@ -136,7 +138,7 @@ fn shift(starts: &mut [[u8; 2]], by: u16, len: usize) {
     *count = (len as u16).to_le_bytes();
 }
 
-/// Fills `out` with a pack of some elements of each of these. It has just the room for that.
+/// Fills `out` with a pack of the given range of elements from each part. `out` must have exactly the right size.
 pub(super) fn join(parts: &[(Pack<'_>, Range<usize>)], out: &mut [u8]) {
     let len: usize = parts.iter().map(|(_, some)| some.len()).sum();
     let (data, ends) = out.split_at_mut(out.len() - ELEMENT_COST * len);
@@ -149,6 +151,6 @@ pub(super) fn join(parts: &[(Pack<'_>, Range<usize>)], out: &mut [u8]) {
         }
         (filled, count) = (filled + span.len(), count + some.len());
     }
-    // The end of the last element is not noted.
+    // The end of the last element is not stored. The number of elements takes its place.
     shift(&mut ends[len.saturating_sub(1)..], 0, len);
 }

@@ -1,22 +1,24 @@
-//! Finds a place among elements that are in the order of their bytes.
+//! Finds a position among elements that are sorted bytewise.
 //!
-//! A search waits for memory more than it compares. But hashes are spread evenly, and so are most scores and ids within
-//! one node. So the first bytes of a node and of the next one tell about where to look, and that is looked at first.
+//! A search spends more time waiting for memory than comparing. But hashes are spread evenly, and so are most scores
+//! and ids within one tree node. So the search interpolates between the first bytes of a node and those of the next
+//! node, and looks around that guess first.
 
 use std::{hint::select_unpredictable, ops::Range};
 
-/// What is looked for.
+/// The byte string that is searched for.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Probe<'a> {
     bytes: &'a [u8],
     prefix: u64,
 }
 
-/// A place in a node, from 0 at its start to [`Guess::WHOLE`] at its end. A wrong one costs only time.
+/// A guessed position in a tree node, from 0 at its start to [`Guess::WHOLE`] at its end. A wrong guess only costs
+/// time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Guess(usize);
 
-/// The first bytes of an element as a number. A lower one belongs to a lower element.
+/// Returns the first eight bytes of an element as a number. A lower number implies a lower element.
 #[inline(always)]
 pub(super) fn prefix(element: &[u8]) -> u64 {
     if let Some(first) = element.first_chunk() {
@@ -31,13 +33,13 @@ impl<'a> Probe<'a> {
         Self { bytes, prefix: prefix(bytes) }
     }
 
-    /// Whether an element with this prefix is less. Its bytes are seldom asked for.
+    /// Whether the element with this prefix is less than the probe. `element` is called only if the prefixes are equal.
     #[inline(always)]
     pub(super) fn is_above<'e>(self, prefix: u64, element: impl FnOnce() -> &'e [u8]) -> bool {
         if prefix == self.prefix { element() < self.bytes } else { prefix < self.prefix }
     }
 
-    /// Where it would be among prefixes that are spread evenly over a range.
+    /// Guesses the probe's position, assuming that prefixes are spread evenly over the range `all`.
     #[inline(always)]
     pub(super) fn guess(self, all: &Range<u64>) -> Guess {
         let step = all.end.wrapping_sub(all.start) / Guess::WHOLE as u64 + 1;
@@ -48,13 +50,13 @@ impl<'a> Probe<'a> {
 impl Guess {
     const WHOLE: usize = 256;
 
-    /// The place among so many elements or bytes.
+    /// Scales the guess to an index among `count` elements or bytes.
     #[inline(always)]
     pub(super) const fn among(self, count: usize) -> usize {
         self.0 * count / Self::WHOLE
     }
 
-    /// How many of `len` elements are less than a probe. It begins with the `width` that are around the guess.
+    /// Returns how many of `len` sorted elements satisfy `is_less`. Tries the `width` elements around the guess first.
     #[inline(always)]
     pub(super) fn count(self, len: usize, width: usize, is_less: impl Fn(usize) -> bool) -> usize {
         let start = self.among(len).saturating_sub(width / 2).min(len.saturating_sub(width));
@@ -70,7 +72,7 @@ impl Guess {
     }
 }
 
-/// The first rank of these whose element is not less than a probe, or their end.
+/// Returns the first rank in `some` for which `is_less` is false, or the end of the range.
 #[inline(always)]
 pub(super) fn bisect(mut some: Range<usize>, is_less: impl Fn(usize) -> bool) -> usize {
     while !some.is_empty() {

@@ -1,9 +1,9 @@
-//! Sequences against a vector.
+//! Tests sequences against a `Vec` as the model.
 
 use super::*;
 use base::rng::Rng;
 
-/// Most are short, some have a leaf of their own, and a few pass what 16 bits can count.
+/// Returns a random element. Most are short, some need a leaf of their own, and a few exceed 16-bit offsets.
 fn element(rng: &mut Rng, usual: u64) -> Vec<u8> {
     let size = match rng.below(500) {
         0 => 70_000,
@@ -13,7 +13,7 @@ fn element(rng: &mut Rng, usual: u64) -> Vec<u8> {
     (0..size).map(|at| if at < 10 { rng.below(3) as u8 } else { 7 }).collect()
 }
 
-/// Changes the model, and returns the same as an edit. It grows up to about `most` elements.
+/// Makes random changes to `model`, and returns the same changes as an edit. The model grows to about `most` elements.
 fn drawn(rng: &mut Rng, model: &mut Vec<Vec<u8>>, (usual, most): (u64, usize)) -> Edit {
     let mut edit = Edit::new();
     for _ in 0..=rng.below(20) {
@@ -124,7 +124,7 @@ fn a_wrong_guess_changes_no_rank() {
 
 #[test]
 fn a_tree_allocates_little_more_than_its_elements_need() {
-    // The size of an element, where it goes, and the most that may be allocated for 100 bytes.
+    // Each case is (element size, where it is inserted, most bytes that may be allocated per 100 bytes of data).
     type Place = fn(&mut Rng, usize) -> usize;
     let (front, back): (Place, Place) = (|_, _| 0, |_, len| len);
     let anywhere: Place = |rng, len| rng.below(len as u64 + 1) as usize;

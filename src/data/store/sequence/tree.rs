@@ -1,8 +1,8 @@
-//! A B-tree of packs that counts its elements.
+//! A B-tree of packs that counts its elements, so that they can be found by rank.
 //!
-//! A copy shares all nodes, and whoever changes a shared node copies it first. So an image or an undo step
-//! keeps a collection of any size for the cost of a few nodes. No change moves more than the nodes on one or two paths,
-//! and whole subtrees that are removed are left to the caller, who frees them bit by bit.
+//! A clone shares all nodes, and a shared node is copied before it is changed. So a snapshot or an undo step can keep a
+//! collection of any size for the cost of a few nodes. No change touches more than the nodes on one or two paths from
+//! the root. Whole subtrees that are removed are passed to the caller, who frees them incrementally.
 
 use std::{ops::Range, sync::Arc};
 
@@ -13,13 +13,13 @@ use super::{
 };
 
 const CHILDREN_MAX: usize = 32;
-/// A node is merged with a neighbour once it has less than one part in so many of what it can hold.
+/// A node is merged with a neighbour once it holds less than its capacity divided by this number.
 const SPARSE_PART: usize = 4;
-/// A merged node has room for one part in so many more.
+/// Nodes are merged only if the result leaves its capacity divided by this number free.
 const SPARE_PART: usize = 8;
-/// A search begins with so many children around its guess.
+/// A search first tries this many children around its guess.
 const GUESSED_CHILDREN: usize = 3;
-/// Nodes that are freed at a time: a fraction of a millisecond of work.
+/// Minimum number of nodes that are freed in one step: a fraction of a millisecond of work.
 const FREED_MIN: usize = 512;
 
 #[derive(Clone, Debug, Default)]
@@ -31,21 +31,22 @@ pub struct Tree {
 /// All leaves have the same depth. Only the root can be empty.
 #[derive(Clone, Debug)]
 enum Node {
-    /// Its children, and the bytes of all leaves below it. With those a subtree is removed without being visited.
+    /// The children, and the total size in bytes of all leaves below them. Storing the size lets a subtree be removed
+    /// without visiting it.
     Branch(Arc<Vec<Child>>, usize),
     Leaf(Leaf),
 }
 
 #[derive(Clone, Debug)]
 struct Child {
-    /// How many elements it has, together with the children before it.
+    /// Number of elements in this child and in all children before it.
     end: usize,
-    /// That of its first element.
+    /// The prefix of the child's first element.
     prefix: u64,
     node: Node,
 }
 
-/// Nodes that their trees no longer need.
+/// Nodes that were removed from their trees and are waiting to be freed.
 #[derive(Clone, Debug, Default)]
 pub struct Pruned(Vec<Node>);
 
@@ -55,7 +56,7 @@ impl Default for Node {
     }
 }
 
-/// Reading.
+/// Methods that read the tree.
 impl Tree {
     #[inline]
     #[must_use]
@@ -68,26 +69,27 @@ impl Tree {
         self.len == 0
     }
 
-    /// Bytes of its elements, as if they were in one pack.
+    /// Returns the size that the elements would have in one pack, in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.root.size()
     }
 
-    /// Its elements, if they are one pack.
+    /// Returns the elements as a pack, if the tree is a single leaf.
     #[must_use]
     pub fn as_pack(&self) -> Option<&[u8]> {
         if let Node::Leaf(leaf) = &self.root { Some(leaf.bytes()) } else { None }
     }
 
-    /// The leaf that has a rank, and the rank of its first element.
+    /// Returns the leaf that contains `rank`, and the rank of the leaf's first element.
     #[inline]
     pub(super) fn leaf(&self, rank: usize) -> (Pack<'_>, usize) {
         let (leaf, first) = self.find_leaf(rank);
         (leaf.pack(), first)
     }
 
-    /// An element without a copy: the memory of its leaf, and where in that it is. Later changes don't affect it.
+    /// Returns an element without copying it: the memory of its leaf, and its byte range there. Later changes don't
+    /// affect that memory.
     pub(in crate::store) fn share(&self, rank: usize) -> (Arc<[u8]>, Range<usize>) {
         let (leaf, first) = self.find_leaf(rank);
         leaf.share(rank - first)
@@ -107,8 +109,8 @@ impl Tree {
         }
     }
 
-    /// The last leaf that begins with something less than `probe`, or else the first one; the rank of its first
-    /// element; and how many of its elements are less.
+    /// Finds the last leaf whose first element is less than `probe`, or else the first leaf. Returns ((the leaf, the
+    /// rank of its first element), the number of its elements that are less than `probe`).
     pub(super) fn seek(&self, probe: Probe<'_>) -> ((Pack<'_>, usize), usize) {
         let (mut node, mut ranks, mut prefixes) = (&self.root, 0..self.len(), 0..u64::MAX);
         loop {
@@ -133,7 +135,7 @@ impl Tree {
         }
     }
 
-    /// Bytes that its leaves and their places in branches have allocated.
+    /// Returns the number of bytes allocated for the leaves and for the branches' lists of children.
     #[cfg(test)]
     pub(super) fn memory(&self) -> usize {
         fn of(node: &Node) -> usize {
@@ -156,9 +158,9 @@ impl Tree {
     }
 }
 
-/// Changing. Ranks must be within the tree.
+/// Methods that change the tree. Ranks must be within the tree.
 impl Tree {
-    /// Replaces all elements by those of a pack, and keeps its memory.
+    /// Replaces all elements with those of a pack, reusing the memory of a root leaf.
     pub fn load(&mut self, pack: &[u8]) {
         if matches!(self.root, Node::Branch(..)) {
             self.root = Node::default();
@@ -228,7 +230,7 @@ impl Node {
         }
     }
 
-    /// Bytes of its leaves.
+    /// Returns the total size of the node's leaves in bytes.
     #[inline]
     const fn size(&self) -> usize {
         match self {
@@ -237,7 +239,7 @@ impl Node {
         }
     }
 
-    /// How full it is, where [`LEAF_SIZE`] is full.
+    /// Returns how full the node is, on a scale where [`LEAF_SIZE`] is full.
     #[inline]
     fn fill(&self) -> usize {
         match self {
@@ -263,7 +265,7 @@ impl Node {
         depths[0] + 1
     }
 
-    /// Returns the nodes that follow this one if it was split.
+    /// Inserts an element. If that splits this node, returns the new nodes that follow it.
     fn insert(&mut self, at: usize, element: &[u8], is_at_an_end: bool) -> Vec<Self> {
         let (children, size) = match self {
             Self::Branch(children, size) => (Arc::make_mut(children), size),
@@ -290,7 +292,8 @@ impl Node {
         rest
     }
 
-    /// Returns false if the old element must be removed instead, as when it has another size.
+    /// Overwrites an element in place. Returns false if the old element must be removed instead, for example because it
+    /// has a different size.
     fn overwrite(&mut self, at: usize, element: &[u8]) -> bool {
         match self {
             Self::Branch(children, _) => {
@@ -307,7 +310,7 @@ impl Node {
         }
     }
 
-    /// Returns the bytes that its leaves have lost.
+    /// Removes a range of elements. Returns the number of bytes by which the node's leaves have shrunk.
     fn remove(&mut self, mut some: Range<usize>, pruned: &mut Pruned) -> usize {
         let (children, whole) = match self {
             Self::Branch(children, size) => (Arc::make_mut(children), size),
@@ -339,8 +342,9 @@ impl Node {
     }
 }
 
-/// Puts the nodes that a child was split into behind it. Returns what follows the branch if that is split too.
-/// `is_first` tells at which end the tree grows, if at any; the rest of the branch stays full then.
+/// Inserts `more`, the nodes that were split off child `at`, after that child. If the branch must be split too, returns
+/// the new branch that follows it. `is_first` is `Some(true)` if the tree grows at its front and `Some(false)` if at
+/// its back; in those cases the split leaves the rest of the branch full.
 #[cold]
 fn adopt(
     children: &mut Vec<Child>,
@@ -351,7 +355,8 @@ fn adopt(
     let (last, behind) = (at + more.len(), children[at].end);
     children.reserve_exact(more.len());
     children.splice(at + 1..at + 1, more.into_iter().map(Child::of));
-    // Those behind keep their ends, for to count a leaf is to wait for memory.
+    // The later children keep their `end`. Recounting them would be slow, because reading a leaf's length waits for
+    // memory.
     for at in at..last {
         children[at].end = start(children, at) + children[at].node.len();
     }
@@ -372,14 +377,14 @@ fn adopt(
 }
 
 impl Child {
-    /// Its end is yet to be counted.
+    /// Wraps a node. The caller must still set `end`.
     fn of(node: Node) -> Self {
         Self { end: 0, prefix: node.prefix(), node }
     }
 }
 
-/// The child that has a rank. Lists are used at their ends, so these are tried first. Elsewhere it begins where the
-/// rank would be if all children were alike.
+/// Returns the index of the child that contains `rank`. Lists are used at their ends, so the first and last child are
+/// tried first. Otherwise the search starts where the rank would be if all children were equally long.
 #[inline(always)]
 fn holder(children: &[Child], rank: usize) -> usize {
     match children {
@@ -399,7 +404,7 @@ fn holder(children: &[Child], rank: usize) -> usize {
     }
 }
 
-/// The rank of the first element of a child.
+/// Returns the rank of the first element of child `at`.
 #[inline(always)]
 fn start(children: &[Child], at: usize) -> usize {
     at.checked_sub(1).map_or(0, |before| children[before].end)
@@ -415,14 +420,14 @@ fn recount(children: &mut [Child]) {
 #[inline(never)]
 fn merge_if_possible(children: &mut Vec<Child>, at: usize) {
     let fill = |at: usize| children.get(at).map_or(LEAF_SIZE, |child| child.node.fill());
-    // Not quite full, or the next insertion would split it again.
+    // Leave some space free, or the next insertion would split the merged node again.
     let fits = |left: &usize| fill(*left) + fill(left + 1) <= LEAF_SIZE - LEAF_SIZE / SPARE_PART;
     if let Some(left) = at.checked_sub(1).into_iter().chain([at]).find(fits) {
         merge(children, left);
     }
 }
 
-/// Joins a child and the next one.
+/// Merges child `left` with the next child.
 fn merge(children: &mut Vec<Child>, left: usize) {
     let Child { end, node: right, .. } = children.remove(left + 1);
     children[left].end = end;
@@ -445,7 +450,7 @@ impl Pruned {
         self.add_children(tree.root);
     }
 
-    /// Frees a node, but not its children.
+    /// Frees a node, and queues its children to be freed later.
     fn add_children(&mut self, node: Node) {
         if let Node::Branch(children, _) = node
             && let Some(children) = Arc::into_inner(children)
@@ -454,7 +459,7 @@ impl Pruned {
         }
     }
 
-    /// Takes a child out of its branch, and returns the bytes of its leaves.
+    /// Removes a child from its branch, and returns the size of its leaves in bytes.
     #[cold]
     fn take(&mut self, children: &mut Vec<Child>, at: usize) -> usize {
         let node = children.remove(at).node;
@@ -468,7 +473,7 @@ impl Pruned {
         self.0.is_empty()
     }
 
-    /// The more nodes wait, the more it frees, so that no client can be faster.
+    /// Frees some nodes. The more are waiting, the more it frees, so that no client can outpace it.
     pub fn free_some(&mut self) {
         for _ in 0..FREED_MIN.max(self.0.len() / SPARE_PART) {
             let Some(node) = self.0.pop() else { return self.0.shrink_to_fit() };

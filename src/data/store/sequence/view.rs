@@ -1,4 +1,4 @@
-//! Reads a sequence, be it a pack or a tree.
+//! Reads a sequence, whether it is a pack or a tree.
 
 use std::ops::Range;
 
@@ -10,12 +10,12 @@ pub enum Sequence<'a> {
     Tree(&'a Tree),
 }
 
-/// Some elements in a row, from either end.
+/// A double-ended iterator over a range of elements.
 #[derive(Clone, Debug)]
 pub struct Elements<'a> {
     all: Sequence<'a>,
     left: Range<usize>,
-    /// The leaf of the last element that was taken, and the rank at which it begins.
+    /// The leaf of the most recently returned element, and the rank of that leaf's first element.
     leaf: (Pack<'a>, usize),
 }
 
@@ -40,7 +40,7 @@ impl<'a> Sequence<'a> {
         self.len() == 0
     }
 
-    /// Bytes of the elements, and two more for each.
+    /// Returns the size of the elements in bytes, plus two bytes for each.
     #[must_use]
     pub const fn size(self) -> usize {
         match self {
@@ -56,14 +56,14 @@ impl<'a> Sequence<'a> {
         Some(leaf.get(rank - first))
     }
 
-    /// How many elements are less than `probe`. All must be in the order of their bytes.
+    /// Returns how many elements are less than `probe`. The elements must be sorted bytewise.
     #[inline]
     #[must_use]
     pub fn rank_of(self, probe: &[u8]) -> usize {
         self.seek(probe).rank()
     }
 
-    /// The elements that are not less than `probe`. All must be in the order of their bytes.
+    /// Iterates over the elements that are not less than `probe`. The elements must be sorted bytewise.
     #[inline(always)]
     #[must_use]
     pub fn seek(self, probe: &[u8]) -> Elements<'a> {
@@ -74,8 +74,8 @@ impl<'a> Sequence<'a> {
         Elements { all: self, left: leaf.1 + own..self.len(), leaf }
     }
 
-    /// The first element that begins with `start`, and its rank; or else the rank at which it would be. All must be in
-    /// the order of their bytes.
+    /// Returns the rank of the first element that starts with `start`, and that element. If there is none, returns the
+    /// rank at which it would be inserted. The elements must be sorted bytewise.
     #[inline]
     #[must_use]
     pub fn find(self, start: &[u8]) -> (usize, Option<&'a [u8]>) {
@@ -83,7 +83,7 @@ impl<'a> Sequence<'a> {
         (rest.rank(), rest.next().filter(|element| element.starts_with(start)))
     }
 
-    /// The elements with these ranks, as far as they exist.
+    /// Iterates over the elements with these ranks, ignoring ranks past the end.
     #[inline]
     #[must_use]
     pub fn range(self, some: Range<usize>) -> Elements<'a> {
@@ -106,7 +106,7 @@ impl<'a> Sequence<'a> {
 }
 
 impl<'a> Elements<'a> {
-    /// That of the next element.
+    /// Returns the rank of the next element.
     #[must_use]
     pub const fn rank(&self) -> usize {
         self.left.start

@@ -1,8 +1,9 @@
-//! Changes say what happened to a key, never how to decide it.
+//! Changes to the strong databases, and their encoding. A change records the effect on a key, never the command or
+//! condition that led to it.
 //!
 //! ```text
 //!   kind u8, then  0 note    size u32, bytes
-//!                  1 put     database u8, a record as `base::record` has it
+//!                  1 put     database u8, a record as `base::record` encodes it
 //!                  2 delete  database u8, version u128, key
 //!                  3 expire  database u8, version u128, key, Unix milliseconds u64 or 0 for never
 //!                  4 splice  database u8, version u128, key, offset u32, size u32, bytes
@@ -10,9 +11,9 @@
 //!                  6 swap    database u8, version u128, database u8
 //!                  7 edit    database u8, version u128, key, base u64, expiry u64 or 0, size u32, steps
 //!                  8 copy    database u8, version u128, key, base u64, database u8, key
-//!                  9 layout  0 u8, version u128, size u32, a layout as `base::shards` has it
+//!                  9 layout  0 u8, version u128, size u32, the shard state as `base::shards` encodes it
 //! ```
-//! Integers are little-endian. A key has its size before it, in 16 bits.
+//! Integers are little-endian. A key is preceded by its size in 16 bits.
 
 use super::collection::is_portable;
 use crate::store::sequence::Steps;
@@ -38,7 +39,7 @@ const LAYOUT: u8 = 9;
 pub struct StrongDb(u8);
 
 impl StrongDb {
-    /// As many as Redis has.
+    /// Number of databases, the same as in Redis.
     pub const COUNT: usize = 16;
     pub const FIRST: Self = Self(0);
 
@@ -62,7 +63,7 @@ impl StrongDb {
     }
 }
 
-/// Names the version of a collection for which a change was made.
+/// A 64-bit fingerprint of the version of a collection that a change was made for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Base(u64);
 
@@ -74,10 +75,10 @@ impl Base {
     }
 }
 
-/// In the log each but a note has a version above all before it.
+/// One change. In the log, every change except a note has a higher version than all changes before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change<'a> {
-    /// Gives a key the elements and the expiry of another one that is a collection.
+    /// Gives `key` the elements and the expiry of another collection. `from` is the source's database, key and version.
     Copy {
         db: StrongDb,
         version: Version,
@@ -89,7 +90,7 @@ pub enum Change<'a> {
         version: Version,
         key: &'a [u8],
     },
-    /// Changes the elements of a collection, and gives it this expiry.
+    /// Changes the elements of a collection, and sets its expiry.
     Edit {
         db: StrongDb,
         version: Version,
@@ -98,7 +99,7 @@ pub enum Change<'a> {
         expires_at_ms: Option<u64>,
         steps: Steps<'a>,
     },
-    /// Gives a string that exists another expiry.
+    /// Changes the expiry of an existing string.
     Expire {
         db: StrongDb,
         version: Version,
@@ -109,19 +110,19 @@ pub enum Change<'a> {
         db: StrongDb,
         version: Version,
     },
-    /// Replaces what this shard knows about shards. The bytes are an encoded [`Layout`].
+    /// Replaces this shard's state, that is, what it knows about shards. The bytes are an encoded [`Layout`].
     Layout {
         version: Version,
         bytes: &'a [u8],
     },
-    /// Bytes of the node, between the changes. They change no key.
+    /// Opaque bytes that the node logs between the changes. A note changes no key.
     Note(&'a [u8]),
-    /// The record is a string, or a collection that holds its elements.
+    /// Stores a record, which is a string or a collection with its elements packed inline.
     Put {
         db: StrongDb,
         record: Record<'a>,
     },
-    /// Overwrites a part of a value. Zeros fill the gap behind a shorter or absent one.
+    /// Overwrites a part of a string. If the string is shorter than `offset` or absent, zeros fill the gap.
     Splice {
         db: StrongDb,
         version: Version,
@@ -172,14 +173,14 @@ impl<'a> Change<'a> {
         };
     }
 
-    /// Appends the put of a record that is encoded already.
+    /// Appends a `Put` of a record that is already encoded.
     #[inline]
     pub fn encode_put(db: StrongDb, record: &[u8], out: &mut Vec<u8>) {
         out.extend_from_slice(&[PUT, db.0]);
         out.extend_from_slice(record);
     }
 
-    /// Appends a note that consists of its kind and these parts.
+    /// Appends a `Note` that consists of the byte `kind` followed by `parts`.
     #[inline]
     pub fn encode_note(kind: u8, parts: &[&[u8]], out: &mut Vec<u8>) {
         let size: usize = parts.iter().map(|part| part.len()).sum();
@@ -187,7 +188,7 @@ impl<'a> Change<'a> {
         parts.iter().fold(head, |body, part| body.rest(part));
     }
 
-    /// The changes in `bytes`. One that can't be read is `None`, and the last item.
+    /// Iterates over the changes in `bytes`. A change that can't be decoded yields `None` and ends the iteration.
     pub fn all(mut bytes: &'a [u8]) -> impl Iterator<Item = Option<Self>> + Clone {
         std::iter::from_fn(move || {
             let rest = Some(std::mem::take(&mut bytes)).filter(|rest| !rest.is_empty())?;
@@ -198,8 +199,8 @@ impl<'a> Change<'a> {
         })
     }
 
-    /// Whether one of the changes in `bytes` is a layout. All layouts of a log have the number of its `cluster`, and a
-    /// search for that is much faster than reading each change.
+    /// Whether `bytes` contains a `Layout` change. Every such change in a log contains the number of the log's
+    /// `cluster`, and searching for that first is much faster than decoding each change.
     #[must_use]
     pub fn has_layout(bytes: &'a [u8], cluster: u64) -> bool {
         memchr::memmem::find(bytes, &cluster.to_le_bytes()).is_some()
@@ -264,7 +265,7 @@ impl<'a> Change<'a> {
         Some((change, fields.rest()?))
     }
 
-    /// A note has none.
+    /// Returns the change's version, or `None` for a note.
     #[must_use]
     pub const fn version(&self) -> Option<Version> {
         match *self {
@@ -281,7 +282,7 @@ impl<'a> Change<'a> {
         }
     }
 
-    /// The key that it is about, if there is one.
+    /// Returns the database and key that the change applies to, if it applies to one key.
     #[inline]
     #[must_use]
     pub const fn key(&self) -> Option<(StrongDb, &'a [u8])> {

@@ -1,18 +1,20 @@
-//! The value of a record that is a collection.
+//! The encoding of the value of a collection's record.
 //!
 //! ```text
 //!   kind u8       bits 0-2 the type, bit 6 seeded, bit 7 tree
 //!   seed u64      only if seeded
 //!   a pack of the elements; or for a tree its number in its database u32, and its size u64
 //! ```
-//! Trees are local to a node. A change or an image never has one: it has a pack, and edits that make it grow.
+//! Trees are local to a node. A change or a snapshot never contains a tree: it contains a pack, followed by edits that
+//! make it grow.
 
 use smallvec::SmallVec;
 
 use crate::store::sequence::{Pack, Sequence};
 use base::record::{Record, fields::Fields};
 
-/// Bytes of the elements that a record holds itself. Each change copies them, for the record and for its undo.
+/// Maximum size in bytes of the elements that a record holds inline. Each change copies them, once for the record and
+/// once for its undo.
 pub(super) const PACKED_SIZE_MAX: usize = 1536;
 const SEEDED: u8 = 1 << 6;
 const TREE: u8 = 1 << 7;
@@ -27,11 +29,12 @@ pub enum Kind {
     Stream = 5,
 }
 
-/// What no edit changes.
+/// The properties of a collection that no edit changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Head {
     pub kind: Kind,
-    /// For a collection that is ordered by hashes. The leader draws it, so it is secret and equal at all members.
+    /// The hash seed of a collection that is ordered by hashes. The leader chooses it at random, so it is secret and
+    /// the same on all members.
     pub seed: Option<u64>,
 }
 
@@ -41,7 +44,7 @@ pub struct Collection<'a> {
     pub elements: Sequence<'a>,
 }
 
-/// Where the elements are.
+/// Where a collection's elements are stored: inline in its record, or in a tree of its database.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Form<'a> {
     Packed(&'a [u8]),
@@ -51,14 +54,14 @@ pub(super) enum Form<'a> {
 impl Kind {
     const ALL: [Self; 5] = [Self::List, Self::Hash, Self::Set, Self::SortedSet, Self::Stream];
 
-    /// That of a record; none for a string.
+    /// Returns the type of a record's collection, or `None` for a string.
     #[inline]
     #[must_use]
     pub fn of(record: &Record<'_>) -> Option<Self> {
         Head::of(record).map(|(head, _)| head.kind)
     }
 
-    /// As TYPE answers it.
+    /// Returns the name that TYPE replies with. `None` stands for a string.
     #[must_use]
     pub const fn name(kind: Option<Self>) -> &'static str {
         match kind {
@@ -73,13 +76,13 @@ impl Kind {
 }
 
 impl Head {
-    /// Without a seed.
+    /// Returns a head without a seed.
     #[must_use]
     pub const fn plain(kind: Kind) -> Self {
         Self { kind, seed: None }
     }
 
-    /// None for a string.
+    /// Decodes the value of a collection's record. Returns `None` for a string.
     #[inline(always)]
     pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Form<'a>)> {
         let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
@@ -93,7 +96,7 @@ impl Head {
         Some((Self { kind, seed }, form))
     }
 
-    /// The value of a record. `N` is enough for it.
+    /// Encodes the value of a collection's record into `out`. Callers choose `N` large enough to hold it.
     #[inline]
     pub(super) fn value<const N: usize>(self, form: Form<'_>, out: &mut SmallVec<[u8; N]>)
     where
@@ -114,13 +117,13 @@ impl Head {
     }
 }
 
-/// Notes another size in the encoded record of a tree.
+/// Updates the size field in the encoded record of a tree.
 #[inline(always)]
 pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
     *record.last_chunk_mut().expect("it stands for a tree") = size.to_le_bytes();
 }
 
-/// Whether a record from outside is a string or a packed collection.
+/// Whether a record from outside this node is a string or a valid packed collection.
 #[inline]
 pub(super) fn is_portable(record: &Record<'_>) -> bool {
     let is_packed = |form| matches!(form, Form::Packed(pack) if pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack));
@@ -128,19 +131,19 @@ pub(super) fn is_portable(record: &Record<'_>) -> bool {
         && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
 }
 
-/// Whether a record is a collection without elements, as the first change of a large one puts it.
+/// Whether a record is a collection without elements, which is what the first change of a large collection stores.
 #[must_use]
 pub fn is_empty_collection(record: &Record<'_>) -> bool {
     matches!(Head::of(record), Some((_, Form::Packed([]))))
 }
 
-/// The number of the tree that a record stands for.
+/// Returns the number of the tree that a record refers to, if any.
 #[inline(always)]
 pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {
     if let Some((_, Form::Tree { number, .. })) = Head::of(record) { Some(number) } else { None }
 }
 
-/// Bytes of a record and of its tree.
+/// Returns the size in bytes of a record, including its tree.
 #[inline(always)]
 #[must_use]
 pub fn stored_size(record: &Record<'_>) -> u64 {

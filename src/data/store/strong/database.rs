@@ -22,39 +22,41 @@ use prefetch_index::prefetch_index;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Database {
-    /// Empty until the first key comes, for most databases are never used.
+    /// One table for each slot. Empty until the first key is stored, because most databases are never used.
     slots: Vec<Table>,
     arena: Arena,
-    /// Each belongs to one record.
+    /// The trees of large collections. Each belongs to exactly one record.
     pub(super) trees: Slab<Tree>,
     pub(super) counts: Counts,
-    /// No record that it has or had is newer.
+    /// An upper bound on the versions of all records that this database holds or has held.
     pub(super) newest: Version,
     expiry: ExpiryBounds,
-    /// How many need it: its number, undo after a flush, and images.
+    /// Reference count. The holders are the database number that maps to it, undo after a flush, and snapshots.
     pub(super) holders: u32,
-    /// How often its number was emptied, and may have got the same keys again in other buckets.
+    /// How often this database's number has been emptied. After that, the same keys may come back in different buckets.
     pub(super) refills: u32,
 }
 
-/// The tables of a refill count their moves from far elsewhere, by any number of low bits.
+/// Each refill offsets the tables' initial rehash count by this much, so that the count differs widely from earlier
+/// ones however few of its low bits a cursor keeps.
 const REFILL_STRIDE: u32 = 0x9e37_79b9;
 
-/// In the budget of a sweep, a record that has expired counts as so many that have not: it has yet to be deleted.
+/// In the budget of a sweep, an expired record costs as much as this many unexpired ones, because it still has to be
+/// deleted.
 pub(super) const EXPIRED_COST: usize = 8;
 
-/// What a database holds.
+/// Statistics on the keys of a database.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     pub keys: u64,
-    /// Of the records and their elements, without tables and allocator.
+    /// Size of the records and their elements, without the overhead of tables and allocator.
     pub bytes: u64,
     pub expiring: u64,
-    /// The sum of the times at which these expire, in Unix milliseconds.
+    /// The sum of the expiry times of the `expiring` keys, in Unix milliseconds.
     pub ends: u128,
 }
 
-/// Where a key's record is, until the next change.
+/// The location of a key's record. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub struct Found {
     bucket: usize,
@@ -99,7 +101,7 @@ impl Database {
         self.arena.get(found.handle)
     }
 
-    /// None for a string.
+    /// Returns the collection that a record holds, or `None` for a string.
     #[inline(always)]
     pub(super) fn collection<'a>(&'a self, record: &Record<'a>) -> Option<Collection<'a>> {
         let (head, form) = Head::of(record)?;
@@ -110,7 +112,7 @@ impl Database {
         Some(Collection { head, elements })
     }
 
-    /// The bytes that [`Database::digest`] goes through.
+    /// Returns the number of bytes that [`Database::digest`] would hash.
     pub(super) fn digest_cost(&self, held: Encoded<'_>, elements_max: usize) -> usize {
         match self.collection(&held.record()) {
             Some(Collection { elements, .. }) => {
@@ -120,8 +122,8 @@ impl Database {
         }
     }
 
-    /// The digest of a record, whatever form a collection has. Of a collection it takes the size, and at most
-    /// `elements_max` elements.
+    /// Returns the digest of a record, which is the same whether a collection is packed or a tree. For a collection it
+    /// covers the size and at most `elements_max` elements.
     pub(super) fn digest(&self, held: Encoded<'_>, seed: u64, elements_max: usize) -> u128 {
         let record = held.record();
         let Some(Collection { head, elements }) = self.collection(&record) else {
@@ -143,7 +145,7 @@ impl Database {
         self.arena.large(found.handle)
     }
 
-    /// The first of the three loads from memory that a lookup waits for: slot, bucket and record.
+    /// Prefetches the key's slot, the first of the three memory loads that a lookup waits for: slot, bucket and record.
     #[inline]
     pub(super) fn prefetch_slot(&self, key: Key<'_>) {
         prefetch_index(&self.slots, key.slot.index());
@@ -165,7 +167,8 @@ impl Database {
         }
     }
 
-    /// `found` is where the key is now. Returns the bytes of the record.
+    /// Stores a record and returns its encoding. `found` is the location of the key's current record, and `hashing` is
+    /// (number of slots, hash seed).
     #[inline(always)]
     pub(super) fn put(
         &mut self,
@@ -189,7 +192,7 @@ impl Database {
         self.encoded(found).bytes()
     }
 
-    /// [`Database::put`] for a record that has its allocation already.
+    /// Like [`Database::put`], for a record that already has its own allocation.
     pub(super) fn put_large(
         &mut self,
         key: Key<'_>,
@@ -205,7 +208,7 @@ impl Database {
         self.count_in(key, found, &record.record());
     }
 
-    /// A tree has changed from one size to another, and its record gets this version.
+    /// Updates the record of a tree that has changed from size `old` to size `new`, and gives the record this version.
     #[inline(always)]
     pub(super) fn renew(&mut self, found: Found, version: Version, (old, new): (u64, u64)) {
         let bytes = self.arena.bytes_from_mut(found.handle);
@@ -220,7 +223,7 @@ impl Database {
         self.newest = self.newest.max(version);
     }
 
-    /// The record is large, and stays so.
+    /// Applies a patch in place. The record must be large, and stays large.
     pub(super) fn patch(&mut self, key: Key<'_>, found: Found, patch: &Patch<'_>) {
         let handle = found.handle;
         self.counts.change(&self.arena.get(handle).record(), -1);
@@ -239,12 +242,13 @@ impl Database {
         }
     }
 
-    /// The layout of a key's table, and its bucket there.
+    /// Returns the layout of a key's table, and the key's bucket in it.
     pub(super) fn bucket(&self, key: Key<'_>, found: Found) -> (u64, usize) {
         (self.slots[key.slot.index()].layout(), found.bucket)
     }
 
-    /// A key whose deletion was taken back gets what [`Database::bucket`] said before.
+    /// After a key's deletion was undone, moves the key back to the position that [`Database::bucket`] returned before
+    /// the deletion.
     pub(super) fn move_back(&mut self, key: Key<'_>, to: (u64, usize)) {
         let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
         self.slots[slot].move_back(found.bucket, to);
@@ -288,7 +292,8 @@ impl Database {
             return Found { bucket, handle };
         }
         if self.slots.is_empty() {
-            // Not from 0, so that a cursor of an earlier incarnation, refill or another node does not fit.
+            // The rehash count does not start at 0, so that a cursor from an earlier incarnation, an earlier refill or
+            // another node does not match.
             let moves = (seed as u32).wrapping_add(self.refills.wrapping_mul(REFILL_STRIDE));
             self.slots = vec![Table::new(moves); slots as usize];
             self.expiry = ExpiryBounds::new(slots);
@@ -313,7 +318,7 @@ impl Database {
         });
     }
 
-    /// Cursors in this slot begin anew.
+    /// Makes all cursors in this slot restart.
     pub(super) fn void_cursors(&mut self, slot: u32) {
         self.slots.get_mut(slot as usize).into_iter().for_each(Table::void_cursors);
     }
@@ -322,7 +327,8 @@ impl Database {
         self.slots.get(slot as usize)
     }
 
-    /// Shows `visit` the records of a slot from `cursor` on, while it returns true. Returns where to go on.
+    /// Calls `visit` for each record of a slot from `cursor` on, while it returns true. Returns where to continue, or
+    /// `None` at the end.
     pub(super) fn page(
         &self,
         slot: u32,
@@ -332,8 +338,8 @@ impl Database {
         cursor.visit(self.table(slot)?, &self.arena, visit)
     }
 
-    /// Goes on looking for values that are over at `wall_ms`, through about `budget` records. The caller must delete
-    /// what is found. Returns whether it has come to the last slot.
+    /// Continues the search for keys that have expired at `wall_ms`, looking at about `budget` records. The caller must
+    /// delete the keys that are passed to `found`. Returns whether the sweep has passed the last slot.
     pub(super) fn sweep(
         &mut self,
         wall_ms: u64,
@@ -367,7 +373,7 @@ impl Database {
     }
 
     /// # Panics
-    /// If the counts are not those of the tables, or a record leaks.
+    /// If the counts don't match the tables, or a record has leaked.
     pub(super) fn check(&self) {
         let mut counts = Counts::default();
         self.records().for_each(|held| counts.change(&held.record(), 1));

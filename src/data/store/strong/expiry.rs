@@ -1,23 +1,23 @@
-//! Where in the tables of a database keys are about to expire.
+//! Tracks where in a database's tables keys are about to expire.
 //!
-//! Each slot has a time before which none of its keys expires, and so has each group of buckets in a larger table. A
-//! sweep reads only the groups whose time has come. So finding an expired key takes some dozen records, however many
-//! keys the database or the slot has. A bound is never too late. It is too early after a key was deleted or got a later
-//! expiry, until the sweep corrects it.
+//! Each slot has a bound, a time before which none of its keys expires, and so does each group of buckets in a larger
+//! table. A sweep reads only the groups whose bound has passed. So finding an expired key means reading a few dozen
+//! records, however many keys the database or the slot has. A bound is never too late. It is too early after a key was
+//! deleted or got a later expiry, until the sweep corrects it.
 
 use crate::store::table::{GROUP, Table};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct ExpiryBounds {
-    /// By slot, in Unix milliseconds.
+    /// The bound of each slot, in Unix milliseconds.
     slots: Vec<u64>,
-    /// By slot. Empty until a table with several groups has a key that expires.
+    /// The bounds of each slot's groups. Empty until a table with several groups has a key that expires.
     groups: Vec<Groups>,
-    /// The slot and the group at which the sweep goes on.
+    /// The slot and the group at which the sweep continues.
     next: (usize, usize),
 }
 
-/// The bounds of the groups of one table. They are valid only for one layout of it.
+/// The bounds of the groups of one table. Valid only while the table has this `layout`.
 #[derive(Clone, Debug, Default)]
 struct Groups {
     layout: u64,
@@ -29,7 +29,7 @@ impl ExpiryBounds {
         Self { slots: vec![u64::MAX; slots as usize], ..Self::default() }
     }
 
-    /// The record in this bucket of a slot's table expires at `end_ms`.
+    /// Notes that the record in this bucket of a slot's table expires at `end_ms`.
     #[inline]
     pub(super) fn note(&mut self, (slot, table): (usize, &Table), bucket: usize, end_ms: u64) {
         if table.buckets() > GROUP {
@@ -42,9 +42,10 @@ impl ExpiryBounds {
         self.slots[slot] = self.slots[slot].min(end_ms);
     }
 
-    /// Goes on with the sweep, in the slots that are served. `visit` gets the table and the first bucket of each group
-    /// in which a key may have expired at `wall_ms`. It returns the earliest expiry of the keys that stay there, or
-    /// none to pause the sweep before that group. Returns whether the sweep has passed the last slot.
+    /// Continues the sweep through the slots for which `is_served` is true. `visit` is called with the table and the
+    /// first bucket of each group in which a key may have expired at `wall_ms`. It returns the earliest expiry of the
+    /// keys that remain there, or `None` to pause the sweep before that group. Returns whether the sweep has passed the
+    /// last slot.
     pub(super) fn sweep(
         &mut self,
         (tables, is_served): (&[Table], impl Fn(u32) -> bool),
@@ -72,7 +73,8 @@ impl ExpiryBounds {
         true
     }
 
-    /// After records have moved in a table, each of its groups begins with the bound of the slot.
+    /// Returns the bounds of a table's groups. If the table has been rehashed, each group first gets the bound of the
+    /// whole slot.
     #[inline]
     fn groups_of(&mut self, slot: usize, table: &Table) -> &mut [u64] {
         if self.groups.is_empty() {

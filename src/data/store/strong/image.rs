@@ -1,9 +1,9 @@
-//! An image is all keys as they were at one version, without a fork and without a pause.
+//! An `Image` is a snapshot of all keys as they were at one version, taken without a fork and without a pause.
 //!
-//! Its reader goes through the tables in slices, and passes over records that are newer than the image. The first
-//! change of a key that the reader has not reached hands the old record to the image. A key may be shown twice, with
-//! the same record. A large collection is copied when the reader or a change comes to it, and shown over several
-//! slices.
+//! Its reader goes through the tables in slices, and skips records that are newer than the snapshot. The first change
+//! to a key that the reader has not reached saves the old record in the snapshot. A key may be emitted twice, with the
+//! same record. The tree of a large collection is cloned when the reader or a change reaches it, and is emitted over
+//! several slices.
 
 use std::collections::VecDeque;
 
@@ -25,31 +25,33 @@ use base::{
     shards::Slots,
 };
 
-/// The reader goes on in the tables only while fewer trees wait to be shown.
+/// The reader advances in the tables only while fewer than this many trees are waiting to be emitted.
 const TREES_MAX: usize = 16;
 
-/// Names an image that is being read.
+/// Identifies a snapshot that is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ImageId(pub(super) usize);
 
 #[derive(Clone, Debug)]
 pub(super) struct Image {
     version: Version,
-    /// The records of each database at that time. A flush or swap leaves them to the image.
+    /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
+    /// swap does not change these.
     pub(super) places: [usize; StrongDb::COUNT],
-    /// It has only the keys of these slots.
+    /// The slots whose keys the snapshot contains.
     slots: Slots,
-    /// Until it is shown, which is before all keys.
+    /// The shard state, until it is emitted, which happens before all keys.
     layout: Option<Logged>,
-    /// How far the reader is: database, slot and bucket.
+    /// The reader's position, as (database, slot). `cursor` holds the bucket.
     at: (usize, u32),
     cursor: PageCursor,
-    /// Puts of the small records that were handed over.
+    /// The small records that were saved before a change, encoded as `Put` changes.
     handed: OutBuf,
-    /// The large records that were handed over, which are not copied, and the sum of their sizes.
+    /// The large records that were saved before a change, shared rather than copied. `kept_size` is the sum of their
+    /// sizes.
     kept: VecDeque<(StrongDb, Large)>,
     kept_size: usize,
-    /// Trees that were met or handed over.
+    /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
     pub(super) trees: VecDeque<Unfolding>,
     pub(super) aside: SetAside,
 }
@@ -75,7 +77,8 @@ impl Image {
         }
     }
 
-    /// Leaves out the keys of other slots, and the layout, which it returns. Nothing may have been read or changed yet.
+    /// Restricts the snapshot to the keys of `slots`, and removes and returns its shard state. Must be called before
+    /// anything is read or changed.
     pub(super) fn narrow(&mut self, slots: Slots) -> Option<Logged> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.layout.take()
@@ -85,7 +88,7 @@ impl Image {
         self.handed.capacity() + self.kept_size
     }
 
-    /// A record is about to change.
+    /// Saves a record that is about to change, if the snapshot still needs it.
     pub(super) fn on_change(
         &mut self,
         (place, slot): (usize, u32),
@@ -113,7 +116,8 @@ impl Image {
         }
     }
 
-    /// Shows records that writers have replaced since the image began, of about `budget` bytes. Returns their size.
+    /// Emits about `budget` bytes of the records that writers have replaced since the snapshot started. Returns their
+    /// size.
     fn read_replaced(&mut self, budget: usize, mut show: impl FnMut(Change<'_>)) -> usize {
         let mut taken = 0;
         for change in Change::all(self.handed.pending()) {
@@ -136,8 +140,9 @@ impl Image {
         taken
     }
 
-    /// Shows records until `budget` is used up. Each costs its size, and so does a little of each slot. Returns
-    /// whether all were shown. Without `has_edits` a large collection is shown as an empty one.
+    /// Passes records to `show` until `budget` is used up. A record costs its size in bytes, and each slot costs a
+    /// little too. Returns whether all records have been emitted. If `has_edits` is false, a large collection is
+    /// emitted as an empty one.
     pub(super) fn read(
         &mut self,
         (databases, pruned): (&Slab<Database>, &mut Pruned),
@@ -157,7 +162,7 @@ impl Image {
                 pruned.add(done.tree);
             }
         }
-        // The tables get their share too, or writers could keep the reader from ever ending.
+        // The tables get a share of the budget too, or writers could keep the reader from ever finishing.
         budget = budget.saturating_sub(taken).max(budget.div_ceil(2));
         while budget > 0
             && self.trees.len() < TREES_MAX

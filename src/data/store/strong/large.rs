@@ -1,5 +1,6 @@
 //! Changes that are too large to be copied in one turn: the put of a large string, or the edit that pushes a large
-//! element. An image sets them aside, and they share the memory of the value, so its reader can send them in pieces.
+//! element. A snapshot sets them aside. They share the memory of the value, so the snapshot's reader can send them in
+//! pieces.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
@@ -16,7 +17,7 @@ use base::{
 /// An encoded change.
 #[derive(Clone, Debug, Hash)]
 pub struct LargeChange {
-    /// The bytes before those of `body`.
+    /// The bytes of the encoding that precede `body`.
     head: Vec<u8>,
     body: Body,
 }
@@ -24,12 +25,12 @@ pub struct LargeChange {
 #[derive(Clone, Debug, Hash)]
 enum Body {
     Bytes(Shared),
-    /// A leaf of a tree, and where in it the element is.
+    /// The memory of a tree's leaf, and the byte range of the element in it.
     Element(Arc<[u8]>, Range<usize>),
 }
 
 impl LargeChange {
-    /// Encodes a change, and so copies its value.
+    /// Encodes a change, which copies its value.
     #[must_use]
     pub fn copy_of(change: &Change<'_>) -> Self {
         let mut encoded = Vec::new();
@@ -38,7 +39,7 @@ impl LargeChange {
         Self { head: Vec::new(), body: Body::Bytes(Shared::end_of(&Arc::new(encoded), size)) }
     }
 
-    /// The put of a record, which shares its value.
+    /// Returns the `Put` of a record, sharing the record's value.
     pub(super) fn putting(db: StrongDb, record: &Large) -> Self {
         let Some(value) = record.share_value() else {
             return Self::copy_of(&Change::Put { db, record: record.record() });
@@ -48,11 +49,11 @@ impl LargeChange {
         Self { head, body: Body::Bytes(value) }
     }
 
-    /// Adds the push of a shared element to an edit that has no steps.
+    /// Returns `edit`, which must have no steps, with one added step that pushes a shared element.
     pub(super) fn pushing(edit: &Change<'_>, (leaf, span): (Arc<[u8]>, Range<usize>)) -> Self {
         let mut head = Vec::new();
         edit.encode(&mut head);
-        // The encoding of an edit ends with the size of its steps, and the steps.
+        // The encoding of an edit ends with the size of its steps, followed by the steps.
         let steps_at = head.len();
         write_push_head(span.len(), &mut head);
         let size = (head.len() - steps_at + span.len()) as u32;
@@ -60,7 +61,7 @@ impl LargeChange {
         Self { head, body: Body::Element(leaf, span) }
     }
 
-    /// The encoding of the change is these two slices, one after the other.
+    /// Returns two slices whose concatenation is the encoded change.
     #[must_use]
     pub fn slices(&self) -> [&[u8]; 2] {
         match &self.body {
@@ -76,8 +77,8 @@ impl LargeChange {
 }
 
 impl Change<'_> {
-    /// Whether a node whose strings have at most `value_size_max` bytes could not have made this change. With
-    /// [`base::record::VALUE_SIZE_MAX`], these are the changes that releases before protocol 19 can't take.
+    /// Whether this change is too large to have been made by a node whose strings have at most `value_size_max` bytes.
+    /// With [`base::record::VALUE_SIZE_MAX`], these are the changes that releases before protocol 19 can't accept.
     #[inline]
     #[must_use]
     pub fn is_large(&self, value_size_max: usize) -> bool {
@@ -95,12 +96,13 @@ fn has_large_value(record: &Record<'_>, value_size_max: usize) -> bool {
     record.value.is_some_and(|value| value.len() > value_size_max) && !record.is_collection
 }
 
-/// An element may consist of two strings, and of a little more.
+/// Returns the maximum size of an edit's steps for a given maximum string size. An element may consist of two strings
+/// and a little more.
 const fn steps_size_max(value_size_max: usize) -> usize {
     value_size_max.saturating_mul(2).saturating_add(value_size_max / 8)
 }
 
-/// The large changes of an image that its reader has not taken yet.
+/// The large changes of a snapshot that its reader has not taken yet.
 #[derive(Clone, Debug)]
 pub(super) struct SetAside {
     pub(super) value_size_max: usize,
@@ -110,7 +112,7 @@ pub(super) struct SetAside {
 }
 
 impl SetAside {
-    /// Sets no change aside.
+    /// Returns an instance that sets no change aside.
     pub(super) const fn nothing() -> Self {
         Self { value_size_max: usize::MAX, hashing: (1, 0), changes: VecDeque::new() }
     }
@@ -124,7 +126,7 @@ impl SetAside {
         has_large_value(record, self.value_size_max)
     }
 
-    /// Adds the put of a record that `database` holds.
+    /// Adds the `Put` of a record that `database` holds.
     #[cold]
     pub(super) fn add_record(&mut self, db: StrongDb, database: &Database, held: Encoded<'_>) {
         let found = database.find(Key::new(held.key(), self.hashing.0, self.hashing.1));

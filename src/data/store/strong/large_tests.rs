@@ -1,4 +1,5 @@
-//! Small changes of large values and elements do not copy them. An unchanged address shows that.
+//! Tests that small changes to large values and elements don't copy them, by checking that their addresses stay the
+//! same.
 
 use super::{Base, Change, Head, Kind, StrongDb, Tables};
 use crate::store::sequence::Edit;

@@ -1,20 +1,20 @@
 //! The keys of the sixteen strong databases.
 //!
-//! They change only by [changes](Change): a small closed set, which is all that is logged and replicated. So
-//! followers and a start know no command. There are no tombstones, for all members apply the same changes in the
-//! same order.
+//! Keys are modified only by [changes](Change), a small closed set of operations that are all that is logged and
+//! replicated. So neither followers nor the log replay at startup need to know any command. There are no tombstones,
+//! because all members apply the same changes in the same order.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `change` | the changes, and their encoding |
-//! | `collection` | the record of a key that is no string |
+//! | `collection` | the record of a key that is not a string |
 //! | `database` | the records of one database |
 //! | `deletions` | the latest deletions, for WATCH and for reads of absent keys |
 //! | `quiet` | the edits of streams that WATCH must not see |
 //! | `expiry` | where in the tables keys are about to expire |
-//! | `patch` | a change of a part of a record, in its place |
-//! | `undo` | how to take back the changes that are not committed |
-//! | `image` | a copy of all keys at one moment, which is read in slices while they change |
+//! | `patch` | an in-place change of a part of a record |
+//! | `undo` | how to roll back the changes that are not committed |
+//! | `image` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
 //! | `tables` | all of these together |
 

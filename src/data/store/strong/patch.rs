@@ -1,24 +1,25 @@
-//! A change of a part of a record. A large record takes it in its place, so that it costs what it changes.
+//! A change of a part of a record. A large record is patched in place, so the cost depends only on the size of the
+//! change.
 
 use crate::store::large::Large;
 use base::record::{Encoded, Record, fields::Fields};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Patch<'a> {
-    /// The record afterwards. Of the value it has only the bytes that are written at `offset`.
+    /// The record after the patch, except that its value holds only the bytes that are written at `offset`.
     pub(super) part: Record<'a>,
     pub(super) offset: usize,
-    /// Of the value afterwards. Zeros fill what is neither old nor written.
+    /// Size of the value after the patch. Bytes that are neither old nor written are zero.
     pub(super) size: usize,
 }
 
 impl<'a> Patch<'a> {
-    /// Bytes of the record afterwards.
+    /// Returns the encoded size of the record after the patch.
     pub(super) fn encoded_size(&self) -> usize {
         self.part.encoded_size() - self.bytes().len() + self.size
     }
 
-    /// The patch that brings back `held` after this one, which must not shorten the value.
+    /// Returns the patch that restores `held` after this patch, which must not shorten the value.
     pub(super) fn inverse<'h>(&self, held: Record<'h>) -> Patch<'h> {
         let value = held.value.unwrap_or_default();
         let [offset, end] =
@@ -30,7 +31,7 @@ impl<'a> Patch<'a> {
         }
     }
 
-    /// The value that it makes of `old`.
+    /// Returns the result of applying the patch to the value `old`.
     pub(super) fn value_after(&self, old: &[u8]) -> Vec<u8> {
         let mut value = old.to_vec();
         value.resize(self.size, 0);
@@ -38,7 +39,8 @@ impl<'a> Patch<'a> {
         value
     }
 
-    /// The large record that it makes of the value `old`, which it must not shorten.
+    /// Returns the large record that results from applying the patch to the value `old`. The patch must not shorten the
+    /// value.
     pub(super) fn record_after(&self, old: &[u8]) -> Large {
         let mut record =
             Large::new(&Record { value: Some(old), ..self.part }, self.size - old.len());
@@ -50,7 +52,7 @@ impl<'a> Patch<'a> {
         self.write_to(record.reshape(&self.part, self.size));
     }
 
-    /// For undo, which never leaves the memory of its node.
+    /// Encodes the patch for undo. This encoding never leaves the node's memory.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         [self.offset, self.size].iter().for_each(|n| out.extend((*n as u32).to_le_bytes()));
         self.part.encode(out);
