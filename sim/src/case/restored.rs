@@ -1,8 +1,8 @@
-//! Clusters that start from backups, or from the directories of a release before Raft.
+//! Clusters that start from backups, or from the data directories of a release before Raft.
 //!
-//! The contents of a backup count as written and acknowledged before the run, so the same oracles
-//! judge them. One node has the newest backup. Others may have an older one, with fewer keys, older
-//! values, and keys that were deleted later.
+//! The contents of a backup count as written and acknowledged before the run, so the usual oracles check them. One node
+//! has the newest backup. Others may have an older one, with fewer keys, older values, and keys that were deleted
+//! later.
 
 use std::collections::BTreeSet;
 
@@ -28,11 +28,11 @@ const PERCENT: u64 = 16;
 pub struct BackupRecord {
     pub db: u8,
     pub key: String,
-    /// None for a tombstone.
+    /// The value, or `None` for a tombstone.
     pub value: Option<String>,
-    /// The sequence number of its version.
+    /// The sequence number of the record's version.
     pub number: u64,
-    /// Written after the older backup was made.
+    /// Whether the record was written after the older backup was made.
     pub later: bool,
 }
 
@@ -78,7 +78,7 @@ impl Case {
         self.config.restored.iter().enumerate().map(of).collect()
     }
 
-    /// The restored data as requests of clients.
+    /// Returns the restored data as history entries, as if clients had written it before the run.
     pub fn before(&self) -> Vec<Entry> {
         let Some(node) = self.config.restored.first() else { return Vec::new() };
         let entry = |saved: BackupRecord| {
@@ -118,8 +118,8 @@ impl Case {
         saved
     }
 
-    /// The keys that are not used together with others. The oracle of pairs expects them to be
-    /// empty at first.
+    /// Returns the keys of `db` that no multi-key request or transaction uses. The oracle for pairs of keys expects the
+    /// other keys to be absent at first.
     fn single_keys(&self, db: u8) -> BTreeSet<String> {
         let mut keys = self.workload.keys(db);
         for op in self.workload.steps.iter().flat_map(|step| &step.ops) {

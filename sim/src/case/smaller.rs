@@ -1,7 +1,7 @@
 //! Smaller variants of a case, for shrinking.
 //!
-//! Each function removes one thing and leaves a valid case: the rest is renumbered, and nothing
-//! refers to what is gone. The caller checks whether it still fails.
+//! Each function removes one thing and leaves a valid case: the rest is renumbered, and nothing refers to what is gone.
+//! The caller checks whether the smaller case still fails.
 
 use super::{
     Case,
@@ -19,7 +19,7 @@ impl Case {
             || self.queues.iter().any(|visit| visit.node == gone)
             || self.parties.iter().any(|party| party.node == gone)
             || self.config.slow_link.is_some_and(|(a, b, _)| a == gone || b == gone);
-        // Ids are given in order, so only the last spare machine can go.
+        // Node ids are assigned in order, so only the last spare machine can be removed.
         let is_needed = |founders| gone < founders || gone + 1 < self.config.nodes;
         if named || self.config.founders.is_some_and(is_needed) || self.config.nodes < 2 {
             return None;
@@ -51,8 +51,8 @@ impl Case {
         Some(case)
     }
 
-    /// The case in which client `kept` also sends the requests of `gone`, with the dialect and
-    /// database of `manners`, which is one of the two.
+    /// Returns the case in which client `kept` also sends the requests of `gone`. It uses the dialect and database of
+    /// `model`, which is one of the two.
     pub fn with_clients_merged(&self, kept: usize, gone: usize, model: usize) -> Option<Self> {
         let mut case = self.clone();
         let workload = &mut case.workload;
@@ -75,7 +75,7 @@ impl Case {
         }
     }
 
-    /// Renumbers the nodes: each takes the place of the one `by` further on.
+    /// Renumbers the nodes: node `n` becomes node `n + by`, modulo the number of nodes.
     pub fn rotate_nodes(&mut self, by: usize) {
         let nodes = self.config.nodes;
         self.config.clock_offsets_ms.rotate_right(by);
@@ -198,7 +198,7 @@ mod tests {
         for named in [0, 2, 3] {
             assert_eq!(case.without_node(named), None);
         }
-        // A core without a majority of the remaining nodes.
+        // The nodes that stay up (`core`) would be no majority of the remaining nodes.
         case.workload.steps[1].node = 0;
         case.config.core = vec![2, 3];
         assert_eq!(case.without_node(2), None);

@@ -1,4 +1,5 @@
-//! Clusters in which no request fails without a fault, and runs whose faults no client of another node may notice.
+//! Sound clusters, in which no request fails without a fault, and the runs in which clients of the other nodes must not
+//! notice a fault.
 
 use super::{Case, Fault, FaultClass, FaultKind, Op, config::Config};
 use base::{
@@ -6,7 +7,7 @@ use base::{
     time::Millis,
 };
 
-/// The slowest message and batch of a sound cluster.
+/// Maximum message latency in a sound cluster. The next constant is the maximum time of a disk batch.
 pub(super) const SLOWEST_MS: u64 = 50;
 pub(super) const BATCH_US: u64 = 5000;
 pub(super) const WINDOW_MIN: usize = 64 << 10;
@@ -15,7 +16,7 @@ pub(super) const PIECE_MIN: usize = 200;
 /// for each record, and requests time out.
 pub(super) const PAGE_MIN: usize = 200;
 
-/// The faults that take one node away for a while.
+/// The faults that make one node unavailable for a while.
 const STOPS: [FaultClass; 3] = [FaultClass::Kill, FaultClass::Pause, FaultClass::Stop];
 
 impl Config {
@@ -24,18 +25,19 @@ impl Config {
         12 * self.slowest_ms() + 6 * self.disks.batch_us.1 / 1000 + 400
     }
 
-    /// The time in which members tell a process that it is none of them, however its hellos cross theirs.
+    /// Returns the time within which the members tell a process that it is not a member, in whatever order their hello
+    /// messages cross.
     pub fn unmask_ms(&self) -> u64 {
         let Timing { heartbeat, redial_max, .. } = self.timing;
         3 * (heartbeat.0 + redial_max.0 + self.join_ms())
     }
 
-    /// How long a node serves before the next one stops.
+    /// Returns how long a restarted node serves before the next node stops.
     pub(super) fn rest_ms(&self) -> u64 {
         self.join_ms() + 2 * self.timing.silence.0
     }
 
-    /// A request timeout that is longer than a stop, even if the other nodes have to notice it
+    /// Returns a request timeout that outlasts the stop of a node, even if the other nodes have to detect the stop
     /// themselves.
     fn outlast_ms(&self) -> u64 {
         3 * self.timing.silence.0 + 12 * self.slowest_ms() + 500
@@ -70,26 +72,28 @@ impl Config {
 }
 
 impl Case {
-    /// Whether the only faults are stops, kills and pauses, one node after the other, each when the one before
-    /// serves again. Then no request to another node may fail in the strong database.
+    /// Returns whether the only faults are stops, kills and pauses of one node at a time, each after the previous node
+    /// serves again. In that case no request on the strong database may fail at another node.
     pub fn keeps_serving(&self) -> bool {
         let torn = self.classes().contains(&FaultClass::TornRequest);
         self.has_only_one_by_one(&STOPS) && !self.faults.is_empty() && !torn
     }
 
-    /// From when on no producer or consumer may get an error from a node that is not away itself. That holds in such
-    /// runs, and also if links break among their faults, or if there is no fault.
+    /// Returns the time from which no producer or consumer may get an error from a node that is itself available. There
+    /// is such a time in the runs that `keeps_serving` describes, even if they also have link resets or no fault at
+    /// all, and in those that `slowed_from_ms` describes.
     pub fn served_from_ms(&self) -> Option<u64> {
         let classes = [&STOPS[..], &[FaultClass::Reset]].concat();
         let is_served = self.has_only_one_by_one(&classes);
         is_served.then(|| 2 * self.config.join_ms()).or_else(|| self.slowed_from_ms())
     }
 
-    /// When the first fault begins, if the faults only make a sound cluster slow. From then on no request may fail.
+    /// Returns when the first fault starts, if the faults only slow down a sound cluster. From then on no request may
+    /// fail.
     pub fn slowed_from_ms(&self) -> Option<u64> {
         let Timing { heartbeat, silence, request, progress, .. } = self.config.timing;
         let only_slows = |fault: &Fault| match fault.kind {
-            // The first frame of a long turn may come two heartbeats after the last message.
+            // The first `Busy` frame of a long turn may come two heartbeats after the last message.
             FaultKind::Busy { .. } => 4 * heartbeat.0 <= silence.0,
             FaultKind::NarrowLinks { bytes_per_ms, .. } => {
                 self.queues.is_empty()
@@ -109,8 +113,8 @@ impl Case {
         is_slowed.then_some(first_ms)
     }
 
-    /// The narrowest link that still carries several messages within the silence. Only whole messages, and parts of
-    /// 64 KiB, show a follower that its leader is alive.
+    /// Returns the lowest bandwidth at which a link still carries several messages within the link timeout. Only whole
+    /// messages, and parts of 64 KiB, show a follower that its leader is alive.
     pub(super) fn bytes_per_ms_min(&self) -> u64 {
         let message = self.config.limits.entries_window + self.largest_value();
         (3 * message).div_ceil(self.config.timing.silence.0)
@@ -121,7 +125,7 @@ impl Case {
         ops.filter_map(Op::written).map(str::len).max().unwrap_or(0) as u64
     }
 
-    /// For how long slow disks and narrow links may keep a sound cluster from showing progress.
+    /// Returns how long slow disks and narrow links may keep a sound cluster from making visible progress.
     pub(super) fn stall_ms(&self) -> u64 {
         let stall_ms = |fault: &Fault| match fault.kind {
             FaultKind::NarrowLinks { bytes_per_ms, .. } => {
@@ -133,14 +137,16 @@ impl Case {
         self.faults.iter().map(stall_ms).sum()
     }
 
-    /// How much longer than usual a client waits where no request may fail, however slow it is.
+    /// Returns how much is added to a client's timeout in a run whose faults only slow the cluster down, and in which
+    /// no request may fail.
     pub fn slowed_by_ms(&self) -> u64 {
         let ends = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let last_ms = ends.max().unwrap_or(0);
         self.slowed_from_ms().map_or(0, |first_ms| last_ms - first_ms + self.stall_ms())
     }
 
-    /// Whether a sound cluster has only such faults, and time to rest after each.
+    /// Returns whether the cluster is sound and has only faults of `classes`, one at a time and with time to recover
+    /// after each.
     fn has_only_one_by_one(&self, classes: &[FaultClass]) -> bool {
         let mut free_ms = 2 * self.config.join_ms();
         let one_by_one = self.faults.iter().all(|fault| {

@@ -8,7 +8,7 @@ use std::{collections::BTreeSet, fmt, ops::Not};
 /// All requests, in order of time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Workload {
-    /// In order of time. A client takes its own steps one after the other.
+    /// The steps, in order of time. Each client runs its own steps one after the other.
     pub steps: Vec<Step>,
     pub dialects: Vec<Dialect>,
     pub databases: Vec<u8>,
@@ -17,16 +17,16 @@ pub struct Workload {
 /// Requests that a client sends to one node without waiting for replies.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Step {
-    /// When it is sent, unless the client is still busy.
+    /// When the step is sent, unless the client is still busy.
     pub at_ms: u64,
     pub client: usize,
     pub node: usize,
-    /// On a new connection, whose client side is closed right after the requests.
+    /// Whether the step uses a new connection, whose client side is closed right after the requests.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub fresh: bool,
     /// A pipeline of requests.
     pub ops: Vec<Op>,
-    /// The database, if not that of the client. Then the step is fresh.
+    /// The database, if it is not that of the client. A step with a database is also `fresh`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub db: Option<u8>,
     /// How the bytes of the requests are cut in two, if they are.
@@ -46,8 +46,8 @@ pub struct Torn {
 /// What follows the first part of torn requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Then {
-    /// The connection is closed in order. Not in text: there the end of input ends a line, so half
-    /// a request would be a whole one.
+    /// The connection is closed gracefully. Not for inline commands: there the end of input ends a line, so half a
+    /// request would be taken for a whole one.
     Close,
     /// The connection is reset.
     Reset,
@@ -56,7 +56,7 @@ pub enum Then {
 }
 
 impl Step {
-    /// Whether it is a backup of the whole cluster, not a request to one node.
+    /// Returns whether the step is a backup of the whole cluster rather than a request to one node.
     pub fn is_backup(&self) -> bool {
         matches!(self.ops[..], [Op::Backup { .. }, ..])
     }
@@ -110,7 +110,8 @@ impl Workload {
         ops.flat_map(|op| op.keys().into_iter().map(str::to_owned)).collect()
     }
 
-    /// Lets torn requests of text clients end by a reset instead of a close; see [`Then::Close`].
+    /// Makes torn requests of clients that send inline commands end with a reset instead of a close; see
+    /// [`Then::Close`].
     pub(super) fn break_torn_lines(&mut self) {
         for step in &mut self.steps {
             if let Some(torn) = &mut step.torn
@@ -122,7 +123,7 @@ impl Workload {
         }
     }
 
-    /// Keeps this many requests, evenly spread.
+    /// Keeps `operations` requests, evenly spread, and removes the others.
     pub(super) fn thin_out(&mut self, operations: usize) {
         let mut thinned = Thinned::new(operations, self.len());
         self.steps.iter_mut().for_each(|step| step.ops.retain(|_| thinned.keeps()));

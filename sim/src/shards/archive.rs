@@ -1,4 +1,4 @@
-//! Keys that are written before the first shard is added, and never change, and the client that lists them.
+//! The archive: keys that are written before the first shard is added and never change, and the client that lists them.
 
 use super::{case::MS, clients::Doors, line::Line, net::Net};
 use crate::{
@@ -9,7 +9,7 @@ use base::slot::Slot;
 use data::command::op::Answer;
 use std::collections::BTreeSet;
 
-/// No other client uses it.
+/// The database of the archive. No other client uses it.
 const DB: u8 = 7;
 const KEYS: usize = 24;
 
@@ -18,7 +18,7 @@ enum Task {
     Count,
     List,
     Read,
-    /// The cursor, and the keys so far.
+    /// A SCAN in progress: its cursor, and the keys returned so far.
     Scan(String, BTreeSet<String>),
     Write,
 }
@@ -27,12 +27,12 @@ enum Task {
 pub(super) struct Archive {
     chance: Chance,
     line: Option<Line>,
-    /// It is repeated until it succeeds. A scan goes on at any node.
+    /// The current task, which is retried until it succeeds. A scan may continue at any node.
     task: Task,
     asked_at: Option<u64>,
-    /// When it asks next.
+    /// When the client sends its next request.
     pub(super) turn: u64,
-    /// How many tasks are done.
+    /// Number of completed tasks.
     pub(super) done: u64,
 }
 
@@ -42,12 +42,12 @@ impl Archive {
         Self { chance, line: None, task: Task::Write, asked_at: None, turn: 0, done: 0 }
     }
 
-    /// Slots are moving.
+    /// Makes the client send its next request at once, because slots are moving.
     pub(super) fn stir(&mut self, now: u64) {
         self.turn = self.turn.min(now);
     }
 
-    /// The task that follows reads all values.
+    /// Drops the current task, so that the next request reads all values.
     pub(super) fn read_next(&mut self) {
         (self.task, self.line, self.asked_at, self.turn) = (Task::Read, None, None, 0);
     }
@@ -81,7 +81,8 @@ impl Archive {
 
     fn ask(&mut self, net: &mut Net, doors: Doors<'_>) {
         let node = self.chance.pick(doors.open);
-        // Without a majority a node lists its own copy. One with a layout has all that was written before it.
+        // A node that can't reach a majority lists its local data. A node that has a layout has all keys that were
+        // written before that layout.
         let is_current = net.cluster.node(node).is_some_and(|node| node.layout().is_some());
         let command = match &self.task {
             Task::Read => names().fold("MGET".to_owned(), |words, key| words + " " + &key),
@@ -136,17 +137,17 @@ impl Archive {
     }
 }
 
-/// Those of its keys, among so many.
+/// Returns the slots of the archive's keys, in a database with `count` slots.
 pub(super) fn slots(count: u32) -> Vec<u32> {
     names().map(|name| Slot::of(name.as_bytes(), count).0).collect()
 }
 
-/// Each is its own value.
+/// Returns the names of the archive's keys. The value of each key is its name.
 fn names() -> impl Iterator<Item = String> {
     (0..KEYS).map(|number| format!("k{number:02}"))
 }
 
-/// The strings in a list, or a number.
+/// Returns the strings and integers in a reply as text. The reply may be a list or a single value.
 fn texts(answer: &Answer<'_>) -> Vec<String> {
     let text = |one: &Answer<'_>| match one {
         Answer::Bulk(bytes) => Some(String::from_utf8_lossy(bytes).into_owned()),

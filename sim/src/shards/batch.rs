@@ -1,4 +1,4 @@
-//! Runs one seed or many, and prints what became of them. The results are exit codes.
+//! Runs one seed or many, and prints the outcomes. The functions return exit codes.
 
 use super::{
     case::{Case, Fault},
@@ -21,10 +21,11 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// One seed in this many runs twice.
+/// One seed in this many runs twice, to check that runs are deterministic.
 const TWICE_EVERY: u64 = 100;
 const PROGRESS: Duration = Duration::from_secs(5);
-/// From this many seeds on, each kind of fault must have struck, and one at each step of a move.
+/// In a batch of at least this many seeds, each kind of fault must have occurred, and some fault at each step of a
+/// move.
 const LONG_FROM: u64 = 100;
 
 #[derive(Clone, Copy, Debug)]
@@ -33,7 +34,7 @@ pub struct Batch {
     pub count: u64,
     /// No new seed is started after this time.
     pub time: Option<Duration>,
-    /// Of each shard.
+    /// Number of nodes in each shard. With `None` the seed chooses it.
     pub nodes: Option<usize>,
     pub jobs: usize,
     pub keep_going: bool,
@@ -54,7 +55,7 @@ pub fn describe(case: &Case, is_loud: bool, out: &mut impl Write) -> io::Result<
     }
 }
 
-/// The same for the smallest case found that fails by the same oracle, if this one fails.
+/// Like `describe`, but if the case fails, describes the smallest case found that fails with the same oracle.
 pub fn describe_shrunk(case: &Case, is_loud: bool, out: &mut impl Write) -> io::Result<u8> {
     let Some(failure) = run(case, false).failure else { return describe(case, is_loud, out) };
     let (small, runs) = shrink(case, failure.oracle);
@@ -162,7 +163,7 @@ impl Outcome {
             .for_each(|(moment, count)| *self.aimed.entry(*moment).or_default() += count);
     }
 
-    /// What has never happened.
+    /// Describes a kind of fault or event that never occurred in the batch, if there is one.
     fn lacking(&self) -> Option<String> {
         let kind = Fault::ALL.into_iter().find(|kind| !self.struck.contains_key(kind));
         let moment =

@@ -7,11 +7,12 @@ use std::{collections::BTreeMap, fmt};
 
 /// A millisecond. Times are in microseconds.
 pub(super) const MS: u64 = 1000;
-/// The tags of one slot. Clients go on to the next one when a history has grown hard to check.
+/// Number of tags (key prefixes) for each slot. Clients switch to the next tag when the history of one has become hard
+/// to check.
 const GENERATIONS: usize = 8;
-/// Of one run.
+/// Maximum number of faults in one run.
 const STRIKES_MAX: u64 = 16;
-/// No two clocks drift further apart in a run.
+/// Upper bound on how far two clocks drift apart in a run.
 const DRIFT_MAX: u64 = 10 * MS;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,51 +21,52 @@ pub struct Case {
     pub(super) mood: Mood,
     pub(super) setup: Setup,
     pub(super) pace: Pace,
-    /// How many slots clients use, and the beginnings of their keys. The first tags have one of these slots each. They
-    /// are followed by their successors, in the same order.
+    /// Number of slots that clients use. The first `used_slots` of the key prefixes in `tags` are in one of these slots
+    /// each. Their successors follow, in the same order.
     pub(super) used_slots: usize,
     pub(super) tags: Vec<String>,
     pub(super) databases: Vec<u8>,
-    /// Clients with pipelines of up to `depth` requests, and those that only wait for lists.
+    /// Number of clients that send pipelines of up to `depth` requests. The `waiters` are further clients that only
+    /// block on lists.
     pub(super) workers: usize,
     pub(super) depth: u64,
     pub(super) waiters: usize,
-    /// Bytes of an element of a list.
+    /// Size of a list element in bytes.
     pub(super) width: usize,
-    /// Of a thousand requests.
+    /// Flushes per thousand requests.
     pub(super) flushes: u64,
-    /// How many the operator gives.
+    /// Number of commands that the operator sends.
     pub(super) commands: u64,
     pub(super) faults: Vec<Fault>,
-    /// How often a fault strikes at a step of a move, in percent.
+    /// Percentage of the steps of a move that trigger a fault.
     pub(super) aim: u64,
-    /// The longest time between faults that are not aimed.
+    /// Maximum time between the faults that occur at random times.
     pub(super) gap: u64,
-    /// At most so many faults strike, so many members are replaced, and so often a shard is full.
+    /// Maximum number of faults. The next two fields limit how many members are replaced and how often a shard is full.
     pub(super) strikes: u64,
     pub(super) replacements: u64,
     pub(super) shortages: u64,
-    /// None if all nodes have the same clocks.
+    /// How far the clocks differ, or `None` if all nodes have the same clocks.
     pub(super) skew: Option<Skew>,
-    /// Clients run scripts, and the warden is at work.
+    /// Whether clients run scripts, and the client that manages users and scripts (`Warden`) is active.
     pub(super) has_scripts: bool,
-    /// There are subscribers, and clients that cache keys.
+    /// Whether there are subscribers and clients that cache keys.
     pub(super) has_listeners: bool,
 }
 
-/// How far the wall clocks are set apart, at most: those of one shard, and the shards among each other.
+/// Maximum offsets between wall clocks: within one shard, and between shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Skew {
     pub(super) within_ms: u64,
     pub(super) between_ms: u64,
 }
 
-/// How much goes wrong.
+/// How severe the faults of a run are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Mood {
-    /// Nothing, so no request may fail.
+    /// No faults, so no request may fail.
     Quiet,
-    /// Now and then a leader, or both leaders of a move. Only their own clients may get errors.
+    /// Occasional faults at a leader, or at both leaders of a move. Only the clients of those nodes may get errors.
     Leaders,
     Rough,
 }
@@ -72,39 +74,40 @@ pub(super) enum Mood {
 /// How the network and the disks behave without a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Pace {
-    /// The time of a round, in which a message can take one hop.
+    /// Duration of a round, in which a message can travel one hop.
     pub(super) hop: u64,
-    /// How often a step is left for a later round, and how often only a part of some bytes arrives, in percent.
+    /// Percentage of steps that are postponed to a later round. The next field is the percentage of deliveries in which
+    /// only some of the bytes arrive.
     pub(super) late: u64,
     pub(super) torn: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fault {
-    /// It takes no turn, and its `Busy` frames go out.
+    /// The node handles no input, but sends `Busy` frames.
     Busy,
     /// Some links of a node break.
     Cut,
-    /// It is cut off from its fellow members, and not from other shards.
+    /// The node is cut off from the members of its shard, but not from other shards.
     Depose,
-    /// The same, and it is killed in the end.
+    /// Like `Depose`, but the node is killed when the fault ends.
     Doom,
     Freeze,
     Isolate,
     Kill,
-    /// Some of its links stand still, and new ones work.
+    /// Some of the node's links stall, while new links work.
     Lag,
-    /// Nothing that it sends arrives.
+    /// Nothing that the node sends arrives.
     Mute,
-    /// All nodes of its shard are killed, or all but one.
+    /// All nodes of the shard are killed, or all but one.
     Outage,
     PowerLoss,
     SlowDisk,
-    /// Its shard is cut off from another one.
+    /// The node's shard is cut off from another shard.
     Split,
-    /// It stops in order.
+    /// The node stops gracefully.
     Stop,
-    /// It is cut off from other shards, so its hints grow stale.
+    /// The node is cut off from other shards, so its routing hints become stale.
     Strand,
     Wipe,
 }
@@ -134,7 +137,7 @@ impl Fault {
             matches!(self, Self::Depose | Self::Doom | Self::Outage | Self::PowerLoss | Self::Wipe);
         match mood {
             Mood::Quiet => false,
-            // It is drawn separately, together with small pieces.
+            // `Busy` is drawn separately, together with the size of entry pieces.
             _ if self == Self::Busy => false,
             Mood::Leaders => matches!(self, Self::Freeze | Self::Isolate | Self::Kill | Self::Stop),
             Mood::Rough => nodes >= 3 || !needs_fellows,
@@ -143,7 +146,7 @@ impl Fault {
 }
 
 impl Case {
-    /// `nodes` is the size of each shard, unless the seed is to choose it.
+    /// Draws the case of a seed. `nodes` is the size of each shard, or `None` to let the seed choose it.
     pub fn draw(seed: u64, nodes: Option<usize>) -> Self {
         let chance = &mut Chance::new(seed, "shards", 0);
         let drawn = chance.pick(&[1, 3, 3]);
@@ -202,7 +205,7 @@ impl Case {
         }
     }
 
-    /// The most by which two wall clocks ever differ.
+    /// Returns the maximum difference between any two wall clocks during the run.
     pub(super) fn clocks_apart(&self) -> u64 {
         self.skew.map_or(0, |skew| (skew.within_ms + skew.between_ms) * MS + DRIFT_MAX)
     }
@@ -212,13 +215,13 @@ impl Case {
         self.setup.has_cluster_ports && client.is_multiple_of(2)
     }
 
-    /// That of the tag with this number.
+    /// Returns the slot of the tag with this index.
     pub(super) fn slot_of(&self, tag: usize) -> u32 {
         Slot::of(self.tags[tag].as_bytes(), self.setup.slots).0
     }
 }
 
-/// Small ones bring about slices, checkpoints and snapshots.
+/// Draws the nodes' limits. Small limits cause checkpoints and snapshots, and split them into several slices.
 fn draw_limits(chance: &mut Chance, mood: Mood, slots: u32) -> Limits {
     let usual = Limits::DEFAULT;
     let slices: &[usize] =
@@ -230,7 +233,7 @@ fn draw_limits(chance: &mut Chance, mood: Mood, slots: u32) -> Limits {
         checkpoint_log_min: chance.pick(&[10_000, 64 << 10, usual.checkpoint_log_min]),
         checkpoint_slice: chance.pick(slices),
         entries_window: chance.pick(&[2000, usual.entries_window, usual.entries_window]),
-        // A write that a snapshot may hide is in doubt.
+        // A write whose outcome a snapshot may hide is in doubt, so only rough cases keep few entries.
         entries_kept: if mood == Mood::Rough { kept } else { usual.entries_kept },
         ..usual
     }

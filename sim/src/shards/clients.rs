@@ -1,4 +1,4 @@
-//! Clients at any node. They are busiest while slots move and leaders change.
+//! Clients that connect to any node. They send the most requests while slots move and leaders change.
 
 use super::{
     case::{Case, MS, Mood},
@@ -18,30 +18,31 @@ use crate::{
 use data::command::op::Answer;
 use std::collections::VecDeque;
 
-/// Of one run.
+/// Maximum number of requests in one run.
 const REQUESTS_MAX: u64 = 1200;
-/// Connections with open requests. With more, histories are too hard to check.
+/// Maximum number of connections with pending requests. With more, histories are too hard to check.
 const BUSY_MAX: usize = 7;
-/// For so many hops after something has happened, clients hardly pause.
+/// Number of hops after a fault or a step of a move during which clients hardly pause.
 const BUSY_HOPS: u64 = 10;
 
-/// Where clients may connect, until when each node may fail their requests, and what else their oracles must know.
+/// The state of the run that clients need: the nodes that they may connect to (`open`), until when each node may fail
+/// their requests (`excused_until`), and other inputs of their oracles.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Doors<'a> {
     pub(super) open: &'a [usize],
     pub(super) excused_until: &'a [u64],
-    /// From then on no fault has had an effect.
+    /// The time since which no fault has had an effect.
     pub(super) calm_from: u64,
-    /// How many disks are lost.
+    /// Number of disks lost so far.
     pub(super) losses: u64,
-    /// By node: how often its power has failed, and taken what was not synced.
+    /// For each node, the number of power failures, in which it lost what was not synced.
     pub(super) power_losses: &'a [u64],
     pub(super) quota: &'a Quota<'a>,
     pub(super) watch: &'a Watch,
 }
 
 impl Doors<'_> {
-    /// A request that began at `start` has got this error.
+    /// Checks that `node` was allowed to fail a request that started at `start` with this error.
     pub(super) fn excuse(&self, node: usize, start: u64, error: &str) -> Result<(), Failure> {
         let lacks_room = error.contains("OOM") || error.starts_with("EXECABORT");
         if start <= self.excused_until[node] || (lacks_room && self.quota.excuses(start)) {
@@ -57,11 +58,11 @@ pub(super) struct Clients<'a> {
     case: &'a Case,
     source: Source<'a>,
     chance: Chance,
-    /// When each of the case's clients sends again, unless it has a connection with open requests.
+    /// For each client, when it sends again, unless its connection has pending requests.
     turns: Vec<u64>,
     connections: Vec<Connection>,
     connected: usize,
-    /// Until when they are busy, and with which tag.
+    /// Until when clients hardly pause, and the tag that they favor meanwhile.
     busy: (u64, Option<usize>),
     sent: u64,
     maps: Maps,
@@ -74,10 +75,10 @@ pub(super) struct Clients<'a> {
 #[derive(Debug)]
 struct Connection {
     number: usize,
-    /// The client that sends more on it.
+    /// The client that sends further requests on this connection, if any.
     owner: Option<usize>,
     db: u8,
-    /// It leads to a cluster port.
+    /// Whether the connection is to a cluster port.
     is_direct: bool,
     line: Line,
     open: VecDeque<Open>,
@@ -89,11 +90,11 @@ struct Open {
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
-    /// How often it was sent on before, and how often by nodes without an excuse.
+    /// Number of redirects of the request so far: in total, and by nodes that no fault excuses.
     redirects: (u32, u32),
 }
 
-/// A request that a node has answered with `MOVED`, and what its connection had.
+/// A request that a node has answered with `MOVED`, with the node, database and owner of its connection.
 #[derive(Debug)]
 struct SentOn {
     moved: Moved,
@@ -122,7 +123,8 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Something has happened, perhaps to the slot of this tag.
+    /// Makes the clients send more often for a while, after a fault or a step of a move. `tag` is a tag in the affected
+    /// slot, if there is one.
     pub(super) fn stir(&mut self, now: u64, tag: Option<usize>) {
         self.busy = (now + BUSY_HOPS * self.case.pace.hop, tag.or(self.busy.1));
         for turn in &mut self.turns {
@@ -134,7 +136,7 @@ impl<'a> Clients<'a> {
         self.turns.iter().copied().min().unwrap_or(u64::MAX)
     }
 
-    /// Lets each client send whose turn has come.
+    /// Lets each client whose turn has come send requests.
     pub(super) fn send(&mut self, net: &mut Net, doors: Doors<'_>) {
         for client in 0..self.turns.len() {
             if self.turns[client] > net.now() {
@@ -148,7 +150,7 @@ impl<'a> Clients<'a> {
             if is_waiting && self.chance.percent(if is_busy { 2 } else { 25 }) {
                 own.into_iter().for_each(|at| self.give_up(net, at));
             }
-            // Fewer send as the requests of the run are used up.
+            // Sending becomes less likely as the run approaches `REQUESTS_MAX`.
             if is_waiting || doors.open.is_empty() || self.chance.below(REQUESTS_MAX) < self.sent {
                 continue;
             }
@@ -183,7 +185,8 @@ impl<'a> Clients<'a> {
         (0..self.chance.between(1, self.case.depth)).map(|_| draw(&mut self.source, hot)).collect()
     }
 
-    /// A client in cluster mode goes where its map has the first request of its pipeline. Others keep their `own` one.
+    /// Returns the index of the connection for a pipeline that starts with `first`. A client in cluster mode usually
+    /// connects to the node that its slot map names for that request. Other clients keep their `own` connection.
     fn connection_for(
         &mut self,
         net: &mut Net,
@@ -204,13 +207,13 @@ impl<'a> Clients<'a> {
         self.connect(net, (known.unwrap_or(any), db), (Some(client), self.case.is_direct(client)))
     }
 
-    /// A client has lost patience with its node, and tries another one next.
+    /// Makes a client give up waiting on connection `at`. It connects anew for its next request.
     fn give_up(&mut self, net: &mut Net, at: usize) {
         let Connection { owner, line, open, .. } = &mut self.connections[at];
         let is_blocked =
             open.iter().any(|open| matches!(open.request.parts[0].1, Action::BlockingPop(_, 0)));
         *owner = None;
-        // A frozen node would never hear of it.
+        // No reset at a frozen node, which would never learn of it.
         if self.case.mood == Mood::Rough
             && net.cluster.node(line.node).is_some()
             && self.chance.percent(20)
@@ -221,13 +224,13 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Sends requests on a connection of their own.
+    /// Sends requests on a new connection. `to` is the node and the database.
     pub(super) fn ask(&mut self, net: &mut Net, to: (usize, u8), requests: Vec<Request>) {
         let at = self.connect(net, to, (None, false));
         requests.into_iter().for_each(|request| self.send_on(net, at, request));
     }
 
-    /// Pushes an element for each client that waits without a timeout.
+    /// Pushes an element for each client that is blocked without a timeout.
     pub(super) fn feed(&mut self, net: &mut Net, node: usize) {
         let awaited = |one: &Connection| match one.open.front()?.request.parts[0] {
             (tag, Action::BlockingPop(list, 0)) => Some((one.db, tag, list)),
@@ -239,12 +242,12 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// Requests that read all keys.
+    /// Returns requests that read all keys.
     pub(super) fn readings(&self) -> Vec<Request> {
         self.source.used().map(Request::reading).collect()
     }
 
-    /// A run has failed. What is still open may have had an effect.
+    /// Records all pending requests as in doubt. They remain if a run has failed, and may have had an effect.
     pub(super) fn abandon(&mut self, now: u64) {
         for one in std::mem::take(&mut self.connections) {
             let lose = |open: &Open| {
@@ -254,7 +257,7 @@ impl<'a> Clients<'a> {
         }
     }
 
-    /// A request that has no reply yet.
+    /// Describes a request that has no reply yet, if there is one.
     pub(super) fn unanswered(&self) -> Option<String> {
         let (one, open) = self.connections.iter().find_map(|one| Some((one, one.open.front()?)))?;
         let (number, node, Open { request, start, .. }) = (one.number, one.line.node, open);
@@ -285,12 +288,12 @@ impl<'a> Clients<'a> {
         self.sent += 1;
     }
 
-    /// Takes the replies that have come.
+    /// Processes the replies that have arrived.
     pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
         let (mut connections, mut sent_on) = (std::mem::take(&mut self.connections), Vec::new());
         let mut each = connections.iter_mut();
         let taken = each.try_for_each(|one| self.receive_on(net, doors, one, &mut sent_on));
-        // After a failure the history needs what is still open.
+        // Keep connections with pending requests: after a failure the history needs those.
         connections.retain(|one| !one.line.is_closed(net) || !one.open.is_empty());
         self.connections = connections;
         taken?;
@@ -332,7 +335,7 @@ impl<'a> Clients<'a> {
         Ok(())
     }
 
-    /// Sends a request again where a node has said. It has had no effect there.
+    /// Resends a request to the node that `MOVED` named. The request had no effect at the node that redirected it.
     fn follow(
         &mut self,
         net: &mut Net,
@@ -350,7 +353,8 @@ impl<'a> Clients<'a> {
         if redirects.1 >= REDIRECTS_MAX {
             return Err(compass::circle(start, moved.slot));
         }
-        // A cluster that has got empty disks would take the keys for its own.
+        // Follow only to nodes in `doors.open`: a cluster that was restarted with empty disks would treat the keys as
+        // its own.
         let busy = self.connections.iter().filter(|one| !one.open.is_empty()).count();
         if redirects.0 < REDIRECTS_MAX && busy <= BUSY_MAX && doors.open.contains(&moved.node) {
             let at = self.connect(net, (moved.node, db), (None, true));
@@ -406,7 +410,8 @@ impl<'a> Clients<'a> {
 }
 
 impl Open {
-    /// Where it is sent on. A transaction is discarded if one of its commands is.
+    /// Returns the redirect, if the request got one and had no effect. A transaction is discarded if one of its
+    /// commands is redirected.
     fn moved(&self) -> Option<Moved> {
         let Some(Answer::Error(last)) = self.answers.last() else { return None };
         let has_no_effect = last.starts_with("MOVED") || last.starts_with("EXECABORT");
@@ -416,7 +421,7 @@ impl Open {
 
 impl Connection {
     const fn span(&self, open: &Open, end: u64) -> Span {
-        // One that is lost at once has not even begun.
+        // A request that is lost at once would otherwise end before its start.
         let end = if end < open.start { open.start } else { end };
         Span { connection: self.number, db: self.db, start: open.start, end }
     }

@@ -1,5 +1,5 @@
-//! Clocks that differ: between the members of a shard, and by more between shards. They drift, and are set now and
-//! then.
+//! Clock skew: clocks differ between the members of a shard, and by more between shards. They drift, and are set
+//! occasionally.
 
 use super::{
     case::{Case, MS, Skew},
@@ -7,9 +7,9 @@ use super::{
 };
 use crate::chance::Chance;
 
-/// The nodes count on their monotonic clocks drifting apart by no more.
+/// Maximum drift in parts per million. The nodes rely on their monotonic clocks drifting apart no faster.
 const GAIN_PPM_MAX: u64 = 100;
-/// A monotonic clock begins at most so far ahead.
+/// Maximum initial value of a monotonic clock.
 const ORIGIN_MAX: u64 = 100_000 * MS;
 /// The longest time until the next wall clock is set.
 const GAP: u64 = 1000 * MS;
@@ -18,13 +18,13 @@ const GAP: u64 = 1000 * MS;
 pub(super) struct Clocks {
     skew: Option<Skew>,
     chance: Chance,
-    /// By node: the least offset of those in its cluster, in milliseconds.
+    /// For each node, the minimum clock offset in its cluster, in milliseconds.
     floors: Vec<u64>,
     sets_at: u64,
 }
 
 impl Clocks {
-    /// Starts all nodes anew with clocks of their own, if the case has these.
+    /// Restarts all nodes with clocks of their own, if the case has clock skew.
     pub(super) fn new(case: &Case, net: &mut Net) -> Self {
         let chance = Chance::new(case.seed, "shard clocks", 0);
         let mut clocks = Self { skew: case.skew, chance, floors: Vec::new(), sets_at: GAP };

@@ -1,5 +1,5 @@
-//! What clients in cluster mode know about the slots, and the oracles of `MOVED`. They learn only from that reply,
-//! and not always, so their maps are stale.
+//! The slot maps of clients in cluster mode, and the oracles for `MOVED`. These clients update their maps only from
+//! `MOVED` replies, and not from every one, so the maps are stale.
 
 use super::{case::Case, line::Line, net::Net, watch::Watch};
 use crate::oracle::{Failure, Kind};
@@ -9,10 +9,10 @@ use harness::cluster::FIRST_CLUSTER_PORT;
 use std::collections::BTreeMap;
 
 const ORACLE: &str = "moved";
-/// Client libraries give up after so many for one request.
+/// Number of redirects of one request after which client libraries give up.
 pub(super) const REDIRECTS_MAX: u32 = 16;
 
-/// A reply that sends a client to another node.
+/// A `MOVED` reply, which redirects a client to another node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Moved {
     pub(super) slot: u32,
@@ -27,7 +27,8 @@ impl Moved {
         Some(Self { slot: slot.parse().ok()?, node: port.checked_sub(FIRST_CLUSTER_PORT)? })
     }
 
-    /// It must name the slot of the request, and a node of a shard that has or had it.
+    /// Checks the redirect that node `from` sent for a request on `slot`. It must name that slot, and a node of a shard
+    /// that owns or has owned it.
     pub(super) fn check(self, (from, slot): (usize, u32), watch: &Watch) -> Result<(), Failure> {
         if self.slot == slot && watch.has_owned(self.node, slot) {
             return Ok(());
@@ -37,16 +38,17 @@ impl Moved {
     }
 }
 
-/// A request has been sent on too often by nodes that have no excuse.
+/// Returns the failure for a request that was redirected too often by nodes that no fault excuses.
 pub(super) fn circle(start: u64, slot: u32) -> Failure {
     let detail = format!("a request for slot {slot} is sent on again and again, at {start} us");
     Failure::new(Kind::Liveness, ORACLE, &detail)
 }
 
-/// By client and slot: the node that it asks.
+/// The node that a client sends its requests to, by client and slot.
 pub(super) type Maps = BTreeMap<(usize, u32), usize>;
 
-/// For the end of a run: asks a node's cluster port for the map, and for a key of each slot that clients use.
+/// A check at the end of a run: asks a node's cluster port for the slot map, and for a key of each slot that clients
+/// use.
 #[derive(Debug)]
 pub(super) struct Survey {
     line: Line,
@@ -61,8 +63,8 @@ impl Survey {
         Self { line, answers: Vec::new() }
     }
 
-    /// None until all is answered. The node must name the leader of each slot's owner, and serve only its shard's
-    /// slots.
+    /// Returns the result of the check, or `None` while replies are missing. The node must name the leader of each
+    /// slot's owner, and serve only the slots of its own shard.
     pub(super) fn poll(
         &mut self,
         net: &mut Net,

@@ -1,4 +1,4 @@
-//! What strikes, and when: at random times, and at the steps of a move at one of its leaders or at both.
+//! Injects faults: at random times, and at the steps of a move, where they hit one or both of the leaders involved.
 
 use super::{
     case::{Case, Fault, MS, Mood},
@@ -14,17 +14,18 @@ use node::Node;
 use raft::Mark;
 use std::collections::BTreeMap;
 
-/// At one time.
+/// Maximum number of simultaneous faults.
 const ACTIVE_MAX: usize = 4;
-/// How long faults last, in milliseconds. Links are given up after 450, and requests after 1800.
+/// Choices for the duration of a fault, in milliseconds. Links time out after 450 ms, and requests after 1800 ms.
 const SPANS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
-/// The same where only leaders fail: another one is elected, and has answered for what was open.
+/// Duration of a fault in cases where only leaders fail. It is long enough for a new leader to be elected and to answer
+/// the pending requests.
 const LEADER_SPAN: u64 = 1200 * MS;
-/// How long a node is busy, in milliseconds.
+/// Choices for how long a node is busy, in milliseconds.
 const BUSY_SPANS: [u64; 4] = [150, 600, 2400, 5000];
-/// After that a node has caught up, and has found all leaders.
+/// Time that a node needs after a fault to catch up and to find all leaders.
 const RECOVERY: u64 = 1000 * MS;
-/// After that the dials that a fault has swallowed are given up, and new ones have succeeded.
+/// Time after a fault by which the connection attempts that it dropped have timed out, and new ones have succeeded.
 const AFTERMATH: u64 = 2500 * MS;
 
 #[derive(Debug)]
@@ -32,39 +33,39 @@ pub(super) struct Faults<'a> {
     case: &'a Case,
     chance: Chance,
     active: Vec<Active>,
-    /// When the next one strikes that is not aimed.
+    /// When the next fault at a random time is due.
     next_at: u64,
-    /// Where only leaders fail, none does before then.
+    /// In cases where only leaders fail, no fault starts before this time.
     rests_until: u64,
-    /// By node: requests that it has got until then may fail.
+    /// For each node, the time up to which the requests that it receives may fail.
     pub(super) excused_until: Vec<u64>,
-    /// A member that the steward replaces, and whether its place is empty.
+    /// The member that `Steward` is replacing, and whether it is shut down while its successor does not run yet.
     replaced: Option<(usize, bool)>,
-    /// When the last fault or change of members has ended.
+    /// When the last fault or membership change ended.
     ended_at: Option<u64>,
-    /// How many disks are lost.
+    /// Number of disks lost so far.
     pub(super) losses: u64,
-    /// By node.
+    /// Number of power failures of each node.
     pub(super) power_losses: Vec<u64>,
     pub(super) struck: BTreeMap<Fault, u64>,
     pub(super) aimed: BTreeMap<Moment, u64>,
-    /// A busy node was replaced as leader, where only leaders fail.
+    /// Set if a busy leader lost its leadership, in a case where only leaders fail.
     pub(super) failure: Option<Failure>,
 }
 
-/// A fault, and what ends with it.
+/// A fault in progress, and what must be undone when it ends.
 #[derive(Debug)]
 struct Active {
     kind: Fault,
     node: usize,
     until: u64,
-    /// From which node to which nothing moves.
+    /// The stalled directions between nodes, as (from, to).
     stalls: Vec<(usize, usize)>,
     held: Vec<Wire>,
     frozen: Option<Node>,
-    /// The nodes that start then.
+    /// The nodes to restart when the fault ends.
     down: Vec<usize>,
-    /// When a node that stops is gone.
+    /// When the process of a node that stops gracefully exits.
     exits_at: Option<u64>,
     /// When a busy node sends its next frame.
     frame_at: Option<u64>,
@@ -104,13 +105,14 @@ impl<'a> Faults<'a> {
         self.active.is_empty()
     }
 
-    /// From then on no fault and no change of members has had an effect, as far as is known now.
+    /// Returns the time from which no fault or membership change has an effect, as far as is known yet. Returns
+    /// `u64::MAX` while one is in progress.
     pub(super) fn calm_from(&self) -> u64 {
         let is_calm = self.is_over() && self.replaced.is_none();
         if is_calm { self.ended_at.map_or(0, |at| at + AFTERMATH) } else { u64::MAX }
     }
 
-    /// Gives a cluster empty disks, unless a fault is in the way. Returns whether it has.
+    /// Restarts a cluster with empty disks, unless a fault prevents that. Returns whether it did.
     pub(super) fn renew(&mut self, net: &mut Net, cluster: usize) -> bool {
         let nodes = net.cluster.fellows(cluster * self.case.setup.nodes);
         let is_in_use = |node: usize| self.is_taken(node) || self.is_replaced(node);
@@ -127,7 +129,7 @@ impl<'a> Faults<'a> {
         true
     }
 
-    /// The steward wants to replace a member. Returns whether it may.
+    /// Starts the replacement of member `node`, if its shard is healthy enough. Returns whether it did.
     pub(super) fn begin_change(&mut self, net: &Net, node: usize) -> bool {
         let may = net.now() >= self.rests_until && self.is_sound(net, node);
         if may {
@@ -136,7 +138,7 @@ impl<'a> Faults<'a> {
         may
     }
 
-    /// Turns that member off, unless a fault is in the way. Returns whether it has.
+    /// Shuts down the member that is being replaced, unless a fault prevents that. Returns whether it did.
     pub(super) fn vacate(&mut self, net: &mut Net, node: usize, is_dead: bool) -> bool {
         if self.is_taken(node) {
             return false;
@@ -146,7 +148,7 @@ impl<'a> Faults<'a> {
         true
     }
 
-    /// Its successor runs.
+    /// Records that the successor of the replaced member is running.
     pub(super) fn on_joined(&mut self) {
         self.replaced = self.replaced.map(|(node, _)| (node, false));
     }
@@ -162,7 +164,7 @@ impl<'a> Faults<'a> {
         self.replaced.is_some_and(|(replaced, _)| replaced == node)
     }
 
-    /// Perhaps strikes. Returns whether it has.
+    /// May inject a fault at the step of a move that `sighting` reports. Returns whether it did.
     pub(super) fn on_sighting(&mut self, net: &mut Net, sighting: &Sighting) -> bool {
         let Sighting { moment, leader, other, .. } = *sighting;
         if !self.may_strike(net.now()) || !self.chance.percent(self.case.aim) {
@@ -174,7 +176,7 @@ impl<'a> Faults<'a> {
             (Some(other), 1) => vec![(other, leader)],
             _ => vec![(leader, other.unwrap_or(0))],
         };
-        // All members have a part in a move of databases 1 and 2.
+        // All members take part in a move of databases 1 and 2, so the fault may hit any of them.
         if moment.is_of_levels() && self.case.mood == Mood::Rough && self.chance.percent(50) {
             let fellows = Vec::from_iter(net.cluster.fellows(victims[0].0));
             victims[0].0 = self.chance.pick(&fellows);
@@ -184,7 +186,7 @@ impl<'a> Faults<'a> {
         count > 0
     }
 
-    /// Perhaps strikes at any node. Returns whether it has.
+    /// May inject a fault at a random node, if one is due. Returns whether it did.
     pub(super) fn strike_blindly(&mut self, net: &mut Net) -> bool {
         if net.now() < self.next_at {
             return false;
@@ -202,7 +204,7 @@ impl<'a> Faults<'a> {
         has_room && now >= self.rests_until && !self.case.faults.is_empty()
     }
 
-    /// Whether a fault or the steward will start or wake the process of this node.
+    /// Returns whether a fault or a member replacement is going to restart or resume this node's process.
     fn is_taken(&self, node: usize) -> bool {
         self.replaced == Some((node, true))
             || self
@@ -211,7 +213,7 @@ impl<'a> Faults<'a> {
                 .any(|it| it.down.contains(&node) || (it.frozen.is_some() && it.node == node))
     }
 
-    /// Whether all members beside this node are up, have lost nothing, and stay.
+    /// Returns whether all members of this node's cluster are up, have lost no data, and are not being replaced.
     fn is_sound(&self, net: &Net, node: usize) -> bool {
         net.cluster.fellows(node).all(|member| {
             let counts = |at: &Node| {
@@ -227,7 +229,8 @@ impl<'a> Faults<'a> {
         self.excused_until[node] = self.excused_until[node].max(until);
     }
 
-    /// `other` is a node of the shard that it may be cut off from. Returns false if the fault can't be now.
+    /// Injects a random fault at `node`. `other` is a node of the shard that it may be cut off from. Returns false if
+    /// the fault is not possible at the moment.
     fn strike(&mut self, net: &mut Net, (node, other): (usize, usize)) -> bool {
         let (kind, is_gentle) =
             (self.chance.pick(&self.case.faults), self.case.mood == Mood::Leaders);
@@ -235,7 +238,7 @@ impl<'a> Faults<'a> {
         if self.is_taken(node) || (needs_others && !self.is_sound(net, node)) {
             return false;
         }
-        // A node that starts while another one is busy can't connect to it, and so gets none of its frames.
+        // A node that starts while another one is busy can't connect to it, and so gets none of its `Busy` frames.
         let meets_busy = self.active.iter().any(|it| [it.kind, kind].contains(&Fault::Busy));
         if is_gentle && (meets_busy || (kind == Fault::Busy && self.replaced.is_some())) {
             return false;
@@ -277,7 +280,8 @@ impl<'a> Faults<'a> {
                 }
             }
             Fault::Doom => {
-                // Its guests come back, and ask what became of their requests.
+                // Nodes of other shards that lose their link to this node reconnect, and ask for the outcome of their
+                // requests.
                 let foreign = |to: usize| !cluster.fellows(node).contains(&to);
                 let own = cluster.wires().filter(|(_, from, to)| *from == node && foreign(*to));
                 let cut =
@@ -307,11 +311,11 @@ impl<'a> Faults<'a> {
         }
     }
 
-    /// Ends those whose time is over. Returns whether there were any.
+    /// Advances the active faults, and ends those whose time is up. Returns whether any ended.
     pub(super) fn run(&mut self, net: &mut Net) -> bool {
         let now = net.now();
         for active in self.active.iter_mut().filter(|active| active.kind == Fault::Stop) {
-            // The system still delivers what a process has written before its exit.
+            // The operating system still delivers what a process wrote before its exit.
             if net.cluster.node(active.node).is_some_and(Node::is_drained)
                 && *active.exits_at.get_or_insert(now + 20 * self.case.pace.hop) <= now
             {
@@ -380,7 +384,7 @@ impl<'a> Faults<'a> {
     }
 }
 
-/// From which node to which nothing moves during a fault.
+/// Returns the directions between nodes that a fault stalls, as (from, to).
 fn stalls(net: &Net, kind: Fault, (node, other): (usize, usize)) -> Vec<(usize, usize)> {
     let (own, others) = (net.cluster.fellows(node), net.cluster.fellows(other));
     let is_cut_off = |from: usize, to: usize| match kind {

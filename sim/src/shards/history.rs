@@ -1,6 +1,7 @@
-//! What clients saw, and its oracles: the requests for each tag are linearizable, and the versions of a key only rise.
+//! The history of client requests, and its oracles: the requests for each tag (key prefix) are linearizable, and the
+//! versions of a key only increase.
 //!
-//! Each tag is judged by itself, by the model of its database. All that clients use are strong.
+//! Each tag is checked separately, against the model of its database. These clients use only strong databases.
 
 use super::{
     case::{Case, MS},
@@ -14,10 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 const ORACLE: &str = "linear";
 const ORACLE_VERSIONS: &str = "versions";
 
-/// A longer search counts as undecided.
+/// Limit of the linearizability search. A history that needs a longer search counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 const DOUBTS_MAX: u32 = 5;
-/// Requests that are shown with a violation.
+/// Maximum number of requests that are printed with a violation.
 const SHOWN_MAX: usize = 30;
 
 /// When a request was sent and answered, and by whom.
@@ -33,20 +34,21 @@ pub(super) struct Span {
 pub(super) struct History {
     /// See [`Case::clocks_apart`].
     apart: u64,
-    /// By database and tag.
+    /// The requests, by database and tag.
     tags: BTreeMap<(u8, usize), Requests>,
-    /// By database, tag and key.
+    /// The replies to VERSION, by database, tag and key.
     versions: BTreeMap<(u8, usize, usize), Vec<(Span, String)>>,
 }
 
-/// Those for one tag.
+/// The requests for one tag.
 #[derive(Debug, Default)]
 struct Requests {
     operations: check::History<Tag>,
-    /// By connection: the bits of its writes in doubt, since it last had a reply.
+    /// For each connection, the bits (`Op::bit`) of its writes in doubt since its last successful request.
     doubts: BTreeMap<usize, u128>,
     bits_given: u32,
-    /// Writes in doubt, without flushes: these are for all tags, so it would not help to go on to the next one.
+    /// Number of writes in doubt. Flushes are not counted: they affect all tags, so switching to the next tag would not
+    /// help.
     doubted: u32,
 }
 
@@ -55,7 +57,7 @@ impl History {
         Self { apart: case.clocks_apart(), ..Self::default() }
     }
 
-    /// The requests of a connection must come in their order.
+    /// Adds a finished request. The requests of a connection must be added in the order in which they were sent.
     pub(super) fn add(&mut self, span: Span, request: &Request, ending: &Ending) {
         for (at, (tag, action)) in request.parts.iter().enumerate() {
             let requests = self.tags.entry((span.db, *tag)).or_default();
@@ -68,7 +70,7 @@ impl History {
                 None
             };
             let expiry = life.map(|(number, life)| Operation {
-                // Clocks count whole milliseconds.
+                // Round down, because clocks count whole milliseconds.
                 start: (start - start % MS + life).saturating_sub(self.apart).max(start),
                 end: None,
                 op: Op { action: Action::Expire(number, None), ..op.clone() },
@@ -108,7 +110,7 @@ impl History {
         self.tags.get(&(db, tag)).is_some_and(|requests| requests.doubted >= DOUBTS_MAX)
     }
 
-    /// The texts of versions have their order.
+    /// Records a reply to VERSION. Version strings sort in the same order as the versions.
     pub(super) fn add_version(&mut self, span: Span, (tag, key): (usize, usize), version: String) {
         self.versions.entry((span.db, tag, key)).or_default().push((span, version));
     }
@@ -129,7 +131,7 @@ impl History {
         }
     }
 
-    /// Returns how many tags were undecided.
+    /// Checks the whole history. Returns the number of tags whose check was undecided.
     pub(super) fn check(&self, case: &Case) -> Result<u64, Failure> {
         let mut undecided = 0;
         for ((db, tag), Requests { operations, .. }) in &self.tags {
@@ -157,8 +159,8 @@ impl History {
     }
 }
 
-/// Leaves out the writes in doubt of whose numbers no reply has one. Most of them have had no effect, and the search
-/// is far shorter without them. An order of the rest explains the whole history.
+/// Returns the history without the writes in doubt whose numbers appear in no reply. Most of those had no effect, and
+/// the search is far shorter without them. A valid order of the remaining operations explains the whole history.
 fn without_unseen(all: &check::History<Tag>) -> check::History<Tag> {
     let replies = all.operations().iter().filter_map(|operation| operation.outcome.as_ref());
     let (seen, mut rest) =
@@ -173,8 +175,8 @@ fn without_unseen(all: &check::History<Tag>) -> check::History<Tag> {
     rest
 }
 
-/// Lets a value and its copy expire one after the other. Each key expires by a deletion of its own (L9), and the clock
-/// may be set back between the two.
+/// Returns the history with an extra expiry for each string key, so that a value and its copy can expire one after the
+/// other. Each key expires by a deletion of its own (L9), and the clock may be set back between the two.
 fn with_lone_expiries(all: &check::History<Tag>) -> check::History<Tag> {
     let mut more = check::History::new();
     for operation in all.operations() {
@@ -189,7 +191,7 @@ fn with_lone_expiries(all: &check::History<Tag>) -> check::History<Tag> {
     more
 }
 
-/// A line for each of the last operations that have begun by then.
+/// Formats the last operations that started by `time`, one per line.
 fn last_before(all: &[Operation<Tag>], time: u64) -> String {
     let mut begun = Vec::from_iter(all.iter().filter(|operation| operation.start <= time));
     begun.sort_by_key(|operation| operation.start);
@@ -205,7 +207,8 @@ mod tests {
     use super::*;
     use crate::shards::requests::Form;
 
-    /// A value is copied, the copy is found expired, and then this key shows the value.
+    /// Returns whether this history is accepted: a value is copied, the copy is found expired, and then `key` returns
+    /// the value. `apart` is the maximum clock skew.
     fn is_allowed(apart: u64, key: usize) -> bool {
         let mut history = History { apart, ..History::default() };
         let steps = [

@@ -11,23 +11,23 @@ use harness::cluster::{Setup, Step};
 use std::io::{self, Write};
 
 const PACE: Pace = Pace { hop: MS, late: 0, torn: 0 };
-/// How long the shards may take to join, and how often it looks whether they have.
+/// Timeout for all shards to join. The next constant is the interval at which that is checked.
 const PATIENCE: u64 = 60_000 * MS;
 const LOOK: u64 = 500 * MS;
-/// Four times the pause between the pings of an idle guest.
+/// Duration of the measurement: four times the ping interval on an idle link to another shard's leader.
 const MEASURED: u64 = 1800 * MS;
 
-/// What an idle node has, at most.
+/// The maximum number of links and the maximum traffic of an idle node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Idle {
-    /// To its fellow members and itself, and to other shards.
+    /// Number of links: within the node's shard, including to itself, and to other shards.
     pub links: [u64; 2],
-    /// What it sends and receives on these in a second, without the headers of TCP.
+    /// Bytes sent and received per second on each of these two groups of links, without TCP headers.
     pub bytes: [u64; 2],
 }
 
 impl Idle {
-    /// That of a follower, and that of a leader, among so many shards of so many nodes.
+    /// Measures `shards` idle shards of `nodes` nodes each. Returns the result for followers, then that for leaders.
     pub fn measure(shards: usize, nodes: usize) -> Result<[Self; 2], Failure> {
         let setup = Setup { nodes, clusters: shards, slots: 2 * shards as u32, ..Setup::default() };
         let net = &mut Net::new(0, setup, PACE, false);
@@ -56,7 +56,8 @@ impl Idle {
     }
 }
 
-/// Makes all clusters shards of the first, and waits until the slots have moved and the last hints are told.
+/// Adds all other clusters to the first as shards, and waits until the slots have moved and the last routing hints are
+/// sent.
 fn join(net: &mut Net, setup: Setup) -> Result<(), Failure> {
     let mut watch = Watch::new(setup);
     pass(net, &mut watch, 2 * LOOK)?;

@@ -8,13 +8,13 @@ use harness::cluster::FIRST_CLUSTER_PORT;
 pub(super) struct Line {
     pub(super) node: usize,
     client: usize,
-    /// The beginning of a reply.
+    /// The received bytes of an incomplete reply.
     input: Vec<u8>,
-    /// The reply to SELECT has not come.
+    /// Whether the reply to SELECT is still outstanding.
     is_selecting: bool,
-    /// The client has sent its last byte.
+    /// Whether the client has shut down its sending side.
     pub(super) has_left: bool,
-    /// It reads nothing until then.
+    /// The time until which the client does not read, if any.
     deaf_until: Option<u64>,
 }
 
@@ -24,7 +24,7 @@ impl Line {
         Self::select(net, (node, client), db)
     }
 
-    /// To the cluster port.
+    /// Opens a connection to the node's cluster port.
     pub(super) fn open_direct(net: &mut Net, node: usize, db: u8) -> Self {
         let client = net.cluster.connect_to_port(node, FIRST_CLUSTER_PORT + node);
         Self::select(net, (node, client), db)
@@ -43,7 +43,7 @@ impl Line {
         line
     }
 
-    /// Spaces are between the words.
+    /// Sends a command, whose arguments are separated by spaces.
     pub(super) fn send(&self, net: &mut Net, command: &str) {
         let mut bytes = format!("*{}\r\n", command.split(' ').count());
         command.split(' ').for_each(|word| bytes += &format!("${}\r\n{word}\r\n", word.len()));
@@ -55,7 +55,7 @@ impl Line {
         self.has_left = true;
     }
 
-    /// What is in flight is lost.
+    /// Resets the connection. Data in flight is lost.
     pub(super) fn reset(&self, net: &mut Net) {
         net.cluster.cut_client(self.client);
     }
@@ -65,9 +65,9 @@ impl Line {
         self.deaf_until = Some(until);
     }
 
-    /// The replies that have come since the last call.
+    /// Returns the replies that have arrived since the last call.
     pub(super) fn poll(&mut self, net: &mut Net) -> Vec<Answer<'static>> {
-        // A frozen node would not notice that there is room again.
+        // Resume reading only while the node runs: a frozen node would not notice that it can write again.
         let reads_again =
             |until: &mut u64| *until <= net.now() && net.cluster.node(self.node).is_some();
         if self.deaf_until.take_if(reads_again).is_some() {

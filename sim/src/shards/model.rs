@@ -1,4 +1,4 @@
-//! What requests do to the keys of one tag in one strong database, one after the other.
+//! The sequential model of what requests do to the keys of one tag (key prefix) in one strong database.
 //!
 //! Every value is a list of numbers. A string has one for its SET and one for each APPEND, and no two writes have the
 //! same number. So a write that is lost, repeated or out of order shows in the next read.
@@ -6,22 +6,23 @@
 use data::check::Model;
 use std::{fmt, rc::Rc};
 
-/// The keys of a tag, by their numbers.
+/// The names of a tag's keys. Actions refer to a key by its index in this array.
 pub(super) const NAMES: [&str; 5] = ["a", "b", "n", "p", "q"];
 pub(super) const STRINGS: [usize; 2] = [0, 1];
 pub(super) const COUNTER: usize = 2;
 pub(super) const LISTS: [usize; 2] = [3, 4];
-/// The bytes that stand for a number in a string.
+/// Number of bytes that encode one number in a string value.
 pub(super) const PIECE_SIZE: usize = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Append(usize, u32),
-    /// It waits for so many milliseconds, or with 0 for ever.
+    /// BLPOP of a key. The second field is the timeout in milliseconds, or 0 for none.
     BlockingPop(usize, u64),
     Copy(usize, usize),
     Delete(usize),
-    /// No request: the values that stem from the SET with this number are over, or only that of one key.
+    /// Not a request: the values that stem from the SET with this number expire. If a key is given, only that key's
+    /// value expires.
     Expire(u32, Option<usize>),
     Flush,
     Get(usize),
@@ -29,10 +30,10 @@ pub(super) enum Action {
     Multi(Vec<Self>),
     Pop(usize),
     Push(usize, std::ops::Range<u32>),
-    /// A whole list.
+    /// LRANGE of a whole list.
     Range(usize),
     Rename(usize, usize),
-    /// It may expire after so many milliseconds.
+    /// SET: the key, the number of the write, and an optional time to live in milliseconds.
     Set(usize, u32, Option<u64>),
     Version(usize),
 }
@@ -47,16 +48,16 @@ pub(super) enum Reply {
     Value(Vec<u32>),
 }
 
-/// An action, and what the history knows about it.
+/// An action, with what the history knows about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Op {
     pub(super) action: Action,
-    /// It finds no value that was certainly over at this time.
+    /// The start of the request. It must not see a value that had certainly expired by this time.
     pub(super) start: u64,
-    /// When the value that it sets is certainly over, if it expires.
+    /// The time by which the value that the action sets has certainly expired, if it has an expiry.
     pub(super) over_by: u64,
-    /// A write in doubt has a bit. It can't take effect behind a later request of its connection, which has that bit
-    /// in `fences` (L7, S6).
+    /// A bit that identifies a write in doubt, and 0 for other requests. Such a write can't take effect after a later
+    /// request of its connection, which has that bit in `fences` (L7, S6).
     pub(super) bit: u128,
     pub(super) fences: u128,
 }
@@ -70,7 +71,7 @@ pub(super) struct Keys {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Value {
     numbers: Rc<Vec<u32>>,
-    /// The number of the SET that has given it an end, and when that has certainly come.
+    /// The number of the SET that gave the value an expiry, and the time by which it has certainly expired.
     expiry: Option<(u32, u64)>,
 }
 
@@ -92,7 +93,7 @@ impl Model for Tag {
             return (keys, Reply::Nil);
         }
         let reply = keys.run(&op.action, op);
-        // A write in doubt that changes nothing is as good left out.
+        // A write in doubt that changes nothing is treated as if it had not run.
         if op.bit == 0 || keys != *before {
             keys.fenced |= op.fences;
         }
@@ -172,7 +173,7 @@ impl Keys {
 }
 
 impl Reply {
-    /// Those of its values.
+    /// Returns the numbers in the reply's values.
     pub(super) fn numbers(&self) -> Vec<u32> {
         match self {
             Self::Each(all) => all.iter().flat_map(Self::numbers).collect(),
@@ -183,7 +184,7 @@ impl Reply {
 }
 
 impl Action {
-    /// Those that it writes.
+    /// Returns the numbers that the action writes.
     pub(super) fn numbers(&self) -> Vec<u32> {
         match self {
             Self::Append(_, number) | Self::Set(_, number, _) => vec![*number],
@@ -193,7 +194,7 @@ impl Action {
         }
     }
 
-    /// Whether a full shard refuses it.
+    /// Returns whether the action adds data, so that a full shard refuses it.
     pub(super) fn adds_data(&self) -> bool {
         match self {
             Self::Append(..)

@@ -1,4 +1,4 @@
-//! The time, and the order of what happens. A round takes the steps that are possible at its start, in a random order.
+//! The simulated time and the order of events. A round takes the steps that are possible at its start, in random order.
 
 use super::case::{MS, Pace};
 use crate::chance::Chance;
@@ -10,15 +10,15 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 #[derive(Debug)]
 pub(super) struct Net {
     pub(super) cluster: Cluster,
-    /// Nothing arrives on these.
+    /// Connections on which nothing is delivered.
     pub(super) held: BTreeSet<Wire>,
-    /// Those of the last round.
+    /// The steps that were possible in the last round.
     pub(super) steps: Vec<Step>,
-    /// Of the times and sizes of all steps, and of all replies.
+    /// Hash of the times and sizes of all steps, and of all replies.
     pub(super) hash: u64,
     pace: Pace,
     chance: Chance,
-    /// It prints events.
+    /// Whether events are printed.
     is_loud: bool,
 }
 
@@ -52,7 +52,8 @@ impl Net {
         self.hash = xxh3_64_with_seed(bytes, self.hash ^ self.now());
     }
 
-    /// Lets the time of a hop pass. If nothing can happen then, more passes: until a timer is due, or until `limit`.
+    /// Runs one round, which advances the time by one hop. If no step is possible then, the time advances further,
+    /// until a timer is due or until `limit`.
     pub(super) fn round(&mut self, limit: u64) {
         self.cluster.skip_to(Instant::from_micros(self.now() + self.pace.hop));
         let mut steps = self.possible_steps();
@@ -62,7 +63,7 @@ impl Net {
             steps = self.possible_steps();
         }
         for at in 0..steps.len() {
-            // One number decides all about a step.
+            // One random number decides a step's position, and whether it is postponed or delivered in part.
             let bits = self.chance.bits();
             let [place, late, torn, piece] = [0, 16, 32, 48].map(|shift| (bits >> shift) & 0xffff);
             let other = at + place as usize % (steps.len() - at);

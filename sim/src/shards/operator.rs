@@ -1,5 +1,5 @@
-//! Who adds and removes shards, and stops and resumes the moves. It often does not wait for one change to end before
-//! it begins the next. A cluster that was removed gets empty disks, and can be added again.
+//! The operator, who adds and removes shards, and stops and resumes slot moves. It often starts a change before the
+//! previous one has ended. A removed cluster gets empty disks, and can be added again.
 
 use super::{
     case::{Case, MS, Mood},
@@ -14,27 +14,28 @@ use crate::{
 use base::shards::ShardId;
 use data::command::op::Answer;
 
-/// It looks so often whether the plan is reached, and gives up after so long.
+/// Interval at which the operator checks whether the plan is reached. The next constant is its timeout for that.
 const LOOK: u64 = 10 * MS;
 const PATIENCE: u64 = 2000 * MS;
-/// A refused move is shown for a second.
+/// Interval between SHARDS reports. A refused move stays in the report for a second.
 const REPORT: u64 = 250 * MS;
-/// A removed shard runs on for so long, for requests may be on their way to it.
+/// How long a removed shard keeps running, because requests may still be on their way to it.
 const GRACE: u64 = 200 * MS;
 
 #[derive(Debug)]
 pub(super) struct Operator<'a> {
     case: &'a Case,
     chance: Chance,
-    /// How many commands it has yet to give.
+    /// Number of commands that remain to be sent.
     pub(super) left: u64,
-    /// When it acts next.
+    /// When the operator acts next.
     pub(super) turn: u64,
-    /// Until then it waits for the reply on this line, and then for the plan to be reached.
+    /// The deadline for the last command, and its connection until the reply arrives. Up to the deadline the operator
+    /// waits for the reply, and then for the plan to be reached.
     awaited: Option<(u64, Option<Line>)>,
-    /// By cluster: since when it knows that it is removed.
+    /// For each cluster, when the operator first saw that it was removed.
     removed_at: Vec<Option<u64>>,
-    /// It has asked for a report there, and when it reads that.
+    /// The connection on which SHARDS was sent. `reports_at` is when its reply is read.
     reporter: Option<Line>,
     reports_at: u64,
 }
@@ -54,7 +55,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    /// `open` are the nodes that it may ask.
+    /// Sends the next command if one is due. `open` lists the nodes that may receive it.
     pub(super) fn run(&mut self, net: &mut Net, watch: &Watch, open: &[usize]) {
         if net.now() < self.turn {
             return;
@@ -91,7 +92,7 @@ impl<'a> Operator<'a> {
                 format!("SHARDS BALANCE {}", self.chance.pick(&[0, 0, 50_000]))
             }
             1 if !listed.is_empty() => "SHARDS STOP".to_owned(),
-            // It may be a shard already, which the plan can't see by this address.
+            // The cluster may already be a shard, which the plan can't tell from this second address.
             2 if self.chance.percent(30) => {
                 format!(
                     "SHARDS ADD 127.0.0.2:{}",
@@ -108,12 +109,13 @@ impl<'a> Operator<'a> {
         })
     }
 
-    /// Asks a node about the shards now and then. A change that does not fit its key only delays a move, so nothing
-    /// else would show it. A deposed leader may be told the same, so this is not for rough cases.
+    /// Periodically sends SHARDS to a node, and fails if the report shows a move that was refused without cause. A
+    /// change that does not fit its key only delays a move, so no other oracle would notice it. A deposed leader may
+    /// get the same refusal, so rough cases skip this check.
     pub(super) fn check_report(&mut self, net: &mut Net, open: &[usize]) -> Result<(), Failure> {
         if let Some(mut line) = self.reporter.take_if(|_| self.reports_at <= net.now()) {
             line.leave(net);
-            // Databases 1 and 2 wait for a member that a fault has struck, or that joins.
+            // A move of databases 1 and 2 waits for a member that a fault has hit, or that is joining.
             let may_lack_members = self.case.mood != Mood::Quiet || self.case.replacements > 0;
             let is_excused = |line: &str| {
                 (may_lack_members && line.contains("all members of both"))
@@ -134,7 +136,7 @@ impl<'a> Operator<'a> {
         Ok(())
     }
 
-    /// A cluster that has been removed for a while.
+    /// Returns a cluster that was removed at least `GRACE` ago, and can get empty disks.
     pub(super) fn used_up(&mut self, now: u64, watch: &Watch) -> Option<usize> {
         let plan = watch.plan().filter(|_| self.left > 0)?;
         (0..watch.shards.len()).find(|at| {

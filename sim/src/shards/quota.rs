@@ -1,5 +1,5 @@
-//! Shards that are full for a while. All members of one get a low `max-memory`, and must then take no more data:
-//! neither of clients at any node, nor with slots.
+//! Shards that are full for a while. All members of one shard get a low `max-memory`. The shard must then accept no
+//! more data, neither from clients at any node nor by taking over slots.
 
 use super::{
     case::{Case, MS},
@@ -14,13 +14,14 @@ use base::shards::{ShardId, SlotSet};
 use data::command::parameters::Settings;
 use node::Node;
 
-/// How long a shard is full, in milliseconds. One that has refused slots is left alone for 1000.
+/// Choices for how long a shard is full, in milliseconds. A shard that has refused slots is not offered any for 1000
+/// ms.
 const SPANS: [u64; 5] = [30, 300, 300, 1200, 2500];
-/// How often a step of a move makes a shard full, in percent.
+/// Percentage of the steps of a move that make a shard full.
 const AIM: u64 = 8;
-/// Bytes in which no key fits.
+/// A memory limit in bytes under which no key fits.
 const NO_ROOM: u64 = 1;
-/// One move has at most one in so many slots.
+/// One move transfers at most the number of slots divided by this.
 const SLOTS_SHARE: u32 = 64;
 
 #[derive(Debug)]
@@ -29,7 +30,8 @@ struct Full {
     shard: ShardId,
     limit: u64,
     until: u64,
-    /// When it became full, the slots that it had then, and those that it has served ever since.
+    /// When the shard became full. `owned` is the slots that it had then, and `kept` those that it has served ever
+    /// since.
     since: u64,
     owned: SlotSet,
     kept: SlotSet,
@@ -42,11 +44,11 @@ pub(super) struct Quota<'a> {
     /// Slots that always have keys.
     filled: Vec<u32>,
     full: Option<Full>,
-    /// The nodes that have a limit.
+    /// The nodes that have a memory limit.
     limited: Vec<usize>,
-    /// Requests that began until then may get `OOM`.
+    /// Requests that started up to this time may get `OOM`.
     full_until: Option<u64>,
-    /// How often a shard was full.
+    /// Number of times that a shard was made full.
     pub(super) times: u64,
 }
 
@@ -64,7 +66,7 @@ impl<'a> Quota<'a> {
         self.full.is_none() && self.limited.is_empty()
     }
 
-    /// A leader has taken a step of a move.
+    /// Called when a leader has taken a step of a move. Sometimes makes a shard full.
     pub(super) fn on_sighting(&mut self, net: &Net, watch: &Watch, leader: usize) {
         if !self.is_over() || self.times >= self.case.shortages || !self.chance.percent(AIM) {
             return;
@@ -77,7 +79,7 @@ impl<'a> Quota<'a> {
         let (claimed, slots) = (watch.owned(shard), 0..self.case.setup.slots);
         let had = |slot: &u32| logged.iter().chain([&claimed]).any(|of| of.contains(*slot));
         let owned = slots.filter(had).map(|slot| slot..slot + 1).collect();
-        // Or it has some room at first, and again after deletions.
+        // With the third choice the shard has some room at first, and again after deletions.
         let limit = self.chance.pick(&[NO_ROOM, NO_ROOM, store.memory().0 + 500]);
         let until = net.now() + self.chance.pick(&SPANS) * MS;
         net.tell(format_args!("shard {shard} has a limit of {limit} bytes until {until} us"));
@@ -86,7 +88,8 @@ impl<'a> Quota<'a> {
         self.times += 1;
     }
 
-    /// Gives each node its limit, also one that has just started or woken up.
+    /// Applies the current limit to each node, including one that has just started or resumed, and checks that a full
+    /// shard takes no slots.
     pub(super) fn run(&mut self, net: &mut Net, watch: &Watch) -> Result<(), Failure> {
         let now = net.now();
         self.full.take_if(|full| full.until <= now || watch.shards[full.cluster].is_none());
@@ -97,7 +100,7 @@ impl<'a> Quota<'a> {
             self.limited = net.cluster.fellows(full.cluster * self.case.setup.nodes).collect();
         }
         let memory_max = self.full.as_ref().map_or(0, |full| full.limit);
-        // Its refusals may still be on their way.
+        // Requests stay excused up to this moment, because the shard's refusals may still be in flight.
         self.full_until = if self.limited.is_empty() { self.full_until } else { Some(now) };
         self.limited.retain(|number| {
             let Some((node, _)) = net.cluster.drive(*number) else { return true };
@@ -115,7 +118,7 @@ impl<'a> Quota<'a> {
         Some(start) <= self.full_until
     }
 
-    /// A request that began at `start` has added data to a slot.
+    /// Called when a request that started at `start` has added data to `slot`. Fails if the slot's shard had no room.
     pub(super) fn on_added(&self, start: u64, slot: u32) -> Result<(), Failure> {
         let forbids =
             |it: &&Full| it.limit == NO_ROOM && it.since < start && it.kept.contains(slot);
@@ -125,7 +128,8 @@ impl<'a> Quota<'a> {
         })
     }
 
-    /// Each other shard may finish the one move that it had begun.
+    /// Checks that a shard without room has gained no slots with keys, except that each other shard may finish the one
+    /// move that it had started.
     fn check(&self, full: &Full, watch: &Watch) -> Result<(), Failure> {
         let (slots, others) = (self.case.setup.slots, self.case.setup.clusters - 1);
         let gained = watch.owned(full.shard).without(&full.owned);

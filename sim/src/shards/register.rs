@@ -1,15 +1,16 @@
-//! What one key of database 1 or 2 may hold, by the writes of its only client.
+//! The values that one key of database 1 or 2 may hold, given the writes of its only client.
 //!
-//! In database 1 an acknowledged write replaces all earlier ones but those in doubt. In database 2 a read may show any
-//! write since the members last *agreed*: they all had one record of the key on disk. They must next agree on a write
-//! that no other one has replaced. A write replaces what they had agreed on, and the earlier ones of its connection.
+//! In database 1 an acknowledged write replaces all earlier ones except those in doubt. In database 2 a read may return
+//! any write since the members last *agreed*, which means that they all had the same record of the key on disk. The
+//! next write that they agree on must be one that no other write has replaced. A write replaces the one that they had
+//! agreed on, and the earlier writes of its connection.
 
 /// A SET or a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Value {
-    /// None for a deletion.
+    /// The number that the SET wrote, or `None` for a deletion.
     pub(super) number: Option<u64>,
-    /// It has expired by no clock before the first time, and by all after the second one.
+    /// Before `lasts` the value has expired by no clock. After `ends` it has expired by all clocks.
     pub(super) lasts: u64,
     pub(super) ends: u64,
 }
@@ -26,18 +27,18 @@ impl Value {
     }
 }
 
-/// What a reply tells of a key.
+/// What a reply reveals about a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shown {
     Absent,
     Number(u64),
-    /// DEL has counted it.
+    /// DEL returned 1, so the key had some value.
     Present,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Standing {
-    /// On the connection with this number.
+    /// Acknowledged on the connection with this number.
     Acknowledged(u64),
     Agreed,
     InDoubt,
@@ -56,7 +57,7 @@ impl Default for Register {
 }
 
 impl Register {
-    /// Whether a request from `start` to `end` may be told this.
+    /// Returns whether a request that ran from `start` to `end` may observe `shown`.
     pub(super) fn allows(&self, shown: Shown, (start, end): (u64, u64)) -> bool {
         self.values.iter().any(|(value, _)| match shown {
             Shown::Absent => value.may_be_absent(end),
@@ -77,13 +78,13 @@ impl Register {
         self.values.push((value, Standing::InDoubt));
     }
 
-    /// A majority has it.
+    /// Adds an acknowledged write of database 1, which a majority has.
     pub(super) fn add_of_quorum(&mut self, value: Value) {
         self.values.retain(|(_, standing)| *standing == Standing::InDoubt);
         self.values.push((value, Standing::Agreed));
     }
 
-    /// One member has it.
+    /// Adds an acknowledged write of database 2, which perhaps only one member has.
     pub(super) fn add_eventual(&mut self, value: Value, connection: u64) {
         let own = Standing::Acknowledged(connection);
         for (_, standing) in &mut self.values {
@@ -94,14 +95,15 @@ impl Register {
         self.values.push((value, own));
     }
 
-    /// A disk is lost, and perhaps the only copy of a write.
+    /// Called when a disk is lost. It may have held the only copy of a write, so all writes that are not agreed become
+    /// in doubt.
     pub(super) fn on_loss(&mut self) {
         let unsure = self.values.iter_mut().filter(|(_, standing)| *standing != Standing::Agreed);
         unsure.for_each(|(_, standing)| *standing = Standing::InDoubt);
     }
 
-    /// The members agree on a value that they have freed, because it has expired. Returns whether they may. A restart
-    /// brings it back from the disk.
+    /// Records that the members agree on a value that they have freed because it has expired. Returns whether that is
+    /// allowed. The value stays in the register, because a restart brings it back from the disk.
     pub(super) fn agree_on_expired(&mut self, now: u64) -> bool {
         let fits = |(value, standing): &&(Value, Standing)| {
             *standing != Standing::Replaced && value.lasts <= now
@@ -111,7 +113,7 @@ impl Register {
         left.map(|left| self.values = left).is_some()
     }
 
-    /// The members agree on this. Returns whether they may.
+    /// Records that the members agree on the value `number`, or on none. Returns whether that is allowed.
     pub(super) fn agree(&mut self, number: Option<u64>, now: u64) -> bool {
         let mut left = self.values.iter().filter(|(_, standing)| *standing != Standing::Replaced);
         let found = left.find_map(|(value, _)| match number {

@@ -1,4 +1,4 @@
-//! The requests of clients: how they are drawn and written, and how their replies are read.
+//! The requests of clients: how they are drawn and encoded, and how their replies are parsed.
 
 use super::{
     case::Case,
@@ -7,9 +7,11 @@ use super::{
 use crate::chance::Chance;
 use data::command::{op::Answer, script};
 
-/// No counter gets so high, so its value is not taken for the number of a write.
+/// Writes are numbered above this. No counter gets that high, so a counter's value is never mistaken for the number of
+/// a write.
 const COUNT_MAX: u32 = 1000;
-/// It runs the commands in its arguments, each of which ends with a semicolon of its own. Tabs stand for spaces.
+/// A script that runs the commands in its arguments. Each command ends with an argument that is a semicolon. Tabs stand
+/// for spaces.
 const SCRIPT: &str = "local\treplies,words={},{}\t\
     for\t_,word\tin\tipairs(ARGV)\tdo\t\
         if\tword~=';'\tthen\twords[#words+1]=word\telse\t\
@@ -27,34 +29,34 @@ const REFUSALS: [&str; 7] =
 #[derive(Clone, Debug)]
 pub(super) struct Request {
     pub(super) form: Form,
-    /// What it does to each tag, by the tag's number. Each part is atomic by itself.
+    /// The action on each tag, with the tag's index. Each part is atomic by itself.
     pub(super) parts: Vec<(usize, Action)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Form {
     Del,
-    /// What would be a transaction, as a script with its text or its hash.
+    /// The actions of a transaction, run as a script. `Eval` sends the script's text, and `EvalSha` its hash.
     Eval,
     EvalSha,
     Flush,
     MGet,
     MSet,
-    /// It has one part.
+    /// A request with a single part.
     Plain,
-    /// One transaction that first reads a key. Before that the key is watched, and read.
+    /// A transaction that starts by reading this key. The key is also watched and read before MULTI.
     Watched(usize),
 }
 
-/// What a request has come to.
+/// The outcome of a request.
 #[derive(Clone, Debug)]
 pub(super) enum Ending {
-    /// The reply to each part, if the request tells it.
+    /// The reply for each part, or `None` where the request's reply does not reveal it.
     Answered(Vec<Option<Reply>>),
     /// A watched key has changed.
     Aborted,
     InDoubt,
-    /// It has no effect.
+    /// The request was refused and had no effect.
     Refused,
 }
 
@@ -64,7 +66,7 @@ pub(super) struct Source<'a> {
     case: &'a Case,
     chance: Chance,
     last_number: u32,
-    /// For each slot that clients use, the tag that they use now.
+    /// For each slot that clients use, the index of the current tag.
     current: Vec<usize>,
 }
 
@@ -74,7 +76,7 @@ impl<'a> Source<'a> {
         Self { case, chance, last_number: COUNT_MAX, current: (0..case.used_slots).collect() }
     }
 
-    /// Later requests use the successor of this tag, if it has one.
+    /// Makes later requests use the successor of this tag, if it has one.
     pub(super) fn retire(&mut self, tag: usize) {
         let (slot, next) = (tag % self.case.used_slots, tag + self.case.used_slots);
         if next < self.case.tags.len() {
@@ -82,12 +84,12 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// All tags so far.
+    /// Returns the indexes of all tags that have been in use so far.
     pub(super) fn used(&self) -> impl Iterator<Item = usize> {
         (0..self.case.tags.len()).filter(|tag| *tag <= self.current[tag % self.case.used_slots])
     }
 
-    /// Half of the requests are for the slot of the tag `hot`, if there is one.
+    /// Draws a request. If `hot` names a tag, half of the requests are for its slot.
     pub(super) fn any(&mut self, hot: Option<usize>) -> Request {
         let (tags, tag) = (self.case.tags.len(), self.tag(hot));
         if self.chance.below(1000) < self.case.flushes {
@@ -122,7 +124,7 @@ impl<'a> Source<'a> {
         Request { form, parts: vec![(tag, action)] }
     }
 
-    /// The same for a client in cluster mode.
+    /// Like `any`, but draws a request for a single slot, as a client in cluster mode needs.
     pub(super) fn of_one_slot(&mut self, hot: Option<usize>) -> Request {
         let mut drawn = std::iter::repeat_with(|| self.any(hot));
         drawn.find(|request| request.parts.len() == 1).expect("most have one part")
@@ -147,7 +149,7 @@ impl<'a> Source<'a> {
         self.last_number - count + 1..self.last_number + 1
     }
 
-    /// One that can be part of a transaction.
+    /// Draws an action that can be part of a transaction.
     fn action(&mut self) -> Action {
         let side = self.chance.below(2) as usize;
         let (string, list) = (STRINGS[side], LISTS[side]);
@@ -170,7 +172,7 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// A request for a string of each of several tags.
+    /// Draws an MGET, MSET or DEL of one string key from each of several tags.
     fn split(&mut self, first: usize, form: Form) -> Request {
         let (tags, count) = (self.case.used_slots, self.chance.between(2, 4) as usize);
         let part = |ahead| {
@@ -191,23 +193,23 @@ impl Request {
         Self { form: Form::Plain, parts: vec![(tag, action)] }
     }
 
-    /// It reads all keys of a tag.
+    /// Returns a transaction that reads all keys of a tag.
     pub(super) fn reading(tag: usize) -> Self {
         let gets = STRINGS.into_iter().chain([COUNTER]).map(Action::Get);
         Self::plain(tag, Action::Multi(gets.chain(LISTS.map(Action::Range)).collect()))
     }
 
-    /// The tags for which it needs room.
+    /// Returns the tags to which the request adds data.
     pub(super) fn growing(&self) -> impl Iterator<Item = usize> {
         let parts = self.parts.iter().filter(|(_, action)| action.adds_data());
         parts.map(|(tag, _)| *tag)
     }
 
-    /// Each gets one reply.
+    /// Returns the commands to send for the request. Each command gets one reply.
     pub(super) fn commands(&self, case: &Case) -> Vec<String> {
         let written =
             |(tag, action): &(usize, Action)| command(&case.tags[*tag], action, case.width);
-        // The arguments of a command on several keys are those of the commands on each.
+        // A multi-key command takes the arguments of the single-key commands, one after the other.
         let joined = |name: &str| {
             let all = self.parts.iter().map(written);
             vec![all.fold(name.to_owned(), |joint, one| joint + &one["GET".len()..])]
@@ -238,7 +240,8 @@ impl Request {
         commands
     }
 
-    /// `answers` are those to its commands. An error says why they can't be.
+    /// Returns the outcome of the request, given the replies to its commands. An error explains why those replies are
+    /// impossible.
     pub(super) fn ending(&self, answers: &[Answer<'_>]) -> Result<Ending, &'static str> {
         const ODD: &str = "the reply does not fit the request";
         let (last, first) = (answers.last().ok_or(ODD)?, &self.parts[0].1);
@@ -270,7 +273,7 @@ impl Request {
     }
 }
 
-/// `width` is that of an element of a list.
+/// Formats the command for an action on one of a tag's keys. `width` is the size of a list element in bytes.
 fn command(tag: &str, action: &Action, width: usize) -> String {
     let key = |key: usize| format!("{tag}{}", NAMES[key]);
     let piece = |number: u32, size: usize| {

@@ -1,5 +1,5 @@
-//! The only client of database 1, or of database 2. It has at most one connection for each key, to any node, so it
-//! knows what each key may hold.
+//! `Scribe` is the only client of database 1, or of database 2. It has at most one connection for each key, to any
+//! node, so it knows which values each key may hold.
 
 use super::{
     case::{Case, MS, Mood},
@@ -21,9 +21,9 @@ use std::{collections::VecDeque, ops::Range};
 
 const ORACLE: &str = "levels";
 const KEYS: usize = 8;
-/// For so many hops after a step of a move of its keys, it hardly pauses.
+/// Number of hops after a step of a move of its keys during which the client hardly pauses.
 const BUSY_HOPS: u64 = 16;
-/// For so long after a flush no slots move, by any clock.
+/// Time after a flush during which no slots move, by any clock.
 const FLUSH_HOLD: u64 = 899 * MS;
 
 #[derive(Clone, Copy, Debug)]
@@ -31,22 +31,23 @@ enum Task {
     Delete,
     Flush,
     Read,
-    /// Its number, and after how many milliseconds it expires.
+    /// SET: the number to write, and an optional time to live in milliseconds.
     Set(u64, Option<u64>),
 }
 
-/// A connection, and its open requests.
+/// A connection and its pending requests.
 #[derive(Debug)]
 struct Visit {
     number: u64,
     line: Line,
-    /// One, or all for a flush.
+    /// The keys that the requests affect: one key, or all keys for a flush.
     keys: Range<usize>,
     tasks: VecDeque<Task>,
     start: u64,
-    /// Its node may lack data. With one shard it serves database 2 all the same.
+    /// Whether the node is not a voter and may lack data. If there is only one shard, it serves database 2
+    /// nevertheless.
     is_at_learner: bool,
-    /// The disks that were lost before it.
+    /// Number of disks that were lost before the connection was opened.
     losses: u64,
 }
 
@@ -58,14 +59,14 @@ pub(super) struct Scribe<'a> {
     keys: [Register; KEYS],
     visits: Vec<Visit>,
     last_number: u64,
-    /// Once it writes no more: the keys that it has yet to read.
+    /// The keys that remain to be read at the end of the run. `None` while the client still writes.
     unread: Option<Vec<usize>>,
     busy_until: u64,
-    /// When it asks next.
+    /// When the client sends its next request.
     pub(super) turn: u64,
-    /// The disks that it knows to be lost.
+    /// Number of lost disks that the client has accounted for.
     losses: u64,
-    /// Requests with a reply, and how often the members have come to agree on a key.
+    /// Number of requests that succeeded. `agreed` counts how often the members have converged on a key.
     pub(super) answered: u64,
     pub(super) agreed: u64,
 }
@@ -88,19 +89,20 @@ impl<'a> Scribe<'a> {
         }
     }
 
-    /// Slots of its database are moving, or are about to.
+    /// Makes the client send more often for a while, because slots of its database are moving or are about to.
     pub(super) const fn stir(&mut self, now: u64) {
         (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.case.pace.hop);
     }
 
-    /// From now on it only reads each key once, when the members agree on it. Returns what is left of that.
+    /// Stops writing. From then on the client reads each key once, when the members agree on it. Returns a description
+    /// of the keys that are still unread, if any.
     pub(super) fn finish(&mut self) -> Option<String> {
         self.turn = 0;
         let (unread, db) = (self.unread.get_or_insert_with(|| (0..KEYS).collect()), self.db);
         (!unread.is_empty()).then(|| format!("the keys {unread:?} of {db:?} differ, or fail"))
     }
 
-    /// The same as [`Scribe::run`], but it begins nothing unless it finishes.
+    /// Like [`Scribe::run`], but sends no new requests unless `finish` has been called.
     pub(super) fn look(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
         self.run(net, if self.unread.is_some() { doors } else { Doors { open: &[], ..doors } })
     }
@@ -128,7 +130,7 @@ impl<'a> Scribe<'a> {
             idle.retain(|key| unread.contains(key) && is_ready(*key));
         }
         let node = self.chance.pick(doors.open);
-        // A member that has not heard that its cluster has joined is still a cluster of its own.
+        // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
         let is_of_first = |at: &Node| at.votes() && net.cluster.fellows(node).contains(&0);
         let has_joined = |at: &Node| at.layout().is_some() || is_of_first(at);
         if !idle.is_empty() && net.cluster.node(node).is_some_and(has_joined) {
@@ -195,8 +197,8 @@ impl<'a> Scribe<'a> {
         while let Some(task) = visit.tasks.pop_front_if(|_| answers.len() > 0 || is_closed) {
             let (answer, db) = (answers.next(), self.db.number());
             net.tell(format_args!("scribe {db} on n{node} gets {answer:?} for {task:?}"));
-            // A write that was on its way to a leader that fails is in doubt.
-            // So is a slow flush that a move has overtaken.
+            // Errors are checked only in runs without faults, because a write that was on its way to a leader that
+            // fails is in doubt. A slow flush that a move has overtaken is in doubt even there.
             let is_slow_flush =
                 matches!(task, Task::Flush) && visit.start + FLUSH_HOLD <= net.now();
             if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood)
@@ -217,7 +219,7 @@ impl<'a> Scribe<'a> {
         Ok(())
     }
 
-    /// There is no answer if the connection has broken.
+    /// Checks the reply to a task, and updates the register of `key`. `answer` is `None` if the connection broke.
     fn on_answer(
         &mut self,
         net: &Net,
@@ -264,9 +266,9 @@ impl<'a> Scribe<'a> {
         Ok(())
     }
 
-    /// What a task writes that has run at some time from `start` to `end`.
+    /// Returns the value that a task writes if it runs at some time from `start` to `end`.
     fn value_of(&self, task: Task, (start, end): (u64, u64)) -> Value {
-        // Clocks count whole milliseconds.
+        // Add a millisecond, because clocks count whole milliseconds.
         let apart = self.case.clocks_apart() + MS;
         match task {
             Task::Set(number, Some(life)) => Value {
@@ -279,7 +281,8 @@ impl<'a> Scribe<'a> {
         }
     }
 
-    /// For a key without open requests.
+    /// If all members have the same record of `key` in database 2, checks that they may agree on it. The key must have
+    /// no pending requests.
     fn compare_members(&mut self, net: &Net, key: usize) -> Result<(), Failure> {
         let firsts = (0..net.cluster.len()).step_by(self.case.setup.nodes);
         let mut firsts = firsts.filter(|_| self.db == Db::EVENTUAL);
@@ -307,7 +310,8 @@ impl<'a> Scribe<'a> {
     }
 }
 
-/// The record of a key in database 2, if the cluster of this node serves it, and all its members have it on disk.
+/// Returns the record of `key` in database 2, if the cluster whose first node is `first` serves the key and all its
+/// members have the same record on disk. The inner option is `None` if none of them has a record.
 fn agreed<'c>(cluster: &'c Cluster, first: usize, key: &[u8]) -> Option<Option<Record<'c>>> {
     let copy = |number: usize| {
         let node = cluster.node(number)?;

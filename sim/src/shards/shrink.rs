@@ -1,8 +1,8 @@
-//! Finds a smaller case that fails by the same oracle.
+//! Finds a smaller case that fails with the same oracle.
 //!
-//! Clients, operator and faults react to the run, so a case has no list of what they do. It has their numbers and
-//! kinds, and these are lowered one at a time. Fewer faults or commands leave the beginning of a run as it was. Any
-//! other change gives another run, so it is kept only where the bug is easy to meet.
+//! Clients, operator and faults react to the run, so a case has no list of their actions. It has only their numbers and
+//! kinds, and these are lowered one at a time. With fewer faults or commands the beginning of a run stays the same. Any
+//! other change gives a different run, so it is kept only where the bug is easy to hit.
 
 use super::{
     case::{Case, Mood},
@@ -10,10 +10,10 @@ use super::{
 };
 use base::limits::Limits;
 
-/// The most runs of one shrinking.
+/// Maximum number of runs for shrinking one case.
 const RUNS_MAX: u32 = 200;
 
-/// Each takes something out of a case, and may be applied again.
+/// The shrinking steps. Each removes something from a case, and may be applied repeatedly.
 const STEPS: [fn(&mut Case); 19] = [
     |case| case.strikes /= 2,
     |case| case.strikes = case.strikes.saturating_sub(1),

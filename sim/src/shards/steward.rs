@@ -1,5 +1,5 @@
-//! Who replaces members of shards, one at a time, and most of them while slots move. The new member has another
-//! address.
+//! `Steward` replaces members of shards, one at a time and mostly while slots move. A new member has a different
+//! address than the old one.
 
 use super::{
     case::{Case, MS, Mood},
@@ -14,20 +14,21 @@ use base::{
 };
 use node::Node;
 
-/// It looks so often how far a change is, and repeats its command after so long.
+/// Interval at which the progress of a change is checked. The next constant is the interval at which its command is
+/// repeated.
 const LOOK: u64 = 10 * MS;
 const REPEAT: u64 = 300 * MS;
-/// A member that was removed is turned off after so long, if it has not stopped by itself.
+/// Time after which a removed member is shut down, if it has not stopped by itself.
 const PATIENCE: u64 = 1000 * MS;
-/// How often a step of a move makes it begin a change, in percent.
+/// Percentage of the steps of a move that start a replacement.
 const AIM: u64 = 5;
 
 #[derive(Clone, Debug)]
 enum Stage {
     Removing,
-    /// Since then the others go by a map without it.
+    /// Since this time the other members use a configuration without the old member.
     Removed(u64),
-    /// Its successor is to be listed with this address.
+    /// Waiting until the configuration lists the successor at this address.
     Listing(MemberAddress),
     Joining,
 }
@@ -36,10 +37,10 @@ enum Stage {
 struct Change {
     node: usize,
     id: NodeId,
-    /// It dies first, with its disk.
+    /// Whether the member dies and loses its disk before it is replaced.
     is_dead: bool,
     stage: Stage,
-    /// The last command, and when it is repeated.
+    /// The connection of the last command. `asks_at` is when the command is repeated.
     line: Option<Line>,
     asks_at: u64,
 }
@@ -49,10 +50,10 @@ pub(super) struct Steward<'a> {
     case: &'a Case,
     chance: Chance,
     change: Option<Change>,
-    /// The member that it has replaced last.
+    /// The member that was replaced last.
     last: Option<usize>,
     looks_at: u64,
-    /// How many changes are complete.
+    /// Number of completed replacements.
     pub(super) done: u64,
 }
 
@@ -70,13 +71,14 @@ impl<'a> Steward<'a> {
         self.change.as_ref().map(|it| format!("n{} is not replaced: {:?}", it.node, it.stage))
     }
 
-    /// This leader has taken a step of a move.
+    /// Called when `leader` has taken a step of a move. Sometimes starts a replacement.
     pub(super) fn on_sighting(&mut self, net: &mut Net, faults: &mut Faults<'_>, leader: usize) {
         if self.change.is_some() || self.done >= self.case.replacements || !self.chance.percent(AIM)
         {
             return;
         }
-        // Often the next one of the same shard, so that none of its first addresses is left.
+        // Often choose the next member of the same shard, so that eventually none of the shard's original addresses is
+        // left.
         let (beside, ahead) = match self.last.filter(|_| self.chance.percent(70)) {
             Some(last) => (last, 1),
             None => (leader, self.chance.pick(&[0, 0, 1, 2])),
@@ -109,7 +111,7 @@ impl<'a> Steward<'a> {
             Stage::Removing if map.get(id).is_none() => change.stage = Stage::Removed(now),
             Stage::Removing => change.ask(net, asked, &format!("MEMBERS REMOVE {}", id.0)),
             Stage::Removed(since) => {
-                // The system still delivers what a process has written before its exit.
+                // The operating system still delivers what a process wrote before its exit.
                 let has_stopped = net.cluster.node(node).is_none_or(Node::is_drained)
                     && since + 20 * self.case.pace.hop <= now;
                 if (has_stopped || since + PATIENCE <= now) && faults.vacate(net, node, false) {
@@ -155,7 +157,8 @@ impl Change {
     }
 }
 
-/// Whether all members beside this node vote, and go by this map, which has no change.
+/// Returns whether all members of this node's cluster vote and use the configuration `map`, and no change is in
+/// progress in it.
 fn is_complete(net: &Net, node: usize, map: &Map) -> bool {
     let follows = |at: &Node| at.votes() && at.map().epoch == map.epoch;
     !map.is_changing()

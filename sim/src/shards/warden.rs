@@ -1,7 +1,8 @@
-//! Who makes users and loads scripts at one node, and uses them at others, one connection at a time.
+//! `Warden` is a client that creates users and loads scripts at one node, and uses them at others. It has one
+//! connection at a time.
 //!
-//! Each user is made once and deleted once, and each script is loaded once. A node must show a change once it can be
-//! expected to have it: at once if all was calm, and otherwise when it has been calm for a while.
+//! Each user is created once and deleted once, and each script is loaded once. A node must show a change as soon as it
+//! can be expected to have it: at once if no fault was in effect, and otherwise after a while without faults.
 
 use super::{
     case::{Case, MS},
@@ -18,9 +19,10 @@ use data::command::{op::Answer, script};
 use node::Node;
 
 const ORACLE: &str = "commons";
-/// Users and scripts of one run.
+/// Maximum number of users and scripts in one run.
 const ITEMS_MAX: usize = 60;
-/// Without a fault a change reaches all nodes in this time, and so does a node that has joined reach the first shard.
+/// Without a fault, a change reaches all nodes within this time. A node that has joined reaches the first shard within
+/// the same time.
 const SPREAD: u64 = 300 * MS;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,23 +34,23 @@ enum Sort {
 #[derive(Clone, Copy, Debug)]
 struct Item {
     sort: Sort,
-    /// Whether it exists. None if a change of it may have been lost, or may yet come.
+    /// Whether the user or script exists. `None` if a change to it may have been lost, or may still take effect.
     exists: Option<bool>,
-    /// When its last change was sent, and when that was answered.
+    /// When the item's last change was sent, and when it was answered.
     changed: (u64, u64),
-    /// That change was made while all was calm, and there were several shards.
+    /// Whether the last change succeeded while there were several shards and no fault was in effect.
     is_confirmed: bool,
-    /// The node that has taken it.
+    /// The node that received the last change.
     node: usize,
 }
 
-/// Those with a number are about that item.
+/// What the client does on one connection. A variant's field is an index into `Warden::items`.
 #[derive(Clone, Copy, Debug)]
 enum Task {
     Add(usize),
     DeleteUser(usize),
     FlushScripts,
-    /// It asks which users and scripts there are.
+    /// Asks which users and scripts exist.
     List,
     Use(usize),
 }
@@ -60,7 +62,7 @@ struct Visit {
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
-    /// How often before it a fault may have taken a change of its node.
+    /// The node's count in `Warden::losses` when the connection was opened.
     losses: u64,
 }
 
@@ -70,17 +72,19 @@ pub(super) struct Warden<'a> {
     chance: Chance,
     items: Vec<Item>,
     visit: Option<Visit>,
-    /// The item that it has just changed.
+    /// The item that was just changed.
     fresh: Option<usize>,
-    /// By node: the shard that it is a member of, whether there are several, and since when both are so.
+    /// For each node that is a member of a shard: the shard's id, whether there are several shards, and since when both
+    /// have been so.
     standing: Vec<Option<(u16, bool, u64)>>,
-    /// A flush may reach a node after a later script.
+    /// Whether a SCRIPT FLUSH may have run. It may reach a node after a script that was loaded later.
     has_loose_flush: bool,
-    /// By node: the disks that were lost anywhere, and its own power failures.
+    /// For each node, the number of faults that may have lost its changes: disks lost anywhere, plus its own power
+    /// failures.
     losses: Vec<u64>,
-    /// When it asks next.
+    /// When the client starts its next task.
     turn: u64,
-    /// How often a node has shown what it had to.
+    /// Number of successful checks that a node has or lacks an item.
     pub(super) checked: u64,
 }
 
@@ -112,7 +116,7 @@ impl<'a> Warden<'a> {
         if self.visit.is_some() { u64::MAX } else { self.turn }
     }
 
-    /// Takes the replies, and begins its next task.
+    /// Processes the replies, and starts the next task if it is due.
     pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
         self.receive(net, doors)?;
         if self.visit.is_some() || self.turn > net.now() {
@@ -190,7 +194,8 @@ impl<'a> Warden<'a> {
         Ok(())
     }
 
-    /// For the end of a run. Returns what keeps a node from being known to have all changes.
+    /// Checks at the end of a run that `node` has all changes. Returns why that is not established yet, or `None` once
+    /// it is.
     pub(super) fn audit(&mut self, net: &mut Net, doors: Doors<'_>, node: usize) -> Option<String> {
         let is_meant = |it: &Visit| it.line.node == node && matches!(it.task, Task::List);
         let mut why = format!("n{node} lists no users");
@@ -207,7 +212,7 @@ impl<'a> Warden<'a> {
         Some(why)
     }
 
-    /// Returns the visit that is over, if any, and notes its change.
+    /// Returns the current task with its replies if it has finished, and records the change that it made.
     fn poll(&mut self, net: &mut Net, doors: Doors<'_>) -> Option<Visit> {
         self.case.has_scripts.then_some(())?;
         self.follow(net, doors);
@@ -221,7 +226,8 @@ impl<'a> Warden<'a> {
         Some(visit)
     }
 
-    /// Notes which nodes are members of shards, and what a lost disk or a power failure may have taken.
+    /// Updates which nodes are members of shards, and marks the items that a lost disk or a power failure may have
+    /// lost.
     fn follow(&mut self, net: &Net, doors: Doors<'_>) {
         for (number, known) in self.standing.iter_mut().enumerate() {
             let is_listed = |own: &&Layout| {
@@ -249,7 +255,8 @@ impl<'a> Warden<'a> {
         self.losses.iter_mut().enumerate().for_each(|(node, known)| *known = losses(node));
     }
 
-    /// Whether a node has been one of several shards for a while at this time, and no fault has come since.
+    /// Returns whether, at `time`, the node had been a member of one of several shards for a while, and no fault has
+    /// had an effect since.
     fn is_calm(&self, node: usize, time: u64, doors: Doors<'_>) -> bool {
         let is_settled =
             |(_, has_several, since): (u16, bool, u64)| has_several && since + SPREAD <= time;
@@ -258,7 +265,7 @@ impl<'a> Warden<'a> {
 
     fn note_change(&mut self, net: &Net, visit: &Visit, doors: Doors<'_>) {
         let (answer, changed) = (visit.answers.first(), (visit.start, net.now()));
-        // A member that leaves keeps a script to itself.
+        // A member that is leaving does not pass a script on to the others.
         let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
         let node = visit.line.node;
         let is_kept =
@@ -294,7 +301,7 @@ impl<'a> Warden<'a> {
         }
     }
 
-    /// The items of which the replies tell whether they exist.
+    /// Returns what the replies reveal, as (item index, whether the item exists).
     fn shown(
         &self,
         Visit { task, answers, line, .. }: &Visit,
@@ -339,7 +346,7 @@ impl<'a> Warden<'a> {
         })
     }
 
-    /// Whether the node of a visit had to have the last change of an item.
+    /// Returns whether the node that answered `visit` was required to have the item's last change.
     fn is_due(&self, item: &Item, visit: &Visit, doors: Doors<'_>) -> bool {
         let (node, (sent, answered)) = (visit.line.node, item.changed);
         let has_settled =

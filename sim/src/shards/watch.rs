@@ -1,5 +1,5 @@
-//! What the layouts of all nodes show: the steps of moves, whether two shards contradict each other (S1 to S3), and
-//! whether all is where the plan wants it.
+//! Observes the layout (the logged shard state) of all nodes. It detects the steps of moves, checks that no two shards
+//! contradict each other (S1 to S3), and tells whether every slot is where the plan assigns it.
 
 use crate::oracle::{Failure, Kind};
 use base::{
@@ -13,13 +13,13 @@ use node::Node;
 use raft::{Position, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a leader has just done. Those that it has only logged may be lost.
+/// A step that a leader has just taken. A step that is only logged, and not committed, may still be lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Moment {
     Elected,
     PlanLogged,
     PlanCommitted,
-    /// It has the first keys of a slot that is to come.
+    /// The leader has received the first keys of an incoming slot.
     Copying,
     ReleaseLogged,
     ReleaseCommitted,
@@ -27,9 +27,9 @@ pub(super) enum Moment {
     OwnerCommitted,
     DropLogged,
     DropCommitted,
-    /// A move of databases 1 and 2 has begun, and its members stop serving the slots.
+    /// A move of databases 1 and 2 has started, and the shard's members stop serving the slots.
     FreezeCommitted,
-    /// Who has them is decided.
+    /// The outcome of a move of databases 1 and 2 is logged: which shard gets the slots.
     VerdictLogged,
 }
 
@@ -53,12 +53,12 @@ impl Moment {
 pub(super) struct Sighting {
     pub(super) moment: Moment,
     pub(super) leader: usize,
-    /// One of the slots that move, and a node of the other shard of that move.
+    /// One of the slots that move. `other` is a node of the other shard in that move.
     pub(super) slot: Option<u32>,
     pub(super) other: Option<usize>,
 }
 
-/// What one shard has committed about one slot. Later claims are higher.
+/// What one shard has committed about one slot. Later claims compare as greater.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Claim {
     epoch: u32,
@@ -66,13 +66,13 @@ struct Claim {
     is_own: bool,
 }
 
-/// What a node was last seen with.
+/// The state of a node when it was last observed.
 #[derive(Debug, Default)]
 struct Seen {
     progress: (Version, Option<Position>, Option<Term>),
     logged: Option<Layout>,
     committed: Option<Layout>,
-    /// A slot of which it has keys, and that its shard does not own.
+    /// A slot for which the node has keys although its shard does not own it.
     foreign: Option<u32>,
 }
 
@@ -81,14 +81,15 @@ pub(super) struct Watch {
     setup: Setup,
     nodes: Vec<Seen>,
     claims: BTreeMap<ShardId, Vec<Claim>>,
-    /// All that were committed, by their numbers.
+    /// All committed plans, by number.
     plans: BTreeMap<u64, Plan>,
-    /// Each shard with the cluster that it is or was, and with the slots that any committed layout has given it.
+    /// The cluster of each current or former shard. `named` has each shard with every slot that any committed layout
+    /// has assigned to it.
     homes: BTreeMap<ShardId, usize>,
     named: BTreeSet<(ShardId, u32)>,
-    /// By cluster: the shard that it is.
+    /// For each cluster, its shard id, if it is a shard.
     pub(super) shards: Vec<Option<ShardId>>,
-    /// How many moves were completed.
+    /// Number of completed moves.
     pub(super) moves: u64,
 }
 
@@ -107,12 +108,13 @@ impl Watch {
         }
     }
 
-    /// The newest one.
+    /// Returns the newest committed plan.
     pub(super) fn plan(&self) -> Option<&Plan> {
         self.plans.values().next_back()
     }
 
-    /// Whether no shard joins or leaves, and each slot is served where the plan wants it.
+    /// Returns whether no shard is joining or leaving, and each slot is served by the shard that the plan assigns it
+    /// to.
     pub(super) fn is_balanced(&self) -> bool {
         self.plan().is_none_or(|plan| {
             let is_there = |slot| self.serves(plan.targets.of(slot).shard, slot);
@@ -126,7 +128,7 @@ impl Watch {
         claim.is_some_and(|claim| claim.is_own && claim.released_to.is_none())
     }
 
-    /// The slots that a shard has committed to own, also those that it has released.
+    /// Returns the slots that a shard owns according to its committed layouts, including those that it has released.
     pub(super) fn owned(&self, shard: ShardId) -> SlotSet {
         let claims = self.claims.get(&shard).into_iter().flatten().zip(0..);
         claims.filter(|(claim, _)| claim.is_own).map(|(_, slot)| slot..slot + 1).collect()
@@ -138,13 +140,14 @@ impl Watch {
         Some(cluster * self.setup.nodes)
     }
 
-    /// Whether the cluster of this node has ever had a slot.
+    /// Returns whether this node's cluster has ever owned `slot`.
     pub(super) fn has_owned(&self, node: usize, slot: u32) -> bool {
         let mut shards = self.homes.iter().filter(|(_, at)| **at == node / self.setup.nodes);
         shards.any(|(shard, _)| self.named.contains(&(*shard, slot)))
     }
 
-    /// Looks at each node that has changed.
+    /// Inspects each node whose state has changed, and checks the ownership of slots. Returns the steps that leaders
+    /// have taken since the last call.
     pub(super) fn look(&mut self, cluster: &Cluster) -> Result<Vec<Sighting>, Failure> {
         let (mut sightings, mut has_news) = (Vec::new(), false);
         for number in 0..self.nodes.len() {
@@ -190,7 +193,8 @@ impl Watch {
         Ok(sightings)
     }
 
-    /// Returns whether no node had shown it before.
+    /// Records a layout that `node` has committed. Returns whether it contains a plan or claim that no node had shown
+    /// before.
     fn on_committed(&mut self, node: usize, layout: &Layout) -> Result<bool, Failure> {
         let Layout { me, holding, plan, .. } = layout;
         self.shards[node / self.setup.nodes] = Some(*me);
@@ -216,7 +220,8 @@ impl Watch {
         let serving = Vec::from_iter(self.claims.keys().filter(|shard| self.serves(**shard, slot)));
         let claims = || self.claims.iter().map(|(shard, claims)| (claims[slot as usize], *shard));
         let Some((last, owner)) = claims().filter(|(claim, _)| claim.is_own).max() else {
-            // A leader does not show a layout that it has committed if it has logged the next one before.
+            // A leader does not expose a committed layout if it had already logged the next one, so check the logged
+            // layouts too.
             let owns = |own: &Layout| own.holding.owners.of(slot).shard == own.me;
             let is_logged = self.nodes.iter().any(|seen| seen.logged.as_ref().is_some_and(owns));
             let lost =
@@ -235,7 +240,8 @@ impl Watch {
         Err(Failure::new(Kind::Safety, "owners", &detail))
     }
 
-    /// The first node of the shard that gives this slot to that of the layout, or takes it.
+    /// Returns the first node of the other shard in a move of `slot`: the one that gives the slot to the shard of
+    /// `own`, or takes it from that shard.
     fn other_party(&self, own: &Layout, slot: u32) -> Option<usize> {
         let others = self.claims.iter().filter(|(shard, _)| **shard != own.me);
         let owners = others.map(|(shard, claims)| (claims[slot as usize], *shard));
@@ -247,7 +253,8 @@ impl Watch {
         Some(self.shards.iter().position(|is| *is == Some(shard))? * self.setup.nodes)
     }
 
-    /// What keeps the shards of the plan from being as they should be once faults and commands have ended.
+    /// Describes how the shards differ from the state that they must reach once faults and commands have ended. Returns
+    /// `None` if they are in that state.
     pub(super) fn unsettled(&self, cluster: &Cluster) -> Option<String> {
         let plan = self.plan()?;
         if !self.is_balanced() {
@@ -286,7 +293,8 @@ impl Watch {
     }
 }
 
-/// `moments` are those of a new plan, a release, a new owner and a drop.
+/// Returns the step that leads from layout `old` to `new`, and a slot that it affects. The array holds the moments to
+/// return for a new plan, a release, a new owner and a drop.
 fn change(
     old: Option<&Layout>,
     new: Option<&Layout>,
@@ -302,12 +310,12 @@ fn change(
     }
 }
 
-/// The first slot of the open move of databases 1 and 2.
+/// Returns the first slot of the move of databases 1 and 2 that is in progress, if any.
 fn moving(layout: Option<&Layout>) -> Option<u32> {
     Some(layout?.holding.levels.moving.as_ref()?.slots.start)
 }
 
-/// A slot of which a node has keys, and that its shard does not own.
+/// Returns a slot for which the node has keys although its shard does not own it.
 fn foreign_slot(node: &Node) -> Option<u32> {
     let tables = &node.store().strong;
     let layout = tables.layout()?;

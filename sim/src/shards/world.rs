@@ -1,4 +1,5 @@
-//! One run: the clusters form, the operator changes the shards under faults, and then all must come to rest and serve.
+//! One run: the clusters bootstrap, the operator changes the shards while faults occur, and finally all shards must
+//! converge and serve requests.
 
 use super::{
     archive::{self, Archive},
@@ -26,28 +27,28 @@ use crate::{
 use base::{record::Db, shards::Plan};
 use std::collections::BTreeMap;
 
-/// The operator gives no command later, and no fault begins.
+/// Maximum duration of the main phase. After it the operator sends no command, and no fault starts.
 const SPAN_MAX: u64 = 8000 * MS;
-/// How long each stage of the end may take. A cluster that is to join may be waited for for 10 s.
+/// Timeout for each stage at the end of a run. The shards may wait 10 s for a cluster that is to join.
 const PATIENCE: u64 = 15_000 * MS;
-/// How often the end looks whether a stage is over.
+/// Interval at which the end of a run checks whether a stage is complete.
 const LOOK: u64 = 50 * MS;
-/// How long the warden works in the end.
+/// How long the client for users and scripts (`Warden`) runs at the end.
 const CALM_SPAN: u64 = 600 * MS;
 
 #[derive(Clone, Debug, Default)]
 pub struct Outcome {
     pub failure: Option<Failure>,
-    /// Two runs of a case have the same.
+    /// Hash of the run. Two runs of a case have the same hash.
     pub hash: u64,
     pub(super) simulated_ms: u64,
     pub(super) answered: u64,
     pub(super) failed: u64,
     pub(super) listings: u64,
     pub(super) moves: u64,
-    /// How often each thing has happened that only some cases have.
+    /// Counts of the events that occur only in some cases, by description.
     pub(super) seen: BTreeMap<&'static str, u64>,
-    /// Histories that were too long to check.
+    /// Number of histories that were too long to check.
     pub(super) undecided: u64,
     pub(super) struck: BTreeMap<Fault, u64>,
     pub(super) aimed: BTreeMap<Moment, u64>,
@@ -94,7 +95,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
         let ran = world.begin().and_then(|()| world.work()).and_then(|()| world.end());
         let ran = world.faults.failure.take().map_or(ran, Err);
         world.clients.abandon(world.net.now());
-        // A violation of safety may be why the run did not end.
+        // Check the history even after a failure: a safety violation may be the reason why the run did not finish.
         let checked = world.clients.history.check(case);
         Outcome {
             undecided: checked.as_ref().copied().unwrap_or_default(),
@@ -139,7 +140,7 @@ macro_rules! doors {
 }
 
 impl World<'_> {
-    /// The first cluster forms, and gets the archive.
+    /// Waits until the first cluster has bootstrapped, and writes the archive's keys to it.
     fn begin(&mut self) -> Result<(), Failure> {
         self.wait_for("service", |world| {
             let serves = |at: &usize| {
@@ -278,7 +279,8 @@ impl World<'_> {
         })
     }
 
-    /// A stage in which a node must write a key of each slot, and the first node must read all keys.
+    /// Returns a stage for `wait_for` in which `node` must write a key of each slot in use. Node 0 must also read all
+    /// keys.
     fn serving(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
         let mut failed_before = None;
         move |world| {
@@ -297,7 +299,8 @@ impl World<'_> {
         }
     }
 
-    /// A stage in which the cluster port of a node must send clients to the leaders of the owners.
+    /// Returns a stage for `wait_for` in which the cluster port of `node` must redirect clients to the leader of each
+    /// slot's owner.
     fn surveyed(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
         let (mut open, mut why) = (None::<Survey>, format!("n{node} does not answer"));
         move |world| {
@@ -310,7 +313,8 @@ impl World<'_> {
         }
     }
 
-    /// It works on for a while when all is calm, for only then must each change show at once.
+    /// Runs the client for users and scripts for a while after all faults have stopped having an effect, because only
+    /// then must each change be visible at once.
     fn run_warden(&mut self) -> Result<(), Failure> {
         if !self.case.has_scripts || !self.watch.plan().is_some_and(Plan::has_several) {
             return Ok(());
@@ -325,7 +329,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Until it has done its next task.
+    /// Runs until the archive's client has completed its next task.
     fn run_archive(&mut self) -> Result<(), Failure> {
         let (done, end) = (self.archive.done, self.net.now() + PATIENCE);
         while self.archive.done == done {
@@ -338,7 +342,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// Runs until nothing is `lacking`. Otherwise this oracle fails.
+    /// Runs until `lacking` returns `None`. If that does not happen within `PATIENCE`, `oracle` fails.
     fn wait_for(
         &mut self,
         oracle: &'static str,
@@ -365,7 +369,7 @@ impl World<'_> {
         Ok(())
     }
 
-    /// One in which nothing new begins.
+    /// Runs one round in which no new fault, command or ordinary client request starts.
     fn round(&mut self, limit: u64) -> Result<(), Failure> {
         self.net.round(limit.min(self.faults.next_frame()));
         for sighting in self.watch.look(&self.net.cluster)? {

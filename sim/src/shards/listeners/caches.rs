@@ -1,4 +1,4 @@
-//! Clients that cache counters, and one that raises them.
+//! Clients that cache counters with CLIENT TRACKING, and connections that increment the counters.
 
 use super::ear::{Ear, Value};
 use crate::{
@@ -13,19 +13,20 @@ use crate::{
 use std::collections::{BTreeMap, VecDeque};
 
 const CLIENTS_MAX: usize = 4;
-/// Without a fault an invalidation comes in this time, even behind requests that wait for a move.
+/// Maximum delay of an invalidation without a fault, even behind requests that wait for a move.
 const DELAY_MAX: u64 = 300 * MS;
 
 #[derive(Debug)]
 pub(crate) struct Caches {
     keys: Vec<String>,
-    /// By key: the counts that were acknowledged, with the times of that.
+    /// For each key, the acknowledged values of the counter, each with the time at which it was first seen.
     counts: Vec<BTreeMap<u64, u64>>,
-    /// Requests on connections of their own: for which key, and for which client if it is a read.
+    /// Pending requests on connections of their own: the connection, the key, and for a read the number of the client
+    /// that will cache the result.
     errands: Vec<(Ear, usize, Option<u64>)>,
     clients: Vec<Client>,
     last_number: u64,
-    /// Invalidations of single keys that were cached.
+    /// Number of invalidations that named a cached key.
     pub(crate) invalidations: u64,
 }
 
@@ -35,10 +36,10 @@ struct Client {
     ear: Ear,
     options: &'static str,
     is_on: bool,
-    /// What each of the next replies is.
+    /// What each outstanding reply will be, in order.
     awaited: VecDeque<Awaited>,
     values: BTreeMap<usize, u64>,
-    /// The key that another connection reads for it, unless that was invalidated since.
+    /// The key that another connection reads for this client. Cleared if the key is invalidated meanwhile.
     borrowed: Option<usize>,
 }
 
@@ -46,7 +47,7 @@ struct Client {
 enum Awaited {
     Nothing,
     On,
-    /// The value of a key, or a list with the values of both.
+    /// The value of one key, or a list with the values of two keys.
     Read(usize, Option<usize>),
     Write(usize),
 }
@@ -65,7 +66,7 @@ impl Caches {
         }
     }
 
-    /// Connects, reads, writes or leaves.
+    /// Performs one random action: connect, read, write or disconnect.
     pub(super) fn act(&mut self, net: &mut Net, chance: &mut Chance, node: usize) {
         let [key, other] = [(); 2].map(|()| chance.below(self.keys.len() as u64) as usize);
         let (at, name) = (chance.below(CLIENTS_MAX as u64) as usize, self.keys[key].clone());
@@ -129,7 +130,7 @@ impl Caches {
         }
     }
 
-    /// For the end of a run: this node changes all keys.
+    /// Increments all keys at `node`. Called at the end of a run.
     pub(super) fn write_all(&mut self, net: &mut Net, node: usize) {
         (0..self.keys.len()).for_each(|key| self.send_errand(net, (node, key), None));
     }
@@ -190,7 +191,7 @@ impl Caches {
             }
             Some(Awaited::Write(key)) => {
                 client.borrowed.take_if(|other| *other == key);
-                // With NOLOOP it is not told of this change, and keeps the key.
+                // With NOLOOP the client gets no invalidation for its own write, and keeps the key cached.
                 if let Some((count, _)) = value.count().zip(client.values.remove(&key)) {
                     client.values.insert(key, count);
                 }
@@ -216,7 +217,7 @@ impl Caches {
         Ok(())
     }
 
-    /// What has yet to come.
+    /// Describes a request that has no reply yet, if there is one.
     pub(super) fn lacking(&self) -> Option<String> {
         let waiting = self.clients.iter().filter(|client| !client.awaited.is_empty());
         let mut ears = waiting.map(|client| &client.ear).chain(self.errands.iter().map(|of| &of.0));
@@ -231,7 +232,8 @@ impl Caches {
 }
 
 impl Client {
-    /// Only the reply to the last command matters.
+    /// Sends commands that are separated by semicolons. Only the reply to the last one matters, and `last` says what it
+    /// is.
     fn send(&mut self, net: &mut Net, commands: &str, last: Awaited) {
         net.tell(format_args!("the cache {} on n{} sends {commands}", self.number, self.ear.node));
         self.ear.send(net, commands);

@@ -1,21 +1,22 @@
-//! What was published, and what one subscriber must get of that.
+//! The messages published on each channel, and the oracle for which of them a subscriber must receive.
 
 use std::collections::BTreeSet;
 
-/// How the messages of a channel are sent. Each has a number.
+/// How the messages of a channel are published. Each message has a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Sort {
-    /// A script raises a counter, and publishes it. So the numbers have no gap, whatever was in doubt.
+    /// A script increments a counter and publishes its value. So the numbers have no gaps, even if requests were in
+    /// doubt.
     Counted,
-    /// By a script without keys, in the log of any shard. So they have no order.
+    /// A script without keys publishes, in the log of any shard. So the messages have no defined order.
     Loose,
-    /// By PUBLISH, each after the reply to the last one.
+    /// PUBLISH sends each message after the reply to the previous one.
     Plain,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fate {
-    /// It was sent at this time.
+    /// The message was acknowledged. The field is the time at which it was sent.
     Acknowledged(u64),
     Refused,
     Unknown,
@@ -25,14 +26,14 @@ pub(super) enum Fate {
 pub(super) struct Channel {
     pub(super) name: String,
     pub(super) sort: Sort,
-    /// By number, from 1 on.
+    /// The outcome of each message. Message `n` is at index `n - 1`.
     pub(super) fates: Vec<Fate>,
 }
 
-/// What a subscriber has got of one channel.
+/// What a subscriber has received on one channel.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Heard {
-    /// The counter that its transaction has read.
+    /// The value of the counter that the subscribing transaction read, if any.
     pub(super) read: Option<u64>,
     numbers: Vec<u64>,
 }
@@ -47,7 +48,7 @@ impl Channel {
         self.fates.get((number as usize).checked_sub(1)?).copied()
     }
 
-    /// Those that were sent after this time, and acknowledged.
+    /// Returns the numbers of the acknowledged messages that were sent after `since`.
     fn due(&self, since: u64) -> impl Iterator<Item = u64> {
         let is_due = move |fate: &Fate| matches!(fate, Fate::Acknowledged(at) if *at > since);
         (1..).zip(&self.fates).filter(move |(_, fate)| is_due(fate)).map(|(number, _)| number)
@@ -59,7 +60,8 @@ impl Heard {
         self.numbers.push(number);
     }
 
-    /// This holds whether or not the subscriber is closed in the end.
+    /// Checks that no message was duplicated, reordered, or delivered although it was refused. This must hold even if
+    /// the subscriber is disconnected later.
     pub(super) fn check(&self, channel: &Channel) -> Result<(), String> {
         let (Self { read, numbers }, mut seen) = (self, BTreeSet::new());
         if let Some(twice) = numbers.iter().find(|number| !seen.insert(**number)) {
@@ -69,7 +71,7 @@ impl Heard {
         {
             return Err(format!("{void} has come although it was refused"));
         }
-        // One in doubt may take effect after the next one, which has another connection.
+        // A message in doubt may take effect after the next one, which uses another connection.
         let is_sure = |number: &u64| {
             channel.sort == Sort::Counted
                 || matches!(channel.fate(*number), Some(Fate::Acknowledged(_)))
@@ -81,7 +83,8 @@ impl Heard {
         }
     }
 
-    /// The first one that a later one has overtaken. A node may notice that late, but must then close the subscriber.
+    /// Returns the first missing message that a later one has overtaken. A node may notice the gap late, but must then
+    /// disconnect the subscriber.
     pub(super) fn hole(&self, channel: &Channel, since: u64) -> Option<u64> {
         let counts = Vec::from_iter(self.read.iter().chain(&self.numbers).copied());
         let skips = |pair: &&[u64]| channel.sort == Sort::Counted && pair[0] + 1 != pair[1];
@@ -90,7 +93,7 @@ impl Heard {
         counts.windows(2).find(skips).map(|pair| pair[0] + 1).or_else(missed)
     }
 
-    /// The first one that must yet come, for a subscription that was confirmed at this time.
+    /// Returns the first message that must still arrive, for a subscription that was confirmed at `since`.
     pub(super) fn lacks(&self, channel: &Channel, since: u64) -> Option<u64> {
         let mut due = channel.due(if self.read.is_some() { 0 } else { since });
         due.find(|number| Some(*number) > self.read && !self.numbers.contains(number))

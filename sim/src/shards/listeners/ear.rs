@@ -1,8 +1,8 @@
-//! One connection in RESP3, which gets pushes between its replies.
+//! One RESP3 connection, which receives pushes between its replies.
 
 use crate::shards::net::Net;
 
-/// The database of these clients. No other one flushes it.
+/// The database of the subscribers and caching clients. No other client flushes it.
 const DB: u8 = 5;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,9 +19,9 @@ pub(super) enum Value {
 pub(super) struct Ear {
     pub(super) node: usize,
     client: usize,
-    /// The beginning of a value.
+    /// The received bytes of an incomplete value.
     input: Vec<u8>,
-    /// The replies to HELLO and SELECT that have not come.
+    /// Number of outstanding replies to HELLO and SELECT.
     greetings: usize,
 }
 
@@ -30,7 +30,7 @@ impl Value {
         if let Self::Text(text) = self { text } else { "" }
     }
 
-    /// A counter that does not exist is 0.
+    /// Returns the value as a counter. Null, which means that the counter does not exist, is 0.
     pub(super) fn count(&self) -> Option<u64> {
         if *self == Self::Null { Some(0) } else { self.text().parse().ok() }
     }
@@ -63,7 +63,7 @@ impl Ear {
         ear
     }
 
-    /// Semicolons are between the commands, and spaces between the words.
+    /// Sends commands that are separated by semicolons. Their arguments are separated by spaces.
     pub(super) fn send(&self, net: &mut Net, commands: &str) {
         let mut bytes = String::new();
         for command in commands.split(';') {
@@ -73,7 +73,7 @@ impl Ear {
         net.cluster.send(self.client, bytes.as_bytes());
     }
 
-    /// What has come since the last call.
+    /// Returns the replies and pushes that have arrived since the last call.
     pub(super) fn poll(&mut self, net: &mut Net) -> Vec<Value> {
         let mut values = Vec::new();
         if net.cluster.peek_received(self.client) == 0 {

@@ -1,9 +1,9 @@
-//! Clients that get something without asking, and those who cause that.
+//! Clients that receive Pub/Sub messages or cache invalidations, and the clients that cause them.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `ear` | one connection in RESP3 |
-//! | `channels` | what was published, and the oracle of what one subscriber has got |
+//! | `ear` | one RESP3 connection |
+//! | `channels` | the published messages, and the oracle for what one subscriber has received |
 //! | `subscribers` | publishers and subscribers |
 //! | `caches` | clients with CLIENT TRACKING, and their oracle |
 
@@ -21,9 +21,9 @@ use crate::{chance::Chance, oracle::Failure};
 use caches::Caches;
 use subscribers::Subscribers;
 
-/// Of one run.
+/// Maximum number of actions in one run.
 const ACTS_MAX: u64 = 1500;
-/// For so many hops after something has happened, they hardly pause.
+/// Number of hops after an election or a step of a move during which these clients hardly pause.
 const BUSY_HOPS: u64 = 10;
 const PAUSE_MAX: u64 = 60 * MS;
 
@@ -35,9 +35,9 @@ pub(super) struct Listeners<'a> {
     pub(super) caches: Caches,
     acts: u64,
     busy_until: u64,
-    /// When they act next.
+    /// When the clients act next.
     pub(super) turn: u64,
-    /// The last messages and changes are sent.
+    /// Whether the final messages and writes have been sent.
     is_ending: bool,
 }
 
@@ -55,7 +55,7 @@ impl<'a> Listeners<'a> {
         }
     }
 
-    /// A leader is elected, or slots are moving.
+    /// Makes the clients act more often for a while, because a leader was elected or slots are moving.
     pub(super) fn stir(&mut self, now: u64) {
         if self.case.has_listeners {
             (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.case.pace.hop);
@@ -70,9 +70,9 @@ impl<'a> Listeners<'a> {
         let pause = if net.now() < self.busy_until { 2 * self.case.pace.hop } else { PAUSE_MAX };
         self.turn = net.now() + 1 + self.chance.below(pause);
         let node = self.chance.pick(doors.open);
-        // A member that has not heard that its cluster has joined is still a cluster of its own.
+        // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
         let has_joined = net.cluster.node(node).is_some_and(|at| at.layout().is_some());
-        // They act less as the run goes on.
+        // Actions become less likely as the run approaches `ACTS_MAX`.
         if (has_joined || node < self.case.setup.nodes) && self.chance.below(ACTS_MAX) >= self.acts
         {
             self.acts += 1;
@@ -87,8 +87,8 @@ impl<'a> Listeners<'a> {
         self.caches.receive(net, doors)
     }
 
-    /// For the end of a run. Each channel gets a last message, and each key a last change. Returns what keeps the
-    /// clients from having heard of all.
+    /// Ends the workload. The first call publishes a last message on each channel and writes each key once more.
+    /// Returns a description of what the clients have not received yet, or `None` once they have everything.
     pub(super) fn finish(&mut self, net: &mut Net) -> Option<String> {
         if self.case.has_listeners && !std::mem::replace(&mut self.is_ending, true) {
             self.subscribers.publish_all(net, 0);

@@ -16,16 +16,16 @@ use crate::{
 
 const ORACLE: &str = "messages";
 const SORTS: [Sort; 5] = [Sort::Counted, Sort::Counted, Sort::Plain, Sort::Plain, Sort::Loose];
-/// So long after its own fault a node may find that it has missed a shard.
+/// How long after a fault of its own a node may still discover that it has missed messages of a shard.
 const GAP_DELAY: u64 = 2000 * MS;
 const SUBSCRIBERS_MAX: usize = 5;
-/// Of one channel in one run.
+/// Maximum number of messages on one channel in one run.
 const MESSAGES_MAX: usize = 400;
 
 #[derive(Debug)]
 pub(crate) struct Subscribers {
     channels: Vec<Channel>,
-    /// By channel: the message under way, with its number and its time.
+    /// For each channel, the pending publish: its connection, its message number, and when it was sent.
     sending: Vec<Option<(Ear, u64, u64)>>,
     all: Vec<Subscriber>,
     pub(crate) messages: u64,
@@ -36,12 +36,12 @@ pub(crate) struct Subscribers {
 struct Subscriber {
     ear: Ear,
     start: u64,
-    /// The channel whose counter its transaction reads.
+    /// The channel whose counter the subscribing transaction reads, if there is such a transaction.
     reads: Option<usize>,
-    /// Replies and confirmations that have not come, and when the last one has.
+    /// Number of outstanding replies and confirmations. `since` is when the last of them arrived.
     awaited: usize,
     since: Option<u64>,
-    /// By channel; none for those that it does not hear.
+    /// What was received on each channel, or `None` for a channel that the client is not subscribed to.
     heard: Vec<Option<Heard>>,
 }
 
@@ -60,7 +60,7 @@ impl Subscribers {
         }
     }
 
-    /// Publishes, subscribes or leaves.
+    /// Performs one random action: publish, subscribe or disconnect.
     pub(super) fn act(&mut self, net: &mut Net, chance: &mut Chance, node: usize) {
         let at = chance.below(SORTS.len() as u64) as usize;
         match chance.below(20) {
@@ -114,7 +114,7 @@ impl Subscribers {
         };
         let reads = (SORTS[at] == Sort::Counted).then_some(at);
         if reads.is_some() {
-            // The first confirmation is a part of the reply to EXEC, and the others follow that.
+            // The first confirmation is part of the reply to EXEC, and the others follow that reply.
             (commands, awaited) = (format!("MULTI;GET {name};{commands};EXEC"), awaited + 3);
         }
         net.tell(format_args!("a subscriber on n{node} sends {commands}"));
@@ -140,7 +140,7 @@ impl Subscribers {
                 Some(error) => {
                     net.tell(format_args!("the subscriber of {start} us on n{node} ends: {error}"));
                     one.ear.leave(net);
-                    // A transaction that races the first new shard is refused.
+                    // A transaction that races with the addition of the first new shard is refused with CROSSSLOT.
                     if !error.starts_with("CROSSSLOT") {
                         let delay = if doors.excused_until[node] > 0 { GAP_DELAY } else { 0 };
                         doors.excuse(
@@ -177,7 +177,8 @@ impl Subscribers {
         self.sending[at] = None;
     }
 
-    /// Returns the error that it is, if any.
+    /// Processes a value that subscriber `one` has received. Returns the error text if the value is an error reply, and
+    /// `Err` if it violates the oracle.
     fn take(
         &mut self,
         one: &mut Subscriber,
@@ -217,12 +218,12 @@ impl Subscribers {
         Ok(None)
     }
 
-    /// For the end of a run: a last message of each channel, of which this node publishes one.
+    /// Publishes a last message on each channel at `node`. Called at the end of a run.
     pub(super) fn publish_all(&mut self, net: &mut Net, node: usize) {
         (0..SORTS.len()).for_each(|at| self.publish(net, node, at));
     }
 
-    /// What has yet to come.
+    /// Describes a reply or message that has not arrived yet, if there is one.
     pub(super) fn lacking(&self) -> Option<String> {
         if let Some((ear, ..)) = self.sending.iter().flatten().next() {
             return Some(format!("a publisher on n{} has no reply", ear.node));
