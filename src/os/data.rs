@@ -1,4 +1,4 @@
-//! The start of a node's data: opens the directory and replays everything in it to the node.
+//! Loads a node's data at startup: opens the data directory and replays everything in it to the node.
 
 use std::{
     fmt, io,
@@ -17,38 +17,40 @@ use log::{
 };
 use node::{Found, Node};
 
-/// A longer boot id is cut.
+/// Maximum length of a boot id. A longer one is truncated.
 const BOOT_SIZE_MAX: usize = 64;
 
 /// Where a node keeps its data, and how.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataOptions {
-    /// The directory; created if there is none.
+    /// The data directory. It is created if it does not exist.
     pub path: PathBuf,
     pub fsync: Fsync,
-    /// Set damaged files aside and go on with what is intact.
+    /// Whether to set damaged files aside and continue with the intact data.
     pub repair: bool,
-    /// Take part in a disaster recovery start: don't vote before one, or before a recovery.
+    /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until
+    /// it has recovered.
     pub disaster_start: bool,
     pub strong_databases: node::StrongDatabases,
 }
 
-/// What a start found in its directory.
+/// What startup found in the data directory, and how long loading took.
 #[derive(Clone, Debug)]
 pub struct Recovered {
     pub report: Report,
     pub took: Duration,
 }
 
-/// How far a recovery is.
+/// The progress of a recovery.
 #[derive(Clone, Copy, Debug)]
 pub struct Recovering {
     pub progress: Progress,
-    /// The time so far.
+    /// Time elapsed so far.
     pub took: Duration,
 }
 
-/// A recovery of so many bytes uses huge pages. It is faster with them, and so is every later access to what it loads.
+/// A recovery of at least this many bytes uses huge pages. They speed up the recovery, and every later access to the
+/// loaded data.
 const HUGE_PAGES_FROM: u64 = 64 << 20;
 
 /// An open directory and its log.
@@ -58,25 +60,25 @@ pub(super) struct Data {
     pub(super) recovered: Recovered,
 }
 
-/// Why a node can't start, or why it ended.
+/// Why a node can't start, or why it stopped.
 #[derive(Debug)]
 pub enum NodeError {
     /// The data directory can't be used.
     Data { path: PathBuf, error: OpenError },
     /// The disk failed while the node ran.
     Disk(DiskError),
-    /// The data is intact, but not for a node with these settings.
+    /// The data is intact, but is incompatible with this node's settings.
     Unfit { path: PathBuf, why: &'static str },
     /// Another system call failed.
     System(io::Error),
-    /// The files for TLS can't be used.
+    /// The TLS files can't be used.
     Tls(TlsError),
 }
 
 impl fmt::Display for NodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // It names the file or the directory itself.
+            // A disk error already names the file or the directory.
             Self::Data { error: OpenError::Disk(error), .. } => error.fmt(f),
             Self::Data { path, error } => write!(f, "data directory {}: {error}", path.display()),
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
@@ -107,7 +109,7 @@ impl From<DiskError> for NodeError {
     }
 }
 
-/// Opens the directory and recovers `node` from it; `note` is called with the progress.
+/// Opens the directory and recovers `node` from it. Calls `note` with the progress.
 pub(super) fn open(
     options: &DataOptions,
     members: &Members,
@@ -156,14 +158,14 @@ pub(super) fn open(
     Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
 }
 
-/// The id that Linux gives each boot of the machine; empty on other systems.
+/// Returns the id that Linux gives each boot of the machine, or an empty string on other systems.
 fn boot_id() -> String {
     let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     boot.trim().chars().filter(|c| c.is_ascii_graphic()).take(BOOT_SIZE_MAX).collect()
 }
 
-/// The size of the newest checkpoint; 0 if there is none. The next one is due when the log has grown by as
-/// much.
+/// Returns the size of the newest checkpoint, or 0 if there is none. The next checkpoint is due when the log has grown
+/// by that much.
 fn checkpoint_size(directory: &mut Directory, report: &Report) -> Result<u64, DiskError> {
     let Some(start) = report.checkpoint else { return Ok(0) };
     let file = directory.open(&Kind::Checkpoint.name(start))?;

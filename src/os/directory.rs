@@ -11,21 +11,21 @@ use std::{
 use super::{page_cache::Cached, room::Room};
 use log::{Disk, DiskError};
 
-/// The process that holds this file's lock owns the directory. The file is never removed: a lock on a
-/// removed file would keep nobody out.
+/// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
+/// lock on a removed file would keep nobody out.
 const LOCK: &str = "lock";
 /// The mode of a new file with keys, values or passwords: only its owner may use it.
 pub const PRIVATE_FILE: u32 = 0o600;
-/// The same for a folder of such files.
+/// The mode of a new directory for such private files: only its owner may use it.
 pub const PRIVATE_FOLDER: u32 = 0o700;
 
 /// The files of one data directory. Clones share its lock.
 #[derive(Clone, Debug)]
 pub struct Directory {
     path: PathBuf,
-    /// Held until the last clone or the process is gone. None for who only reads.
+    /// The lock, held until the last clone is dropped or the process ends. `None` if the directory is opened read-only.
     _lock: Option<Arc<File>>,
-    /// Where writes wait if the disk is full. None if they fail.
+    /// Makes writes wait for space while the disk is full. If `None`, they fail instead.
     room: Option<Arc<Room>>,
 }
 
@@ -38,7 +38,7 @@ pub struct OpenFile {
 }
 
 impl Directory {
-    /// Opens a directory as its owner, and creates it if there is none.
+    /// Opens and locks a directory, creating it if it does not exist.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
         let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
         let made = folders_above(path).take_while(|folder| !folder.exists()).count();
@@ -62,7 +62,7 @@ impl Directory {
         Ok(directory)
     }
 
-    /// Opens a directory to read, whoever owns it.
+    /// Opens a directory read-only, without taking the lock.
     pub fn look(path: &Path) -> Result<Self, DiskError> {
         let directory = Self { path: path.to_owned(), _lock: None, room: None };
         fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
@@ -73,7 +73,7 @@ impl Directory {
         &self.path
     }
 
-    /// The same directory, whose writes wait for room.
+    /// Returns a clone whose writes wait for space while the disk is full.
     pub(super) fn waiting_for(&self, room: &Arc<Room>) -> Self {
         Self { room: Some(Arc::clone(room)), ..self.clone() }
     }
@@ -101,24 +101,24 @@ impl Directory {
     }
 }
 
-/// The folders that lead to `path`, nearest first. Each holds the name of the one before it, so all must be
-/// synced to make a new one durable.
+/// Returns the ancestors of `path`, nearest first. Each holds the directory entry of the previous one, so all must be
+/// synced to make a new directory durable.
 fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
     let above = path.ancestors().skip(1);
     above.map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder })
 }
 
-/// Creates a folder for its owner only, if there is none. Those above it get the usual mode.
+/// Creates a directory that only its owner may use, if it does not exist. Its ancestors get the default mode.
 fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
     DirBuilder::new().recursive(true).mode(PRIVATE_FOLDER).create(path)
 }
 
-/// Makes the name of a directory durable, and those of the `made` folders above it that are new too.
+/// Makes the directory entry of `path` durable, and those of its `made` newly created ancestors.
 ///
-/// An earlier start may have created more of them and ended before it synced them, so all are synced. A folder that
-/// this user may not read, or whose file system has no such sync, is no failure of the disk: that is usual above
-/// the volume of a container.
+/// An earlier start may have created more ancestors and ended before it synced them, so all are synced. It is not a
+/// disk failure if this user may not read an ancestor, or if its file system cannot sync directories: that is common
+/// above the volume of a container.
 fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
     let is_refusal = |error: &io::Error| {
         use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
@@ -132,7 +132,7 @@ fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
             Ok(()) | Err(_) => {}
         }
     }
-    // It may take long, and a start that has made the lock has done it before.
+    // Syncing the whole file system can be slow. If the lock file exists, an earlier start has already done it.
     if is_refused && !path.join(LOCK).exists() {
         return sync_file_system(path)
             .or_else(|error| if is_refusal(&error) { Ok(()) } else { Err(error) });
@@ -140,7 +140,7 @@ fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
     Ok(())
 }
 
-/// Syncs the whole file system of `path`, which needs no permission for other folders.
+/// Syncs the whole file system that contains `path`. This needs no permissions on other directories.
 fn sync_file_system(path: &Path) -> io::Result<()> {
     let directory = File::open(path)?;
     #[cfg(target_os = "linux")]

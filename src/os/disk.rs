@@ -1,7 +1,7 @@
-//! The disk of a running node: two threads write, so that the event loop never waits.
+//! The disk of a running node. Two threads do the writing, so that the event loop never waits.
 //!
 //! ```text
-//!   loop                      log thread                       image thread
+//!   loop                      log thread                       checkpoint thread
 //!    | append(batch) ----------> write, sync                     |
 //!    | (collects the next batch)    |                            |
 //!    | <---- done + wake ----------'                             |
@@ -9,11 +9,11 @@
 //!    | <---- done + wake ---------------------------------------'
 //! ```
 //!
-//! The log thread, and when the loop writes the log itself: [`super::log_thread`]. Checkpoints (images) have
-//! a thread of their own, so that the log never waits for one.
+//! [`super::log_thread`] describes the log thread, and when the loop writes the log itself. Checkpoints (`image` in
+//! identifiers) have their own thread, so that the log never waits for one.
 //!
-//! The first failure ends both threads. The loop gets it once, and the node must end with it. A full disk
-//! is none ([`super::room`]).
+//! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
+//! not count as a failure ([`super::room`]).
 
 use std::{
     io,
@@ -44,10 +44,10 @@ use node::{
     turn::{Appended, Storage},
 };
 
-/// Parts of a checkpoint under way: enough that the thread never waits for the loop.
+/// Maximum number of checkpoint parts in flight: enough that the thread never waits for the loop.
 const IMAGE_PARTS_MAX: usize = 8;
 
-/// Both threads, as the loop uses them.
+/// The event loop's handle to the log thread and the checkpoint thread.
 pub(super) struct DiskThreads {
     log: Option<Sender<LogJob>>,
     writer: Arc<Mutex<LogWriter>>,
@@ -55,18 +55,18 @@ pub(super) struct DiskThreads {
     reports: Receiver<Result<Report, DiskError>>,
     reporter: Reporter,
     threads: Vec<JoinHandle<()>>,
-    /// The log thread has a batch.
+    /// Whether the log thread is working on a batch.
     is_busy: bool,
-    /// Memory for the next batch.
+    /// A buffer to reuse for the next batch.
     spare: Vec<u8>,
-    /// The first frame of the newest segment that was asked for.
+    /// The first frame of the segment that the latest requested rotation started.
     segment: Option<Seq>,
-    /// Parts of a checkpoint under way.
+    /// Number of jobs, mostly checkpoint parts, that the checkpoint thread has not finished.
     parts: usize,
     syncs: Arc<SyncTimes>,
     pub(super) room: Arc<Room>,
     unmerged: UnmergedFile,
-    /// Writes could not be saved, so the log must not get their removal.
+    /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
 }
 
@@ -78,15 +78,16 @@ enum ImageJob {
     },
     Entries(Vec<u8>),
     End,
-    /// Not about a checkpoint, but nothing waits for it either.
+    /// Records that the node has recovered. This and the next three jobs are not part of a checkpoint, but run on this
+    /// thread because nothing waits for them either.
     Recovered,
-    /// The same.
+    /// Records a new data format.
     Format(log::Format),
-    /// The same.
+    /// Saves the cluster configuration.
     Map(Map),
-    /// The same.
+    /// Records a new incarnation number.
     Incarnation(u64),
-    /// A part of the log, for a follower that is far behind.
+    /// Reads a part of the log, for a follower that is far behind.
     ReadLog(LogRead),
 }
 
@@ -151,7 +152,7 @@ impl DiskThreads {
         measured.space = self.room.look();
     }
 
-    /// The next thing that the disk has done, if there is one.
+    /// Returns the next completed disk operation, if there is one.
     pub(super) fn poll(&mut self) -> Result<Option<Done>, DiskError> {
         let Ok(report) = self.reports.try_recv() else { return Ok(None) };
         Ok(Some(match report? {
@@ -168,8 +169,7 @@ impl DiskThreads {
         }))
     }
 
-    /// Closes the log for a clean stop and waits for both threads. A checkpoint under way is left
-    /// unfinished.
+    /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
     pub(super) fn close(mut self) -> Result<(), DiskError> {
         self.room.give_up();
         self.ask_log(LogJob::Close);
@@ -187,7 +187,7 @@ impl DiskThreads {
         Ok(())
     }
 
-    /// Writes a batch in this thread, if that takes no waiting.
+    /// Writes a batch on the calling thread, if that is possible without waiting.
     fn write_at_once(&self, append: &mut Append<'_>) -> Result<AtOnce, DiskError> {
         match self.writer.try_lock() {
             Ok(mut writer) => writer.write_at_once(append),
@@ -282,7 +282,8 @@ impl Storage for DiskThreads {
     }
 }
 
-/// Writes checkpoints until the loop ends. One that finds no room is given up: the log needs the room more.
+/// Writes checkpoints until the event loop ends. A checkpoint that runs out of disk space is abandoned, because the log
+/// needs the space more.
 fn run_image(
     (mut disk, mut waiting_disk): (Directory, Directory),
     owner: log::Owner,
@@ -409,7 +410,7 @@ mod tests {
         };
         let large = 100_000;
         for (times, sync, rotate) in [(1, false, false), (1, true, false), (1, false, true)] {
-            // The first begins a segment.
+            // The first batch starts a segment.
             assert_eq!(append(&mut disk, times, sync, rotate), Appended::UnderWay);
             assert!(!disk.is_idle());
             wait_for(&mut disk, &mut events);
@@ -418,7 +419,7 @@ mod tests {
         assert!(disk.is_idle(), "nothing is under way");
         assert_eq!(append(&mut disk, large, false, false), Appended::UnderWay);
         wait_for(&mut disk, &mut events);
-        // As while it syncs.
+        // Hold the lock, as the log thread does while it syncs.
         let writer = Arc::clone(&disk.writer);
         let held = log_thread::lock(&writer);
         assert_eq!(append(&mut disk, 1, false, false), Appended::UnderWay);

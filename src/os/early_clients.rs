@@ -1,12 +1,12 @@
-//! Clients that connect while the node recovers.
+//! Serves clients that connect while the node is recovering its data.
 //!
-//! A large log takes a while to read, and a node that does not answer looks dead. So another thread accepts
-//! connections meanwhile. As in Redis, it answers `LOADING` with the progress, except to the commands that open
-//! a session. When the recovery is over, the node takes over these connections as they are.
+//! A large log takes a while to read, and a node that does not reply looks dead. So another thread accepts connections
+//! in the meantime. As in Redis, it replies `LOADING` with the progress, except to the commands that set up a
+//! connection. When the recovery ends, the node takes over these connections in their current state.
 //!
-//! During the first moment nobody is answered, so that a short recovery goes unnoticed. Connections of members
-//! are accepted, and their first message is left for the node. Those to the sentinel port are closed without a word,
-//! which every client takes as the sign to ask the next sentinel.
+//! For a short grace period no client gets a reply, so that a short recovery goes unnoticed. Connections from members
+//! are accepted, and their first message is left for the node. Connections to the sentinel port are closed without a
+//! reply, which every client takes as the signal to ask the next sentinel.
 
 use std::{collections::BTreeMap, io, panic, thread, time::Duration};
 
@@ -34,20 +34,20 @@ use node::{
     wire::PEER_BYTE,
 };
 
-/// Clients get no reply before this: most recoveries are shorter.
+/// Clients get no reply until the recovery has run this long. Most recoveries are shorter.
 const GRACE: Duration = Duration::from_millis(100);
 const EVENTS_MAX: usize = 256;
-/// Bytes of an unfinished request that are read before the node runs. Only the node knows its settings, and whether
-/// the client must log in.
+/// Maximum number of bytes of an incomplete request that are read before the node runs. Only the node knows its
+/// settings, and whether the client must authenticate.
 const UNPARSED_MAX: usize = 1024 * 1024;
-/// Bytes in the buffers of all clients until then.
+/// Maximum number of bytes in the buffers of all clients until the node runs.
 const BUFFERS_MAX: usize = 512 * 1024 * 1024;
 
 fn takes_more(connection: &Connection) -> bool {
     connection.wants_read() && connection.unparsed() < UNPARSED_MAX
 }
 
-/// What the replying thread uses until the recovery is over.
+/// The state of the thread that serves clients during the recovery.
 pub(super) struct EarlyClients<'a> {
     pub(super) poll: &'a mut Poll,
     pub(super) sockets: &'a mut Sockets,
@@ -55,20 +55,20 @@ pub(super) struct EarlyClients<'a> {
     pub(super) loading: &'a Loading,
     pub(super) limits: Limits,
     pub(super) links_max: usize,
-    /// A guess whether the numbers 1 and 2 name strong databases. The node corrects it when it takes over.
+    /// A guess at whether databases 1 and 2 are strong databases. The node corrects it when it takes over.
     pub(super) all_are_strong: bool,
-    /// It has the sentinel port and the cluster port.
+    /// Provides the sentinel port and the cluster port.
     pub(super) access: &'a AccessOptions,
     pub(super) links: EarlyLinks,
 }
 
-/// Connections to a node that recovers.
+/// The connections to a recovering node.
 #[derive(Default)]
 pub(super) struct EarlyLinks {
     open: BTreeMap<LinkId, EarlyLink>,
-    /// Clients so far, closed ones included.
+    /// Number of clients so far, including those that have disconnected.
     count: u64,
-    /// Bytes in their buffers.
+    /// Total number of bytes in the clients' buffers.
     buffered: usize,
     workspace: Workspace,
 }
@@ -81,7 +81,7 @@ struct EarlyLink {
     proof: Option<Proof>,
 }
 
-/// What has become of the links when the recovery is over.
+/// The links that are still open when the recovery ends, and the identities that TLS has proved for them.
 pub(super) struct Early {
     connected: Connected,
     proofs: Vec<(LinkId, Proof)>,
@@ -132,7 +132,7 @@ impl EarlyClients<'_> {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => return Err(error),
                 Ok(()) | Err(_) => {}
             }
-            // Events are edge-triggered, so all are noted before the node takes over.
+            // Events are edge-triggered, so all of them must be recorded before the node takes over.
             events.iter().for_each(|event| self.on_event(event));
             if self.loading.is_over() {
                 return Ok(self.links.take());
@@ -167,7 +167,7 @@ impl EarlyClients<'_> {
         }
         self.sockets.begin_turn(now);
         self.accept(now);
-        // A copy, because a link that is closed leaves the list.
+        // Iterate over a copy, because closing a link removes it from the list.
         for link in self.sockets.all_ready().to_vec() {
             self.read(link);
         }
@@ -245,7 +245,7 @@ impl EarlyClients<'_> {
         self.write(link);
     }
 
-    /// Goes on with the handshake of a link with TLS.
+    /// Continues the TLS handshake of a link.
     fn shake_hands(&mut self, link: LinkId) {
         match self.sockets.read(link) {
             Read::Encrypted(proof) => {
@@ -259,7 +259,7 @@ impl EarlyClients<'_> {
         }
     }
 
-    /// Writes replies, and goes on with requests that waited for room.
+    /// Writes replies, and resumes requests that were waiting for space in the output buffer.
     fn write(&mut self, link: LinkId) {
         let Some(EarlyLink { connection: Some(connection), .. }) = self.links.open.get_mut(&link)
         else {
@@ -337,7 +337,7 @@ mod tests {
     };
     use base::members::Members;
 
-    /// Recovers for as long as `recover` runs. What has become of its connections.
+    /// Serves early clients for as long as `recover` runs. Returns its result and the connections that are still open.
     fn during_recovery<T>(
         encryption: Option<Box<Encryption>>,
         recover: impl FnOnce(u16, [u16; 2]) -> T,
@@ -382,7 +382,7 @@ mod tests {
             let dial = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
             let (mut client, mut leaves) = (BufReader::new(dial()), BufReader::new(dial()));
             let (silent, mut member) = (dial(), dial());
-            // All at the same time, because nobody is answered at first.
+            // Connect all of them at once, because nobody gets a reply during the grace period.
             let many: Vec<TcpStream> = (0..5).map(|_| dial()).collect();
             many.iter().for_each(|mut stream| stream.write_all(b"QUIT\r\n").expect("it is open"));
             for stream in many {

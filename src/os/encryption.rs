@@ -11,7 +11,7 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// How often the certificates of connected clients are looked at.
+/// How often the certificates of connected clients are checked for expiry.
 const EXPIRY_CHECK_EVERY: Millis = Millis(3_600_000);
 
 pub(super) struct Encryption {
@@ -21,14 +21,14 @@ pub(super) struct Encryption {
     shards: Vec<MemberAddress>,
     pub(super) tls: Tls,
     pub(super) handshakes: Handshakes,
-    /// What the last read of an encrypted link has brought.
+    /// The plaintext from the last read of an encrypted link.
     pub(super) plain: Vec<u8>,
     warnings: ExpiryWarnings,
     expiry_check_at: Instant,
 }
 
 impl Encryption {
-    /// None if the node has no TLS.
+    /// Reads the TLS files. Returns `None` if the node does not use TLS.
     pub(super) fn of(
         options: Option<&TlsOptions>,
         members: &Members,
@@ -60,7 +60,7 @@ impl Encryption {
         self.members.ids().any(|member| member == id)
     }
 
-    /// Whether it is time to look at the certificates of connected clients.
+    /// Returns whether it is time to check the certificates of connected clients, and if so schedules the next check.
     pub(super) fn take_expiry_check(&mut self, now: Instant) -> bool {
         let is_due = now >= self.expiry_check_at;
         if is_due {
@@ -77,7 +77,7 @@ impl Encryption {
         }
     }
 
-    /// Reads the files again, for links that open from now on. If they can't be used, what was read before stays.
+    /// Reloads the TLS files for new links. If they can't be used, the previous settings stay in effect.
     pub(super) fn reload(&mut self) {
         match Tls::read(&self.options, &self.members) {
             Ok(tls) => {
@@ -90,7 +90,7 @@ impl Encryption {
     }
 }
 
-/// Encryption for tests, and others that connect to it.
+/// Test helpers: TLS settings for a node, and clients and peers that connect to it.
 #[cfg(test)]
 pub(super) mod bench {
     use std::{
@@ -124,7 +124,7 @@ pub(super) mod bench {
         Encryption::of(Some(&options), members).expect("valid").expect("there are options")
     }
 
-    /// A user with a certificate.
+    /// Wraps `stream` in a TLS client that presents a certificate for the user `name`.
     pub(crate) fn user(
         secret: &Secret,
         name: &str,
@@ -147,7 +147,7 @@ pub(super) mod bench {
         StreamOwned::new(ClientConnection::new(config.into(), host).expect("valid"), stream)
     }
 
-    /// Another node that connects to the member `members.me()`, and sends `bytes`.
+    /// Acts as another node: completes a TLS handshake with the member `members.me()`, and sends `bytes`.
     pub(crate) fn node(secret: &Secret, members: &Members, mut stream: &TcpStream, bytes: &[u8]) {
         stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
         let mut own = encryption(secret, members);

@@ -1,31 +1,33 @@
-//! Handshakes of accepted links: how many there may be, how long one takes, and how many go on in a turn.
+//! Limits on the TLS handshakes of accepted links: how many may be pending, how long one may take, and how many advance
+//! in one turn.
 //!
-//! Whoever reaches the port can begin them, and each costs memory, and time in which the node serves nobody.
+//! Anyone who can reach the port can start a handshake, and each one costs memory, and time in which the node serves
+//! nobody.
 
 use std::collections::VecDeque;
 
 use base::time::{Instant, Millis};
 use node::LinkId;
 
-/// Enough for all clients of a large installation to connect at the same moment.
+/// Maximum number of pending handshakes: enough for all clients of a large installation to connect at the same moment.
 const HANDSHAKES_MAX: usize = 1000;
-/// So many more may come from this machine, so that its operator always gets in.
+/// Number of additional handshakes allowed from this machine, so that its operator can always connect.
 const RESERVED: usize = 50;
-/// Enough for four round trips of a bad mobile link.
+/// The handshake timeout: enough for four round trips on a bad mobile connection.
 const WITHIN: Millis = Millis(10_000);
-/// Steps in one turn. With the slowest key exchange (P-384), one takes two milliseconds.
+/// Maximum number of handshake steps in one turn. With the slowest key exchange (P-384), a step takes two milliseconds.
 const STEPS_MAX: usize = 5;
 
-/// Handshakes under way, the oldest first.
+/// The pending handshakes with their deadlines, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Handshakes {
     begun: VecDeque<(Instant, LinkId)>,
-    /// Steps in this turn.
+    /// Number of handshake steps attempted in this turn.
     steps: usize,
 }
 
 impl Handshakes {
-    /// Adds a link. False if there are too many.
+    /// Registers the handshake of a link. Returns false if too many are pending.
     pub(super) fn begin(&mut self, now: Instant, link: LinkId, is_local: bool) -> bool {
         let reserved = if is_local { RESERVED } else { 0 };
         let fits = self.begun.len() < HANDSHAKES_MAX + reserved;
@@ -35,12 +37,12 @@ impl Handshakes {
         fits
     }
 
-    /// A handshake is over, or its link.
+    /// Removes a link whose handshake has ended, or that has closed.
     pub(super) fn end(&mut self, link: LinkId) {
         self.begun.retain(|(_, begun)| *begun != link);
     }
 
-    /// Whether there is time for another step in this turn.
+    /// Counts a handshake step, and returns whether it is still allowed in this turn.
     pub(super) const fn take_step(&mut self) -> bool {
         self.steps += 1;
         self.steps <= STEPS_MAX
@@ -50,17 +52,17 @@ impl Handshakes {
         self.steps = 0;
     }
 
-    /// Gives all handshakes under way this much more time.
+    /// Extends the deadlines of all pending handshakes by `span`.
     pub(super) fn postpone(&mut self, span: Millis) {
         self.begun.iter_mut().for_each(|(until, _)| *until = *until + span);
     }
 
-    /// Removes a link whose handshake has taken too long.
+    /// Removes and returns a link whose handshake has timed out.
     pub(super) fn pop_late(&mut self, now: Instant) -> Option<LinkId> {
         self.begun.pop_front_if(|(until, _)| *until <= now).map(|(_, link)| link)
     }
 
-    /// When the next one has taken too long.
+    /// When the next handshake times out.
     pub(super) fn due_at(&self) -> Option<Instant> {
         self.begun.front().map(|(until, _)| *until)
     }

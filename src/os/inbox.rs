@@ -1,7 +1,7 @@
-//! Short inputs of several clients, which the node gets together.
+//! Collects short inputs from several clients, and hands them to the node together.
 //!
-//! Without pipelines each read brings one request. Handled one by one, each would wait for memory on its own,
-//! and run code that the system call before it has pushed out of the processor's caches.
+//! Without pipelining, each read brings one request. Handled one by one, each request would stall on its own cache
+//! misses, and run code that the preceding system call has evicted from the processor's caches.
 
 use std::ops::Range;
 
@@ -9,21 +9,23 @@ use base::time::Now;
 use data::store::PREFETCH_MAX;
 use node::{LinkId, Node};
 
-/// A longer input is not worth a copy: it is a pipeline, or spends its time on its value.
+/// Maximum size of an input that is collected. A longer one is not worth copying: it is a pipeline, or its cost is
+/// dominated by its value.
 const SHORT_MAX: usize = 512;
 const SHORT_REPLY_MAX: usize = 16 * 1024;
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
     bytes: Vec<u8>,
-    /// Fewer than [`PREFETCH_MAX`].
+    /// The link of each collected input, and its range in `bytes`. There are always fewer than [`PREFETCH_MAX`].
     inputs: Vec<(LinkId, Range<usize>)>,
-    /// The last inputs had long replies. Those of many would not stay in the cache until they are sent.
+    /// Whether the last inputs had long replies. Inputs are then not collected, because many such replies would not
+    /// stay in the cache until they are sent.
     has_long_replies: bool,
 }
 
 impl Inbox {
-    /// The node gets inputs in the order of these calls, at the latest in [`Inbox::flush`].
+    /// Adds an input. The node gets inputs in the order of these calls, at the latest in [`Inbox::flush`].
     pub(super) fn push(&mut self, node: &mut Node, now: Now, link: LinkId, bytes: &[u8]) {
         if bytes.len() > SHORT_MAX {
             self.flush(node, now);

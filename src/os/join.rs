@@ -1,4 +1,5 @@
-//! Asks a member for the map, before this node runs. It proves itself as it will on its links.
+//! Asks a member for the cluster configuration, before this node runs. This node authenticates as it will on its
+//! regular links.
 
 use std::{
     io::{self, Read as _, Write as _},
@@ -14,26 +15,27 @@ use base::{
 };
 use node::wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE};
 
-/// For a connection, and for each part of the answer.
+/// The timeout for connecting, and for each read of the response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 const NO_MEMBER: &str =
     "it does not answer as a member; does it run this release, with the same secret or authority?";
 
-/// What a member answers.
+/// A member's response to a join request.
 #[derive(Clone, Debug)]
 pub enum JoinAnswer {
     Map {
         map: Map,
-        /// Who has answered, and where it is.
+        /// The id and address of the member that responded.
         from: (NodeId, MemberAddress),
-        /// Why this node can't be added yet; empty if nothing is against it.
+        /// Why this node can't be added yet, or empty if it can.
         delay: String,
     },
     Refused(String),
 }
 
-/// With `add`, the member also begins to add this node, which is at `own`.
+/// Asks `member` for the cluster configuration. If `add` is set, the member also starts adding this node, whose address
+/// is `own`.
 pub fn ask_to_join(
     member: &MemberAddress,
     (own, add): (&MemberAddress, bool),

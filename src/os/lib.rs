@@ -1,12 +1,11 @@
-//! The operating system: sockets, files, clocks, signals, and the event loop that drives a node with them.
-//! No crate below this one uses any of these. It also owns certificates and encryption ([`tls`]), a node's
-//! settings ([`config`]), and files that people write ([`text_file`]). It knows nothing of the command line.
+//! The operating system layer: sockets, files, clocks, signals, and the event loop that drives a node with them. No
+//! crate below this one uses any of these. This crate also owns certificates and encryption ([`tls`]), a node's
+//! settings ([`config`]), and reading hand-written files ([`text_file`]). It knows nothing of the command line.
 //!
-//! One thread runs one [`Reactor`]. It hands the node what arrived, carries out the node's output
-//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and send it messages,
-//! a third tells other nodes that it is alive during a long turn (`keepalive`), and a fourth returns free memory to
-//! the system (`memory`).
-//! There is no async runtime, no thread pool, and no lock around the node's data.
+//! One thread runs one [`Reactor`]. It hands the node its inputs, carries out the node's output
+//! ([`node::turn::finish_turn`]), and sleeps. Two more threads write to its disk and report back to it, a third tells
+//! other nodes that it is alive during a long turn (`keepalive`), and a fourth returns free memory to the system
+//! (`memory`). There is no async runtime, no thread pool, and no lock around the node's data.
 
 pub mod config;
 pub mod text_file;

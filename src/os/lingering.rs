@@ -1,8 +1,9 @@
 //! Lingering closes: we have sent everything, but the other side may still be writing.
 //!
-//! If we close a socket with unread bytes, the system sends a reset, which destroys what the other side has not
-//! read yet: just the error that says why we close. So we shut down our direction only, and read and drop what
-//! still comes until the other side closes. Time, bytes and links are bounded; beyond that there is a reset.
+//! If we close a socket with unread bytes, the system sends a reset. That destroys whatever the other side has not read
+//! yet, which is exactly the error that explains the close. So we shut down only our direction, and read and discard
+//! further input until the other side closes. The time, the bytes and the number of links are bounded; beyond these
+//! limits the connection is reset.
 
 use std::collections::VecDeque;
 
@@ -11,11 +12,11 @@ use node::LinkId;
 
 /// How long the other side may go on writing.
 const TIME_MAX: Millis = Millis(30_000);
-/// How long it may pause.
+/// How long the other side may stay silent.
 const SILENCE_MAX: Millis = Millis(3000);
-/// How many bytes may still come: more than the largest request.
+/// How many more bytes may arrive: more than the largest request.
 const SIZE_MAX: usize = 1 << 30;
-/// Lingering links at a time. One more closes the oldest.
+/// Maximum number of lingering links. Adding another closes the oldest.
 const LINKS_MAX: usize = 64;
 
 #[derive(Debug)]
@@ -25,11 +26,11 @@ struct LingeringClose {
     size: usize,
     /// When the link is closed in any case.
     end: Instant,
-    /// When the link is closed if nothing comes until then.
+    /// When the link is closed if no more bytes arrive.
     silent: Instant,
 }
 
-/// All of them, the oldest first.
+/// All lingering links, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct LingeringCloses(VecDeque<LingeringClose>);
 
@@ -41,7 +42,7 @@ impl LingeringCloses {
         if self.0.len() > LINKS_MAX { self.pop() } else { None }
     }
 
-    /// Removes the oldest one.
+    /// Removes and returns the oldest link.
     pub(super) fn pop(&mut self) -> Option<LinkId> {
         self.0.pop_front().map(|lingering| lingering.link)
     }
@@ -54,8 +55,8 @@ impl LingeringCloses {
         self.0.is_empty()
     }
 
-    /// Drops what has come on each link, and returns the links that are over. `drop_unread` returns the number
-    /// of bytes, or None at the end of the stream.
+    /// Discards the input of each link, and returns the links that should be closed now. `drop_unread` returns the
+    /// number of bytes discarded, or `None` at the end of the stream.
     pub(super) fn run(
         &mut self,
         now: Instant,
@@ -73,21 +74,21 @@ impl LingeringCloses {
         over
     }
 
-    /// Gives all links this much more time.
+    /// Extends the deadlines of all links by `span`.
     pub(super) fn postpone(&mut self, span: Millis) {
         for lingering in &mut self.0 {
             (lingering.end, lingering.silent) = (lingering.end + span, lingering.silent + span);
         }
     }
 
-    /// When the next link is over if nothing comes.
+    /// When the next link times out if no more bytes arrive.
     pub(super) fn due_at(&self) -> Option<Instant> {
         self.0.iter().map(|lingering| lingering.end.min(lingering.silent)).min()
     }
 }
 
 impl LingeringClose {
-    /// `size` bytes have come. Whether more may come.
+    /// Records that `size` bytes have arrived. Returns whether the link may keep lingering.
     fn goes_on(&mut self, now: Instant, size: usize) -> bool {
         self.size += size;
         if size > 0 {

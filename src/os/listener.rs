@@ -1,10 +1,10 @@
-//! The listening sockets of a node: one port on every loopback address, and others if it is told to.
+//! The listening sockets of a node: one port on every loopback address, and other addresses if configured.
 //!
-//! IPv4 loopback is mandatory; IPv6 loopback is left out where the machine has none. If another program
-//! holds the port on IPv6, the start fails all the same: `localhost` would lead some clients to it.
+//! IPv4 loopback is mandatory; IPv6 loopback is skipped if the machine has none. But if another program holds the port
+//! on IPv6, startup fails, because `localhost` would lead some clients to that program.
 //!
-//! When the system is out of descriptors or memory, accepting pauses for a moment. Connections wait in the
-//! backlog meanwhile, and the loop neither spins nor fills the log.
+//! When the system is out of descriptors or memory, accepting pauses briefly. Connections wait in the backlog in the
+//! meantime, and the loop neither spins nor floods the log.
 
 use std::fs::File;
 use std::io::{self, Write as _};
@@ -21,16 +21,16 @@ use tracing::{debug, warn};
 use super::tokens::LISTENERS_MAX;
 use base::time::{Instant, Millis};
 
-/// Connections accepted in a turn: enough for a burst, few enough that others need not wait.
+/// Maximum number of connections accepted in one turn: enough for a burst, and few enough not to delay other clients.
 pub(super) const ACCEPTS_MAX: usize = 64;
-/// How long accepting pauses after a failure that the next attempt would meet too.
+/// How long accepting pauses after a failure that an immediate retry would hit too.
 const PAUSE: Millis = Millis(100);
-/// The least time between two warnings about such failures.
+/// Minimum time between two warnings about failures to accept.
 const WARNING_PAUSE: Millis = Millis(1000);
-/// Connections that the system keeps until they are accepted.
+/// Number of connections that the system queues until they are accepted.
 const BACKLOG: i32 = 128;
-/// When the system asks a silent client on another machine whether it is still there, then how often and how many
-/// times. These are Redis' values.
+/// TCP keepalive settings for clients on other machines: the idle time before the first probe, the interval between
+/// probes, and their number. These are Redis' values.
 pub(crate) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
     .with_time(Duration::from_secs(300))
     .with_interval(Duration::from_secs(100))
@@ -40,10 +40,10 @@ pub(crate) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
 #[derive(Debug)]
 pub struct Listeners {
     listeners: Vec<Listener>,
-    /// That of localhost.
+    /// The node's main port, on which it listens at localhost.
     port: u16,
-    /// Closed for a moment when no descriptor is left, so that a client can be accepted and refused with an
-    /// error.
+    /// A spare descriptor. It is closed briefly when no descriptor is left, so that a client can be accepted and
+    /// refused with an error.
     spare: Option<File>,
     paused_until: Option<Instant>,
     warned_at: Option<Instant>,
@@ -53,7 +53,7 @@ pub struct Listeners {
 struct Listener {
     socket: TcpListener,
     address: SocketAddr,
-    /// Connections may be waiting. Events are edge-triggered, so this stays until `accept` finds none.
+    /// Whether connections may be waiting. Events are edge-triggered, so this stays set until `accept` finds none.
     ready: bool,
 }
 
@@ -66,7 +66,7 @@ impl Listeners {
     pub fn bind(port: u16, more: &[SocketAddr]) -> Result<Self, BindError> {
         let is_wildcard =
             |ip: &SocketAddr| ip.ip().is_unspecified() && [0, port].contains(&ip.port());
-        // The wildcard of a family takes its port on all addresses.
+        // A wildcard address occupies its port on all addresses of its family.
         let all_v4 = more.iter().any(|address| address.is_ipv4() && is_wildcard(address));
         let all_v6 = more.iter().any(|address| address.is_ipv6() && is_wildcard(address));
         let v4 = if all_v4 { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST };
@@ -95,7 +95,7 @@ impl Listeners {
                 Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
             }
         }
-        // Each may get a sentinel port and a cluster port, and one more is for HTTP.
+        // Each address may also get a sentinel port and a cluster port, and one more listener is for HTTP.
         let most = (LISTENERS_MAX - 1) / 3;
         if let Some(Listener { address, .. }) = listeners.get(most) {
             let error = io::Error::other(format!("a node has at most {most} addresses"));
@@ -105,10 +105,11 @@ impl Listeners {
         Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
     }
 
-    /// Listens on another port of all addresses so far, and returns it. With port 0 the system picks one.
+    /// Listens on an additional port at all current addresses, and returns that port. With port 0 the system picks one.
     ///
     /// # Errors
-    /// If that port is taken at any of them. Then nothing is added.
+    ///
+    /// If the port is taken at any of the addresses. Nothing is added in that case.
     pub fn add_port(&mut self, mut port: u16) -> Result<u16, BindError> {
         let mut ips: Vec<IpAddr> = self.addresses().map(|address| address.ip()).collect();
         ips.sort_by_key(|ip| !ip.is_unspecified());
@@ -127,10 +128,12 @@ impl Listeners {
         Ok(port)
     }
 
-    /// Listens on the address for HTTP too. Returns it with the port that it has got.
+    /// Adds the listener for HTTP. Returns its address with the actual port.
     ///
     /// # Errors
-    /// Also if clients have that port on any address: it is the port that tells HTTP from them.
+    ///
+    /// If the address can't be listened on, or if its port is already a client port on any address. Only the port
+    /// distinguishes HTTP from clients.
     pub fn add(&mut self, address: SocketAddr) -> Result<SocketAddr, BindError> {
         assert!(self.listeners.len() < LISTENERS_MAX, "there is one such address");
         let listener = Listener::bind(address)?;
@@ -165,7 +168,7 @@ impl Listeners {
         }
     }
 
-    /// The next connection, if one waits and accepting is not paused.
+    /// Returns the next waiting connection, unless accepting is paused.
     pub(super) fn accept(&mut self, now: Instant) -> Option<TcpStream> {
         if self.paused_until.is_some_and(|until| now < until) {
             return None;
@@ -202,7 +205,7 @@ impl Listeners {
         None
     }
 
-    /// Lets connections wait in the backlog for a moment.
+    /// Pauses accepting briefly. Connections wait in the backlog.
     pub(super) fn pause(&mut self, now: Instant, reason: std::fmt::Arguments<'_>) {
         self.paused_until = Some(now + PAUSE);
         self.warn(now, format_args!("new connections wait: {reason}"));
@@ -215,7 +218,7 @@ impl Listeners {
         }
     }
 
-    /// When [`Listeners::accept`] can go on without another event.
+    /// When [`Listeners::accept`] should be called again, even without another event.
     pub(super) fn due_at(&self) -> Option<Instant> {
         let waiting = self.listeners.iter().any(|listener| listener.ready);
         waiting.then(|| self.paused_until.unwrap_or(Instant::ZERO))
@@ -229,8 +232,8 @@ fn is_out_of_files(error: &io::Error) -> bool {
     matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
 }
 
-/// Refuses a client beyond the limit with an error, and keeps nothing for it. What it has sent so far may turn
-/// the close into a reset; the error is on its way before that.
+/// Sends an error to a client that exceeds the limit, and keeps no state for it. Bytes that the client has already sent
+/// may turn the close into a reset, but the error is sent before that.
 pub(super) fn refuse(mut stream: &TcpStream) {
     if let Err(error) = stream.write(b"-ERR max number of clients reached\r\n") {
         debug!("can't tell a client that it is refused: {error}");
@@ -242,15 +245,15 @@ impl Listener {
     fn bind(address: SocketAddr) -> Result<Self, BindError> {
         let open = || {
             let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
-            // Elsewhere this would let two programs have one port.
+            // On systems other than Unix this would let two programs bind the same port.
             #[cfg(unix)]
             socket.set_reuse_address(true)?;
             if address.is_ipv6() {
-                // `[::]` would take the port of IPv4 too.
+                // Otherwise `[::]` would occupy the IPv4 port too.
                 socket.set_only_v6(true)?;
             }
             if !address.ip().is_loopback() {
-                // Accepted connections inherit it.
+                // Accepted connections inherit this option.
                 socket.set_tcp_keepalive(&KEEPALIVE)?;
             }
             socket.set_nonblocking(true)?;

@@ -14,12 +14,12 @@ use node::conn::{Done, Host, Request};
 /// How often a long recovery prints its progress.
 const SAY_EVERY: Millis = Millis(1000);
 
-/// A recovery under way.
+/// The state of a recovery in progress.
 #[derive(Debug)]
 pub(super) struct Loading {
     clock: Clock,
     since: Instant,
-    /// The same in seconds since 1970.
+    /// When the recovery started, in seconds since 1970.
     since_s: u64,
     bytes: AtomicU64,
     bytes_total: AtomicU64,
@@ -48,7 +48,7 @@ impl Loading {
         Duration::from_millis(self.now().since(self.since).0)
     }
 
-    /// Returns a function that notes the progress, and calls `say` with it once a second.
+    /// Returns a function that records the progress, and passes it to `say` once a second.
     pub(super) fn note_and<'a>(
         &'a self,
         say: &'a mut dyn FnMut(Recovering),
@@ -73,7 +73,7 @@ impl Loading {
         self.is_over.load(Ordering::Acquire)
     }
 
-    /// Bytes read, and of how many.
+    /// Returns the number of bytes read so far, and the total.
     fn progress(&self) -> (u64, u64) {
         let total = self.bytes_total.load(Ordering::Relaxed);
         (self.bytes.load(Ordering::Relaxed).min(total), total)

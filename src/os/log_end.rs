@@ -1,12 +1,13 @@
-//! The position of the log's end, in shared memory that outlives a killed process.
+//! Records the position of the log's end in shared memory that outlives a killed process.
 //!
-//! What was written to a file but not synced outlives the process. But if the system then fails to write it to
-//! the disk, it may drop it without an error to anybody. So a node that finds an undamaged log must know
-//! whether it was longer. A page in `/dev/shm` tells: it is on no disk, and it is gone when the machine restarts.
-//! Where there is no such memory, or a container starts with an empty one, the node relies on what its peers know.
+//! Data that was written to a file but not synced outlives the process. But if the system then fails to write it to the
+//! disk, it may drop the data without reporting an error. So a node that finds an undamaged log must know whether the
+//! log was once longer. A small file in `/dev/shm` (the "page") records that: it is not on any disk, and it disappears
+//! when the machine restarts. If there is no such memory, or a container starts with an empty one, the node relies on
+//! what its peers know.
 //!
-//! Every user of the machine can create anything in `/dev/shm`, under any name. A node reads and sweeps only
-//! small regular files of its own user.
+//! Every user of the machine can create anything in `/dev/shm`, under any name. So a node reads and cleans up only
+//! small regular files that belong to its own user.
 
 use std::{
     ffi::OsStr,
@@ -26,11 +27,12 @@ use log::{Extent, Seq};
 
 const MEMORY: &str = "/dev/shm";
 const PREFIX: &str = "quorate-";
-/// The four numbers of an [`Extent`]. The path of the data directory follows them.
+/// The size of the four numbers of an [`Extent`]. In a page, the path of the data directory follows them.
 const SIZE: usize = 32;
-/// A page with the longest path that Linux allows.
+/// The size of a page with the longest path that Linux allows.
 const PAGE_SIZE_MAX: u64 = SIZE as u64 + 4096;
-/// Names that a start looks at when it sweeps, so that a crowded folder does not delay it.
+/// Maximum number of directory entries that the cleanup at startup examines, so that a crowded directory does not delay
+/// it.
 const SWEPT_MAX: usize = 10_000;
 
 /// The page of one data directory, while its node runs.
@@ -41,18 +43,18 @@ pub(super) struct LogEnd {
 }
 
 impl LogEnd {
-    /// Creates the page for the log in `directory`; None if the system has no such memory.
+    /// Creates the page for the log in `directory`. Returns `None` if the system has no suitable shared memory.
     pub(super) fn begin(directory: &Path, extent: Extent) -> Option<Self> {
         Self::begin_in(memory()?, directory, extent)
     }
 
-    /// The end of the log in `directory` that an earlier incarnation has noted.
+    /// Returns the end of the log in `directory`, as an earlier incarnation recorded it.
     pub(super) fn recall(directory: &Path) -> Option<Extent> {
         Self::recall_in(memory()?, directory)
     }
 
-    /// Notes a new position. If that fails the page is removed: with the old position, a later start would take a
-    /// shortened log for complete.
+    /// Records a new position. If that fails the page is removed, because with the old position a later start would
+    /// mistake a truncated log for a complete one.
     pub(super) fn note(self, extent: Extent) -> Option<Self> {
         let Err(error) = self.page.write_all_at(&encode(extent), 0) else { return Some(self) };
         warn_of(&self.path, &error);
@@ -60,7 +62,7 @@ impl LogEnd {
         None
     }
 
-    /// Removes the page after a clean stop: the directory then holds the position.
+    /// Removes the page after a graceful shutdown. The data directory then holds the position.
     pub(super) fn end(self) {
         let _ = fs::remove_file(self.path);
     }
@@ -76,7 +78,7 @@ impl LogEnd {
         decode(&bytes)
     }
 
-    /// Replaces any page of that name.
+    /// Creates and locks a page, replacing any existing page of that name.
     fn create(path: &Path, directory: &Path, extent: Extent) -> io::Result<Self> {
         match fs::remove_file(path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -98,7 +100,7 @@ fn warn_of(page: &Path, error: &io::Error) {
     );
 }
 
-/// The folder of the pages; None if `/dev/shm` is not in memory.
+/// Returns the directory that holds the pages, or `None` if `/dev/shm` is not a tmpfs.
 fn memory() -> Option<&'static Path> {
     let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
     let in_memory = |line: &str| {
@@ -108,19 +110,19 @@ fn memory() -> Option<&'static Path> {
     mounts.lines().any(in_memory).then(|| Path::new(MEMORY))
 }
 
-/// The page of a directory, independent of the directory's name.
+/// Returns the path of a data directory's page. It depends on the device and inode, not on the directory's name.
 fn page_of(memory: &Path, directory: &Path) -> Option<PathBuf> {
     let of = fs::metadata(directory).ok()?;
     Some(memory.join(format!("{PREFIX}{:x}-{:x}", of.dev(), of.ino())))
 }
 
-/// Opens and reads a page that this user has made; None for anything else.
+/// Opens and reads a page that belongs to this user. Returns `None` for any other file.
 fn read_own(path: &Path) -> Option<(File, Vec<u8>)> {
     let us = fs::metadata("/proc/self").ok()?.uid();
     let is_own =
         |file: &Metadata| file.is_file() && file.uid() == us && file.len() <= PAGE_SIZE_MAX;
     fs::symlink_metadata(path).ok().filter(is_own)?;
-    // The name may belong to something else by now: follow no link, wait for no FIFO, and look again.
+    // The name may refer to something else by now, so don't follow symlinks, don't block on a FIFO, and check again.
     let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::NONBLOCK | OFlags::CLOEXEC;
     let file = File::from(rustix::fs::open(path, flags, Mode::empty()).ok()?);
     file.metadata().ok().filter(is_own)?;
@@ -176,7 +178,7 @@ mod tests {
         Extent { directory_id: 3, incarnation: 7, last: Seq(last), synced: Seq(2) }
     }
 
-    /// A folder in place of `/dev/shm`, a data directory, and the path of its page.
+    /// Returns a stand-in for `/dev/shm`, a data directory, and the path of its page.
     fn places() -> (TempDir, TempDir, PathBuf) {
         let [memory, data] = [(); 2].map(|()| tempfile::tempdir().expect("a place for tests"));
         let page = page_of(memory.path(), data.path()).expect("it is there");
@@ -226,7 +228,7 @@ mod tests {
         assert!(read_only.note(extent(6)).is_none() && !page.exists());
     }
 
-    /// Makes one of the things that are no page. False if this user can't.
+    /// Creates something at `path` that is not a valid page. Returns false if this user lacks the permission.
     fn plant(kind: &str, path: &Path) -> bool {
         let stale = [&encode(extent(9))[..], b"/gone"].concat();
         let target = path.with_file_name("target");

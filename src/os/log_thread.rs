@@ -1,17 +1,17 @@
 //! Writes the log of a running node.
 //!
-//! The log thread has one batch at a time. While it syncs one, the node collects the next: that is group
-//! commit. With [`Fsync::Always`] a batch is durable when it is synced, with [`Fsync::EverySec`] when it is
-//! written; then the thread syncs once a second.
+//! The log thread works on one batch at a time. While it syncs one, the node collects the next: that is group commit.
+//! With [`Fsync::Always`] a batch is durable when it is synced. With [`Fsync::EverySec`] it is durable when it is
+//! written, and the thread syncs once a second.
 //!
-//! A round trip to another thread takes longer than a write. So under `everysec` the loop writes all but huge
-//! batches itself, also while the log thread syncs earlier ones. The loop never waits for a sync.
+//! A round trip to another thread takes longer than a write. So under `everysec` the event loop writes all but huge
+//! batches itself, even while the log thread syncs earlier ones. The loop never waits for a sync.
 //!
-//! While nothing is written, the thread still syncs the log now and then. So a node notices a stalled disk before the
-//! next write needs it.
+//! The thread also syncs an idle log periodically, so that a node notices a stalled disk before the next write needs
+//! it.
 //!
-//! The position of the log's end is noted in memory that outlives the process ([`super::log_end`]) before any
-//! write up to there is acknowledged.
+//! The position of the log's end is recorded in memory that outlives the process ([`super::log_end`]) before any write
+//! up to that position is acknowledged.
 
 use std::{
     sync::{
@@ -35,19 +35,20 @@ use node::{Append, Histogram};
 
 /// How often `everysec` syncs.
 const SYNC_EVERY: Duration = Duration::from_secs(1);
-/// How often an idle log is synced, to see that the disk answers.
+/// How often an idle log is synced, to check that the disk responds.
 const PROBE_EVERY: Duration = Duration::from_secs(2);
-/// A larger batch goes to the log thread, and the loop collects the next one meanwhile.
+/// The largest batch that the loop writes itself. A larger one goes to the log thread, and the loop collects the next
+/// one meanwhile.
 const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
-/// So many bytes are synced without waiting for the second to end. A new segment needs all before it synced, and
-/// writes wait for that.
+/// Once this many bytes are unsynced, a sync starts without waiting for the second to end. A new segment needs
+/// everything before it to be synced, and writes wait for that.
 const UNSYNCED_MAX: u64 = 2 * 1024 * 1024;
-/// With so many bytes behind the sync in progress the disk is the slower one, and writes wait for that sync. Otherwise
-/// they would wait for a whole segment at its end.
+/// If this many bytes pile up behind the sync in progress, the disk is not keeping up, and writes wait for that sync.
+/// Otherwise they would wait for a whole segment to be synced when it ends.
 const BACKLOG_MAX: u64 = 4 * UNSYNCED_MAX;
-/// Memory of a large batch beyond this is freed.
+/// The maximum capacity that a batch's buffer keeps for reuse.
 const SPARE_SIZE_MAX: usize = 8 * 1024 * 1024;
-/// See [`Appender::set_padding`]: room for some dozens of syncs under load, and written in a millisecond.
+/// See [`Appender::set_padding`]. This is enough for a few dozen syncs under load, and takes a millisecond to write.
 const PADDING: u64 = 256 * 1024;
 
 #[derive(Debug)]
@@ -63,29 +64,31 @@ pub(super) enum LogJob {
     Written,
 }
 
-/// The log's syncs, written by the log thread and read by the loop.
+/// Statistics of the log's syncs, written by the log thread and read by the loop.
 pub(super) type SyncTimes = Mutex<Syncs>;
 
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Syncs {
     /// The durations of the syncs that had something to write.
     pub(super) durations: Histogram,
-    /// The number of the sync that is running without a batch waiting for it, if there is one.
+    /// The sequence number of the running background sync (one that no batch waits for), if there is one.
     pub(super) running: Option<u64>,
     begun: u64,
 }
 
 /// Whether the loop has written a batch itself.
 pub(super) enum AtOnce {
-    /// Yes. If the next sync is due sooner now, the log thread must be told.
+    /// The batch is written. If `sooner` is set, the next sync is due earlier than before, and the log thread must be
+    /// told.
     Written { sooner: bool },
-    /// No: the log thread must write it.
+    /// The batch is not written, so the log thread must write it.
     NotNow,
 }
 
-/// The log. One thread at a time writes it.
+/// The open log, shared by the event loop and the log thread. One thread at a time writes it.
 pub(super) struct LogWriter {
-    /// Its writes wait for room, and those of the loop don't.
+    /// The log thread's handle, whose writes wait for space if the disk is full. Writes through `loop_disk` do not
+    /// wait.
     disk: Directory,
     loop_disk: Directory,
     appender: Appender<Directory>,
@@ -124,13 +127,13 @@ impl LogWriter {
         }
     }
 
-    /// The log has grown, or more of it is synced.
+    /// Records the log's current extent in shared memory. Called after each append and sync.
     fn note(&mut self) {
         self.log_end = self.log_end.take().and_then(|page| page.note(self.appender.extent()));
     }
 
-    /// The log is closed, and nobody writes to the directory any more: notes the log's end in the directory.
-    /// If the disk has no room for that, the page in shared memory stays.
+    /// Records the log's end in the data directory. Called once the log is closed and nothing else writes there. If the
+    /// disk has no space for that, the page in shared memory is kept.
     pub(super) fn end(&mut self) {
         match log::ended(&mut self.disk, &self.appender) {
             Ok(()) => self.log_end.take().into_iter().for_each(LogEnd::end),
@@ -172,7 +175,7 @@ impl LogWriter {
         Ok(())
     }
 
-    /// So many bytes were written. Returns whether the next sync is due sooner than it was.
+    /// Accounts for `size` written bytes. Returns whether the next sync is now due earlier than before.
     fn schedule_sync(&mut self, size: usize) -> bool {
         let before = self.unsynced;
         self.unsynced += size as u64;
@@ -214,12 +217,13 @@ impl LogWriter {
     }
 }
 
-/// If a thread has panicked with the lock, it has reported that, and the node ends.
+/// Locks a mutex, ignoring poisoning. A thread that panicked while holding it has reported that, and the node is
+/// stopping.
 pub(super) fn lock<T>(shared: &Mutex<T>) -> MutexGuard<'_, T> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The log thread: does its jobs until the loop ends.
+/// The body of the log thread. Runs jobs until the event loop ends.
 pub(super) fn run(writer: &Mutex<LogWriter>, jobs: &Receiver<LogJob>, reporter: &Reporter) {
     if let Err(error) = work(writer, jobs, reporter) {
         reporter.send(Err(error));
@@ -227,7 +231,7 @@ pub(super) fn run(writer: &Mutex<LogWriter>, jobs: &Receiver<LogJob>, reporter: 
     lock(writer).log_statistics();
 }
 
-/// Syncs what is written without holding the lock, so that the loop goes on writing.
+/// Syncs the log without holding the lock, so that the loop can keep writing.
 fn sync_aside(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
     let mut held = lock(writer);
     let is_probe = held.sync_at.is_none();
@@ -270,7 +274,7 @@ fn work(
                 entries.shrink_to(SPARE_SIZE_MAX);
                 reporter.send(Ok(Report::Durable { batch, spare: entries, segment }));
             }
-            // A batch may wait behind this.
+            // A batch may be queued behind this job, so check for one before syncing.
             Ok(LogJob::Written) => continue,
             Ok(LogJob::Close) => {
                 let mut held = lock(writer);

@@ -1,4 +1,5 @@
-//! Memory and processor time of this process, where the system tells them, and the return of free memory.
+//! Measures the memory and processor time of this process, where the system reports them, and returns free memory to
+//! the system.
 
 use std::{
     fs,
@@ -49,14 +50,14 @@ fn purge() {
     black_box(block);
 }
 
-/// Keeps new memory out of transparent huge pages, unless the allocator's variable decides that. The first access to
-/// one takes milliseconds in a virtual machine, or where the system must compact its memory, and nobody is served
-/// meanwhile. And all of it is resident, however little is used.
+/// Keeps new memory out of transparent huge pages, unless `MIMALLOC_ALLOW_THP` is set. The first access to a huge page
+/// takes milliseconds in a virtual machine, or if the system must compact its memory, and nobody is served meanwhile.
+/// Also, all of a huge page is resident, however little of it is used.
 pub fn avoid_huge_pages() {
     set_huge_pages(false);
 }
 
-/// Takes that back.
+/// Undoes `avoid_huge_pages`.
 pub(super) fn allow_huge_pages() {
     set_huge_pages(true);
 }
@@ -71,7 +72,7 @@ fn set_huge_pages(are_allowed: bool) {
     }
 }
 
-/// Whether neither the allocator's variable nor the parent process has decided about huge pages.
+/// Whether neither `MIMALLOC_ALLOW_THP` nor the parent process has decided about huge pages.
 #[cfg(target_os = "linux")]
 fn is_free_to_choose() -> bool {
     static IS_FREE: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
@@ -81,13 +82,14 @@ fn is_free_to_choose() -> bool {
     })
 }
 
-/// Resident bytes now, and at most so far.
+/// Returns the current and the peak resident size in bytes.
 pub(super) fn resident_bytes() -> (Option<u64>, Option<u64>) {
     let text = fs::read_to_string("/proc/self/status").unwrap_or_default();
     (figure(&text, "VmRSS:"), figure(&text, "VmHWM:"))
 }
 
-/// Bytes of memory that the machine has, and that this process may use: a container may have a limit.
+/// Returns the machine's memory and the memory that this process may use, in bytes. The second is lower if a container
+/// limits it.
 pub(super) fn limits() -> (Option<u64>, Option<u64>) {
     let machine = fs::read_to_string("/proc/meminfo").ok();
     let machine = machine.and_then(|text| figure(&text, "MemTotal:"));
@@ -101,7 +103,7 @@ pub(super) fn for_clients(allowed: Option<u64>) -> usize {
     half.unwrap_or(usize::MAX).clamp(LEAST, Limits::DEFAULT.buffers_total)
 }
 
-/// The bytes of a line like `Name:   123 kB`.
+/// Finds a line like `Name:   123 kB`, and returns its value in bytes.
 fn figure(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;

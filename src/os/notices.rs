@@ -1,5 +1,5 @@
-//! Log lines about what other machines do. They can do it a thousand times a second, so each line comes once in a
-//! while, and not too many do.
+//! Rate limiting for warnings about what other machines do. Such events can happen a thousand times a second, so both
+//! repeats of a line and the number of different lines are limited.
 
 use std::collections::VecDeque;
 
@@ -7,12 +7,12 @@ use tracing::warn;
 
 use base::time::{Instant, Millis};
 
-/// The same line comes again after this.
+/// Minimum time before the same line is logged again.
 const EVERY: Millis = Millis(600_000);
-/// Different lines in that time.
+/// Maximum number of different lines logged within `EVERY`.
 const LINES_MAX: usize = 32;
 
-/// The lines of the last minutes, the oldest first.
+/// The lines logged within the last `EVERY`, with their times, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Notices(VecDeque<(Instant, String)>);
 

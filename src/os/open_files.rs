@@ -1,7 +1,7 @@
 //! The limit on open files, and how many clients it leaves room for.
 //!
-//! We ask for as many as the node's limit on clients needs. If the system grants fewer, there is room for
-//! fewer clients: members, files, and clients that are refused with an error keep their descriptors.
+//! We ask for as many descriptors as the node's client limit needs. If the system grants fewer, the client limit is
+//! lowered. The descriptors for members, for files, and for refusing clients with an error stay reserved.
 
 use tracing::{info, warn};
 
@@ -11,19 +11,19 @@ use base::{
     shards::SHARDS_MAX,
 };
 
-/// Keepalive connections of a node: two with each member, and one to and three from each shard.
+/// Maximum number of keepalive connections of a node: two with each member, and one to and three from each shard.
 const KEEPALIVES_WANTED: usize = 2 * MEMBERS_MAX + 4 * SHARDS_MAX;
-/// Links of a node with as many clients as its limits allow, including its keepalive connections.
+/// Number of links that a node needs with the maximum number of clients, including its keepalive connections.
 const LINKS_WANTED: u64 =
     (Limits::DEFAULT.clients_max + 4 * MEMBERS_MAX + KEEPALIVES_WANTED + SPARE) as u64;
-/// Room for fewer clients than this is worth a warning.
+/// A client limit below this is logged as a warning.
 const CLIENTS_FEW: usize = 1000;
-/// Links for clients over the limit, which get an error before they are closed.
+/// Number of links reserved for clients over the limit, which get an error before they are closed.
 const SPARE: usize = 4;
-/// Other descriptors of a reactor, with room to spare: listeners, event queues, wakers, signals, files,
+/// Number of other descriptors that a reactor needs, with a margin: listeners, event queues, wakers, signals, files and
 /// standard streams.
 const OTHERS: u64 = 32;
-/// The limit that we assume if the system does not tell it.
+/// The limit that we assume if the system does not report one.
 const ASSUMED: u64 = 256;
 
 /// Raises the limit on open files as far as `reactors` in this process can use it, and returns how many
@@ -38,12 +38,12 @@ pub fn links_max(reactors: u64) -> usize {
         }
     };
     let each = granted / reactors;
-    // With next to no descriptors it is better to try: then accepting fails with the system's error.
+    // With very few descriptors it is better to try anyway. Accepting then fails with the system's error.
     let links = each.saturating_sub(OTHERS).max(each / 4).min(LINKS_WANTED);
     usize::try_from(links).unwrap_or(usize::MAX)
 }
 
-/// How many clients fit into so many links. Logs if they are fewer than usual.
+/// Returns how many clients fit into `links_max` links. Logs a message if that is fewer than the default.
 pub(super) fn clients_max(links_max: usize, members: &Members) -> usize {
     let usual = Limits::DEFAULT.clients_max;
     let keepalives = 2 * members.peers().count();

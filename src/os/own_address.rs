@@ -1,4 +1,4 @@
-//! Which addresses are this machine's own: those on which a node is to listen, and its own in a list of members.
+//! Finds this machine's own addresses: those that a node should listen on, and its own entries in a list of members.
 
 use std::{
     fmt, io,
@@ -14,14 +14,15 @@ use base::{
     members::{MEMBERS_MAX, MemberAddress},
 };
 
-/// How long the names of members may take to be found. A name server that is down takes half a minute.
+/// The timeout for resolving the names of members. A lookup takes half a minute if the name server is down.
 const LOOKUP_MAX: Duration = Duration::from_secs(5);
 
-/// Reads the addresses on which a node is to listen, and looks up names. Those without a port get port 0.
+/// Parses the addresses that a node should listen on, and resolves host names. Addresses without a port get port 0.
 ///
 /// # Errors
-/// If one is malformed or has no address, or if it is a name that other machines know for this one, but means
-/// loopback here.
+///
+/// If an address is malformed or does not resolve, or if it is a host name that other machines use for this one but
+/// that resolves to loopback here.
 pub fn listen_addresses(asked: &[String]) -> Result<Vec<SocketAddr>, ListenError> {
     let mut all = Vec::new();
     for text in asked {
@@ -47,18 +48,18 @@ pub fn listen_addresses(asked: &[String]) -> Result<Vec<SocketAddr>, ListenError
     Ok(all)
 }
 
-/// Which members are this machine.
+/// The members whose addresses belong to this machine.
 #[derive(Debug, PartialEq, Eq)]
 pub struct OwnMembers {
     pub own: Vec<String>,
-    /// Those whose names could not be looked up, so that they may be too.
+    /// The members whose names could not be resolved, and which may therefore be this machine too.
     pub unknown: Vec<String>,
 }
 
-/// Looks for this machine among the members at one of its `ports`.
+/// Finds the members that have an address of this machine and one of `ports`.
 pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
     let (sender, found) = mpsc::channel();
-    // What is no address is reported when the cluster is formed.
+    // Malformed addresses are skipped here. They are reported when the cluster is formed.
     let members = members.iter().filter_map(|member| MemberAddress::parse(member).ok());
     let members: Vec<_> =
         members.filter(|member| ports.contains(&member.port())).take(MEMBERS_MAX).collect();
@@ -71,7 +72,7 @@ pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
                 MemberAddress::Name(host, port) => addresses_of(host, *port)
                     .map(|found| found.iter().any(|address| is_own(address.ip()))),
             };
-            // Nobody listens any more if this has taken too long.
+            // The receiver is gone if the lookup has timed out.
             let _ = is_own.map(|is_own| sender.send((member.to_string(), is_own)));
         };
         if thread::Builder::new().name("resolver".to_owned()).spawn(look).is_err() {
@@ -91,7 +92,7 @@ pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
     OwnMembers { own, unknown }
 }
 
-/// Whether this machine has an address: only then can a socket have it.
+/// Whether `ip` is an address of this machine. Only then can a socket bind to it.
 fn is_own(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }
@@ -105,14 +106,14 @@ pub struct ListenError {
 
 #[derive(Debug)]
 enum Why {
-    /// The name of this machine means this address here.
+    /// The host name resolves to this loopback address on this machine.
     Loopback(IpAddr),
     Malformed(AddressError),
     NotFound(io::Error),
 }
 
 impl ListenError {
-    /// Whether a name was not found, which a later start may find.
+    /// Whether the error may be temporary: a name did not resolve, but might on a later start.
     pub const fn may_pass(&self) -> bool {
         matches!(self.why, Why::NotFound(_))
     }
@@ -151,7 +152,7 @@ mod tests {
 
     #[test]
     fn a_node_finds_itself_in_a_list() {
-        // The second address is for documentation, so no machine has it.
+        // The second address is reserved for documentation, so no machine has it.
         let list =
             ["127.0.0.5:9000", "198.51.100.1:9000", "localhost:9001", "x"].map(str::to_owned);
         assert_eq!(own_members(&list, &[9000]).own, ["127.0.0.5:9000"]);

@@ -1,10 +1,10 @@
-//! How fast a checkpoint is written, so that it ends soon and does not hold up the log on the same disk.
+//! Paces the writing of a checkpoint, so that it finishes soon but does not delay the log on the same disk.
 
 use std::time::Duration;
 
 /// After each part the writer sleeps this many times as long as the part took.
 const SLEEP_FACTOR: u32 = 2;
-/// The fewest and the most bytes between two syncs.
+/// The minimum and maximum number of bytes between two syncs.
 const SYNC_SIZE_MIN: u64 = 1024 * 1024;
 const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
 /// Bytes per millisecond that even a small cloud disk writes.
@@ -12,9 +12,9 @@ const THROUGHPUT: u64 = 64 * 1024;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pace {
-    /// The checkpoint stores a snapshot. The node does not count towards a majority until it is complete.
+    /// Whether the checkpoint stores a snapshot. The node then does not count towards a majority until it is complete.
     is_urgent: bool,
-    /// The shortest sync of this checkpoint. The first one has only the header to write.
+    /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
 }
 
@@ -23,8 +23,8 @@ impl Pace {
         Self { is_urgent, latency: None }
     }
 
-    /// Whether to sync so many bytes now. A sync of the log may have to wait for them, so they should take about as
-    /// long to write as any sync takes on this disk.
+    /// Whether to sync the `unsynced` bytes now. A sync of the log may have to wait for them, so writing them should
+    /// take about as long as the base latency of a sync on this disk.
     pub(super) fn wants_sync(&self, unsynced: u64) -> bool {
         let Some(latency) = self.latency else { return true };
         let size = (latency.as_millis() as u64).saturating_mul(THROUGHPUT);
@@ -36,7 +36,8 @@ impl Pace {
         self.latency = Some(self.latency.map_or(took, |latency| latency.min(took)));
     }
 
-    /// How long to leave the disk and the processor to the log after a part that `took` so long.
+    /// Returns how long to sleep, leaving the disk and the processor to the log, after a part that took `took` to
+    /// write.
     pub(super) fn sleep_after(&self, took: Duration) -> Duration {
         if self.is_urgent { Duration::ZERO } else { took * SLEEP_FACTOR }
     }
@@ -46,7 +47,7 @@ impl Pace {
 mod tests {
     use super::*;
 
-    /// MiB per second on a disk whose syncs take so long, whatever they write.
+    /// Returns the checkpoint rate in MiB per second on a disk where every sync takes `sync_ms`, whatever its size.
     fn rate(is_urgent: bool, sync_ms: u64) -> f64 {
         let (mut pace, sync) = (Pace::new(is_urgent), Duration::from_millis(sync_ms));
         let (mut unsynced, mut elapsed) = (0, Duration::ZERO);

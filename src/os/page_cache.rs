@@ -1,20 +1,20 @@
-//! Keeps log and checkpoints out of the system's page cache once they are synced.
+//! Evicts the log and checkpoints from the system's page cache once they are synced.
 //!
-//! Only a restart reads them. Cached, they would push out what others need, and each write would take memory
-//! that no processor has touched for long, which in a virtual machine is slower than the write itself.
+//! Only a restart reads them. If they stayed cached they would evict data that others need. Each write would also use
+//! memory that no processor has touched for a long time, which in a virtual machine is slower than the write itself.
 
 use std::{
     fs::File,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
 };
 
-/// Pages are given back so many bytes at a time.
+/// Cached pages are released in multiples of this many bytes.
 const STEP: u64 = 1024 * 1024;
 
-/// What is cached of a file that is written from front to back.
+/// Tracks which part of a sequentially written file is still cached.
 #[derive(Debug, Default)]
 pub(super) struct Cached {
-    /// Where the last write began. Later ones may overwrite its padding, but nothing before it.
+    /// The offset at which the last write started. Later writes may overwrite its padding, but nothing before it.
     finished: AtomicU64,
     released: AtomicU64,
 }
@@ -37,7 +37,7 @@ impl Cached {
 
 #[cfg(target_os = "linux")]
 fn release(file: &File, end: u64) {
-    // It is only advice.
+    // The call is only advice, so a failure does not matter.
     let _ = rustix::fs::fadvise(file, 0, std::num::NonZero::new(end), rustix::fs::Advice::DontNeed);
 }
 

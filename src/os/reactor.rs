@@ -1,13 +1,14 @@
 //! The reactor: the event loop of one node.
 //!
-//! A turn: sleep until something is ready, read the clocks once, hand the node what the disk has done,
-//! failures and events, accept, read ready links once, run timers, [`finish_turn`], free closed links.
-//! Each client gets a bounded share of a turn; the rest is done next turn without sleeping. A single request may
-//! still take long. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is alive.
+//! Each turn has these steps: sleep until something is ready; read the clocks once; hand the node disk completions,
+//! failures and events; accept connections; read each ready link once; run timers; call [`finish_turn`]; free closed
+//! links. Each client gets a bounded share of a turn, and the rest is done in the next turn without sleeping. A single
+//! request may still take a long time. Meanwhile the [keepalive thread](keepalive) tells other nodes that this one is
+//! alive.
 //!
-//! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns go on until the
-//! node has sent what its clients and peers wait for; then the log is closed. A second SIGTERM or SIGINT stops
-//! at once. A disk failure ends the reactor with its error: memory may hold what is not durable.
+//! SIGTERM, SIGINT or a [`Stopper`] close the listeners and shut the node down. Turns continue until the node has sent
+//! what its clients and peers are waiting for; then the log is closed. A second SIGTERM or SIGINT stops the node at
+//! once. A disk failure ends the reactor with its error, because memory may then hold data that is not durable.
 
 use std::io;
 use std::time::Duration;
@@ -47,23 +48,24 @@ use node::{
     turn::{Transport as _, finish_turn},
 };
 
-/// Events taken from the system at a time; 16 KiB.
+/// Maximum number of events per poll. The buffer for them takes 16 KiB.
 const EVENTS_MAX: usize = 1024;
-/// Bytes that a turn reads before further clients wait for the next one. So the loop can write its batch to the
-/// log itself, and the first replies leave early.
+/// Number of bytes that a turn reads before the remaining clients wait for the next turn. This keeps the batch small
+/// enough for the loop to write it to the log itself, and lets the first replies leave early.
 const TURN_SIZE: usize = 512 * 1024;
-/// The same for new memory of replies, which should be sent while the processor's cache has them.
+/// Like `TURN_SIZE`, but limits the growth of the reply buffers. Replies should be sent while they are still in the
+/// processor's cache.
 const TURN_REPLIES_SIZE: usize = 128 * 1024;
-/// A turn looks at all ready links, so it reads at least one in so many.
+/// A turn scans all ready links, so even a full turn reads at least one in this many of them.
 const READ_ONE_IN: usize = 32;
-/// A longer turn is logged: nobody is served meanwhile.
+/// A turn that takes longer than this is logged, because nobody is served meanwhile.
 const SLOW_TURN: Millis = Millis(50);
-/// Bytes of replies that are held back until it is known whether the client reads them: replies to four million
-/// writes.
+/// Maximum number of reply bytes that are held back until it is known whether the client reads them: the replies to
+/// four million writes.
 const HELD_MAX: usize = 32 * 1024 * 1024;
-/// How often the system is asked for memory, processor time and disk space, which takes 30 microseconds.
+/// How often memory, processor time and disk space are measured, which takes 30 microseconds.
 const MEASURE_EVERY: Millis = Millis(250);
-/// An idle loop wakes for that so much later.
+/// How long after a measurement is due an idle loop wakes up to take it.
 const MEASURE_DELAY: Millis = Millis(750);
 
 /// A node with its sockets, disk, clocks and signals.
@@ -85,7 +87,7 @@ pub struct Reactor {
     signals: Option<StopSignals>,
     service: Option<Service>,
     seeds: Option<Seeds>,
-    /// SIGTERM or SIGINT has come once.
+    /// Whether SIGTERM or SIGINT has been received before.
     signalled: bool,
     stopper: Stopper,
     phase: Phase,
@@ -187,7 +189,7 @@ impl Reactor {
         Ok(())
     }
 
-    /// Asks these nodes where they are whenever a member is out of reach.
+    /// Starts asking these seed nodes for their addresses whenever a member is unreachable.
     pub fn ask_seeds(
         &mut self,
         seeds: &[MemberAddress],
@@ -205,9 +207,9 @@ impl Reactor {
         &self.recovered
     }
 
-    /// Serves until it is stopped, and clients and peers have got what they wait for.
+    /// Serves until the reactor is stopped and clients and peers have received what they are waiting for.
     pub fn run(mut self) -> Result<(), NodeError> {
-        // A long recovery has allowed them.
+        // A large recovery may have enabled huge pages.
         memory::avoid_huge_pages();
         let _purger = memory::Purger::start()?;
         self.node.set_clock(clock::micros);
@@ -223,7 +225,7 @@ impl Reactor {
                 Err(error) if error.kind() != io::ErrorKind::Interrupted => {
                     return Err(error.into());
                 }
-                // The signal that interrupted it comes as an event.
+                // A signal that interrupted the poll is delivered as an event.
                 Ok(()) | Err(_) => {}
             }
             let now = self.clock.now();
@@ -294,7 +296,8 @@ impl Reactor {
         Ok(())
     }
 
-    /// Publishes the turn to the keepalive thread, and tells the node who has been busy, before any timer runs.
+    /// Publishes the turn to the keepalive thread, and tells the node which nodes have been busy, before any timer
+    /// runs.
     fn begin_turn(&mut self, now: Now) {
         self.keepalive.begin_turn(now.mono);
         self.keepalive.set_frame(self.node.busy_frame(), self.node.busy_max());
@@ -316,7 +319,7 @@ impl Reactor {
         }
     }
 
-    /// Hands the node figures of the system every [`MEASURE_EVERY`], and when the disk fills up.
+    /// Hands the node system measurements every [`MEASURE_EVERY`], and when the disk fills up.
     fn measure(&mut self, now: Now) {
         if now.mono >= self.measure_at || self.disk.room.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
@@ -395,7 +398,7 @@ impl Reactor {
         }
     }
 
-    /// Reads once from the ready links that the node wants read. Those left out are the first next time.
+    /// Reads once from each ready link that the node wants to read. Links that are skipped come first in the next turn.
     fn read_ready(&mut self, now: Now) {
         let Self { node, sockets, inbox, .. } = self;
         let (mut size, mut first_left) = (0, None);
@@ -452,7 +455,7 @@ impl Reactor {
             info!("stopping");
             self.service.iter().for_each(Service::on_stop);
             self.phase = Phase::Draining;
-            // Closed: new clients are refused at once and can try another node.
+            // Close the listeners, so that new clients are refused at once and can try another node.
             self.listeners = None;
             self.node.handle_shutdown(now);
         }
@@ -468,7 +471,7 @@ impl Reactor {
             [self.node.poll_timeout(), accept_at, self.sockets.due_at()].into_iter().flatten();
         let due = due.fold(self.measure_at + MEASURE_DELAY, Instant::min);
         let left = due.as_micros().saturating_sub(self.clock.mono().as_micros());
-        // The system sleeps in whole milliseconds; rounded down, the loop would spin through the last one.
+        // The system sleeps in whole milliseconds. Round up, or the loop would spin through the last one.
         Duration::from_millis(left.div_ceil(1000))
     }
 }
@@ -523,7 +526,7 @@ mod tests {
         stopper.stop();
         stopper.stop();
         thread.join().expect("it doesn't panic").expect("it ends well");
-        // An end or a reset, depending on whether the connection was accepted before the stop.
+        // The client sees EOF or a reset, depending on whether the connection was accepted before the stop.
         assert_eq!(client.read(&mut [0]).unwrap_or(0), 0);
         TcpStream::connect(("127.0.0.1", port)).expect_err("nobody listens any more");
     }

@@ -1,22 +1,22 @@
-//! What the threads of the disk report to the event loop.
+//! What the disk threads report to the event loop.
 
 use std::{sync::mpsc::Sender, thread};
 
 use super::stop::Stopper;
 use log::{Batch, Chunk, DiskError, Seq};
 
-/// What the disk has done.
+/// A completed disk operation.
 #[derive(Debug)]
 pub(super) enum Done {
     /// This batch and all before it are durable.
     Durable(Batch),
     /// A checkpoint is complete.
     Saved,
-    /// There was no room for a checkpoint.
+    /// A checkpoint was abandoned for lack of disk space.
     NotSaved,
-    /// A part of a checkpoint is written; there is room for another.
+    /// A part of a checkpoint is written, so another can be queued.
     Written,
-    /// The answer to a read of the log.
+    /// The result of a read of the log.
     LogRead(Result<Chunk, DiskError>),
 }
 
@@ -28,7 +28,7 @@ pub(super) enum Report {
         spare: Vec<u8>,
         segment: Option<Seq>,
     },
-    /// A job of the image thread is over.
+    /// The checkpoint thread has finished a job.
     Image(Done),
 }
 
@@ -48,7 +48,7 @@ impl Reporter {
     }
 }
 
-/// Reports a panic of its thread when it is dropped: the loop would wait for ever otherwise.
+/// A guard that reports a panic of its thread when it is dropped. Otherwise the loop would wait forever.
 pub(super) struct ReportsPanic(pub(super) Reporter);
 
 impl Drop for ReportsPanic {

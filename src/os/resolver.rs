@@ -1,4 +1,4 @@
-//! Looks up host names, on threads of their own: if no name server answers, a lookup takes half a minute.
+//! Resolves host names on separate threads, because a lookup takes half a minute if no name server responds.
 
 use std::{
     io,
@@ -10,13 +10,13 @@ use std::{
 use super::stop::Stopper;
 use base::record::NodeId;
 
-/// Addresses of one name that are used: some names have hundreds, and then they are not those of one node.
+/// Maximum number of addresses used per name. Some names have hundreds, but those do not belong to one node.
 const ADDRESSES_MAX: usize = 16;
 
-/// What a lookup has found.
+/// The result of a lookup.
 pub(super) type Found = io::Result<Vec<SocketAddr>>;
 
-/// Lookups for the event loop, which is woken when one has ended.
+/// Runs lookups for the event loop, and wakes it when one finishes.
 pub(super) struct Resolver {
     waker: Stopper,
     sender: Sender<(NodeId, Found)>,
@@ -30,8 +30,8 @@ impl Resolver {
         Self { waker: waker.clone(), sender, found, under_way: 0 }
     }
 
-    /// Begins to look up the host of a member. Its caller begins no other lookup for that member before this
-    /// one has ended, so there are never more threads than members.
+    /// Starts resolving the host of a member. The caller starts no other lookup for that member until this one has
+    /// finished, so there are never more threads than members.
     pub(super) fn look_up(&mut self, member: NodeId, host: &str, port: u16) {
         let (host, sender, waker) = (host.to_owned(), self.sender.clone(), self.waker.clone());
         let run = move || {
@@ -42,13 +42,13 @@ impl Resolver {
         };
         self.under_way += 1;
         if let Err(error) = thread::Builder::new().name("resolver".to_owned()).spawn(run) {
-            // Found in the next turn.
+            // Report the failure as the lookup's result, which the next turn picks up.
             let _ = self.sender.send((member, Err(error)));
             self.waker.wake();
         }
     }
 
-    /// A lookup that has ended.
+    /// Returns the result of a finished lookup, if there is one.
     pub(super) fn poll(&mut self) -> Option<(NodeId, Found)> {
         if self.under_way == 0 {
             return None;
@@ -59,10 +59,11 @@ impl Resolver {
     }
 }
 
-/// The addresses of a host, as the system finds them: in files, by DNS, or otherwise.
+/// Resolves a host with the system's resolver: from files, by DNS, or otherwise.
 ///
 /// # Errors
-/// If it has none at which another machine could be reached.
+///
+/// If the host has no address at which another machine could be reached.
 pub(super) fn addresses_of(host: &str, port: u16) -> Found {
     // Some name servers answer 0.0.0.0 for names that they block.
     let found = (host, port).to_socket_addrs()?.filter(|address| !address.ip().is_unspecified());

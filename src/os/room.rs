@@ -1,8 +1,8 @@
-//! Free space on the disk, and what happens when there is none.
+//! Monitors free disk space, and handles a full disk.
 //!
-//! A node refuses writes while less than a reserve is free. Another program may take that too, so as much
-//! again is held in a ballast file, which is given up when a write finds no room. If that is used up as
-//! well, the write is repeated until it succeeds. That is safe for a write, unlike for a sync.
+//! A node refuses writes while less than a reserve is free. Another program may use up the reserve, so the same amount
+//! again is held in a ballast file, which is released when a write runs out of space. If that is used up as well, the
+//! write is retried until it succeeds. Retrying is safe for a write, unlike for a sync.
 
 use std::{
     fs::File,
@@ -23,30 +23,31 @@ use node::{Fullness, Space};
 /// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
 const LOW_PART: u64 = 10;
 const LOW_MAX: u64 = 4 << 30;
-/// The reserve has room for the largest batch, unless the disk is small.
+/// The reserve is 1/`RESERVE_PART` of the disk, up to `RESERVE_MAX`. It fits the largest batch, unless the disk is
+/// small.
 const RESERVE_PART: u64 = 32;
 const RESERVE_MAX: u64 = 64 << 20;
-/// The system has no event for space that becomes free.
+/// The pause between retries of a write to a full disk. The system has no event for space becoming free.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Watches the disk that a directory is on. The loop and the threads that write share it.
+/// Monitors the free space on the disk that holds a directory. Shared by the event loop and the disk threads.
 #[derive(Debug)]
 pub(super) struct Room {
     path: PathBuf,
     state: Mutex<State>,
-    /// The loop should call [`Room::look`].
+    /// Whether the loop should call [`Room::look`].
     has_changed: AtomicBool,
     waker: Stopper,
 }
 
 #[derive(Debug, Default)]
 struct State {
-    /// It has no name, so the system frees it when the process ends.
+    /// The ballast file. It has no name, so the system frees it when the process ends.
     ballast: Option<File>,
     fullness: Fullness,
-    /// Bytes that can be written before the next look is due.
+    /// Number of bytes that can be written before free space must be checked again.
     unwatched: u64,
-    /// Writes that wait for room.
+    /// Number of writes that are waiting for space.
     waiting: usize,
     gives_up: bool,
 }
@@ -61,7 +62,7 @@ impl Room {
         self.has_changed.load(Ordering::Relaxed)
     }
 
-    /// Asks the system, and takes the ballast if there is room for it.
+    /// Measures the free space, and allocates the ballast file if it is missing and there is room for it.
     pub(super) fn look(&self) -> Space {
         self.has_changed.store(false, Ordering::Relaxed);
         let found = rustix::fs::statvfs(&self.path).ok().filter(|found| found.f_blocks > 0);
@@ -85,7 +86,7 @@ impl Room {
         Space { fullness: state.fullness, bytes }
     }
 
-    /// The log has grown. A fast writer must not run past the reserve between two looks.
+    /// Records that the log has grown, so that a fast writer cannot run past the reserve between two checks.
     pub(super) fn on_written(&self, bytes: usize) {
         let mut state = self.lock();
         state.unwatched = state.unwatched.saturating_sub(bytes as u64);
@@ -94,12 +95,13 @@ impl Room {
         }
     }
 
-    /// Whether so many bytes are far from filling the disk.
+    /// Whether this many bytes can be written without coming close to filling the disk.
     pub(super) fn has_spare(&self, bytes: u64) -> bool {
         self.lock().unwatched > 4 * bytes
     }
 
-    /// Repeats what has found no room until it does, or fails otherwise, or the node stops.
+    /// Runs `act`, and retries it while the disk is full, until it succeeds, fails for another reason, or the node
+    /// stops.
     pub(super) fn insist<T>(
         &self,
         mut act: impl FnMut() -> std::io::Result<T>,
@@ -124,7 +126,7 @@ impl Room {
         outcome
     }
 
-    /// The node stops: no write waits any longer.
+    /// Stops all writes from waiting for space, because the node is shutting down.
     pub(super) fn give_up(&self) {
         self.lock().gives_up = true;
     }
@@ -138,11 +140,11 @@ impl Room {
     fn take_ballast(&self, size: u64) -> Result<File, Option<Errno>> {
         let file =
             tempfile::tempfile_in(&self.path).map_err(|error| Errno::from_io_error(&error))?;
-        // A larger file would kill the process.
+        // Exceeding the limit on file size would kill the process.
         let allowed = rlimit::getrlimit(rlimit::Resource::FSIZE).map_or(size, |(soft, _)| soft);
         match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size.min(allowed)) {
             Err(error @ (Errno::NOSPC | Errno::DQUOT)) => Err(Some(error)),
-            // Not all file systems can set space aside.
+            // Not all file systems can preallocate space.
             Ok(()) | Err(_) => Ok(file),
         }
     }
@@ -156,7 +158,7 @@ fn reserve(total: u64) -> u64 {
     RESERVE_MAX.min(total / RESERVE_PART)
 }
 
-/// A state ends only with half as much room again as it began with.
+/// Classifies the free space, with hysteresis: a state is left only at 1.5 times the free space at which it is entered.
 fn judge(was: Fullness, free: u64, total: u64) -> Fullness {
     let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, LOW_MAX.min(total / LOW_PART))];
     let holds =

@@ -1,8 +1,8 @@
-//! Which address of a member is dialed next.
+//! Chooses which address of a member to dial next.
 //!
-//! A member that is known by name is looked up at each dial, so it may move. If the name has several addresses,
-//! each gets its turn: one that refuses is followed by the next at once, one that does not answer at the next
-//! dial. The one that has carried a link for long stays the first.
+//! A member that is known by host name is resolved at each dial, so it can move. If the name has several addresses,
+//! they are tried in rotation: after one that refuses, the next is tried at once, and after one that does not respond,
+//! at the next dial. An address that has carried a long-lived link is tried first again.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -20,28 +20,29 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// A lookup counts for so long. Without this a slow one would be out of date before a dial can use it, and quick
-/// dials would ask the name server each time.
+/// How long the result of a lookup is cached. Without this a slow lookup would be out of date before a dial can use it,
+/// and rapid dials would query the name server each time.
 const FRESH: Millis = Millis(1000);
-/// A link that lasts longer is one to the member: others are closed for their silence.
+/// A link that lasts this long really leads to the member. Any other link would have been closed for its silence by
+/// then.
 const LASTING: Millis = Millis(2 * Timing::SILENCE_MAX.0);
 
-/// The ways to all members.
+/// The addresses and dial state of all members.
 pub(super) struct Routes {
-    /// Those of former members stay, for their dials and lookups may still end.
+    /// Entries of former members are kept, because their dials and lookups may still finish.
     routes: BTreeMap<NodeId, Route>,
     resolver: Resolver,
 }
 
-/// The way to one member.
+/// The addresses and dial state of one member.
 struct Route {
     address: MemberAddress,
-    /// Where it may be, the next one to dial first and the last one dialed at the end.
+    /// The member's candidate addresses. The next one to dial is at the front, and the last one dialed is at the back.
     known: VecDeque<SocketAddr>,
-    /// How many of them the present dial has not tried.
+    /// Number of addresses that the current dial has not tried.
     left: usize,
     lookup: Lookup,
-    /// The last lookup has failed, and that is logged.
+    /// Whether the last lookup failed, which has then been logged.
     is_lost: bool,
     /// When the last dial succeeded.
     opened: Option<Instant>,
@@ -73,7 +74,7 @@ impl Routes {
         }
     }
 
-    /// Begins a dial. Its addresses come from [`Routes::next`], perhaps after a lookup.
+    /// Starts a dial. Its addresses come from [`Routes::next`], possibly after a lookup.
     pub(super) fn begin(&mut self, now: Instant, member: NodeId) {
         let Some(route) = self.routes.get_mut(&member) else { return };
         if route.begin(now)
@@ -88,22 +89,22 @@ impl Routes {
         &self.routes[&member].address
     }
 
-    /// The next address for the present dial.
+    /// Returns the next address for the current dial.
     pub(super) fn next(&mut self, member: NodeId) -> Option<SocketAddr> {
         self.routes.get_mut(&member)?.next()
     }
 
-    /// Whether the present dial waits for a lookup.
+    /// Whether the current dial is waiting for a lookup.
     pub(super) fn is_looking_up(&self, member: NodeId) -> bool {
         self.routes.get(&member).is_some_and(|route| route.lookup == Lookup::UnderWay)
     }
 
-    /// The last address that [`Routes::next`] gave has been reached.
+    /// Records that the last address from [`Routes::next`] was reached.
     pub(super) fn on_opened(&mut self, now: Instant, member: NodeId) {
         self.routes.entry(member).and_modify(|route| route.opened = Some(now));
     }
 
-    /// A member whose lookup has ended, so that its dial can go on.
+    /// Returns a member whose lookup has finished, so that its dial can continue.
     pub(super) fn poll(&mut self, now: Instant) -> Option<NodeId> {
         let (member, found) = self.resolver.poll()?;
         // The member may have moved meanwhile.
@@ -124,7 +125,7 @@ impl Route {
         Self { address, known, left: 0, lookup: Lookup::Never, is_lost: false, opened: None }
     }
 
-    /// Begins a dial. Returns whether that takes a new lookup.
+    /// Starts a dial. Returns whether a new lookup is needed.
     fn begin(&mut self, now: Instant) -> bool {
         if self.opened.take().is_some_and(|opened| now.since(opened) >= LASTING) {
             self.known.rotate_right(1);
@@ -147,7 +148,7 @@ impl Route {
         self.known.back().copied()
     }
 
-    /// Takes the result of a lookup. Addresses that were known keep their order, behind the new ones.
+    /// Applies the result of a lookup. Addresses that were already known keep their order, after the new ones.
     fn on_found(&mut self, now: Instant, found: Found) {
         self.lookup = Lookup::Done(now);
         let name = &self.address;
@@ -160,7 +161,7 @@ impl Route {
                     info!("found the address of {name}");
                 }
             }
-            // What was known may still be right.
+            // Keep the known addresses, which may still be right.
             Err(error) => {
                 if !std::mem::replace(&mut self.is_lost, true) {
                     warn!("can't find the address of {name}, and will go on trying: {error}");
@@ -193,7 +194,7 @@ mod tests {
         Route::new(MemberAddress::parse(address).expect("valid"))
     }
 
-    /// The addresses that the rest of a dial tries, if none can be reached.
+    /// Returns the addresses that the rest of a dial tries if none can be reached.
     fn rest(route: &mut Route) -> Vec<SocketAddr> {
         std::iter::from_fn(|| route.next()).collect()
     }
@@ -215,13 +216,13 @@ mod tests {
         route.on_found(seconds(0), found(&[1, 2, 3]));
         assert_eq!(rest(&mut route), [1, 2, 3].map(address), "all refuse");
 
-        // None of them answers, so each dial is given up after its first address.
+        // No address responds, so each dial is abandoned after its first address.
         for (second, turn) in [(2, 1), (4, 2), (6, 3), (8, 1)] {
             assert!(route.begin(seconds(second)));
             route.on_found(seconds(second), found(&[3, 2, 1]));
             assert_eq!(route.next(), Some(address(turn)));
         }
-        // The name has moved, but for one address.
+        // The name resolves to different addresses, except for one.
         assert!(route.begin(seconds(10)));
         route.on_found(seconds(10), found(&[2, 9]));
         assert_eq!(rest(&mut route), [9, 2].map(address));

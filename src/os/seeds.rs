@@ -1,7 +1,8 @@
-//! Asks the nodes that `--join` names where they are, for as long as a member is out of reach.
+//! Asks the seed nodes named by `--join` for their addresses, for as long as a member is unreachable.
 //!
-//! After all addresses have changed, these are the only ones that a node knows, and they may start later
-//! than it does. Their map names the members if all that the node knew were replaced while it was away.
+//! After all addresses have changed, the seeds are the only nodes that this node can find, and they may start later
+//! than it does. Their configuration also names the current members if all those that this node knew were replaced
+//! while it was away.
 
 use std::{
     io,
@@ -24,13 +25,13 @@ use base::{
     record::NodeId,
 };
 
-/// Between two rounds of questions.
+/// The pause between two rounds of requests.
 const PAUSE: Duration = Duration::from_millis(250);
 
-/// A member that has answered, its address, and its map.
+/// The id and address of a member that has responded, and its cluster configuration.
 type Found = ((NodeId, MemberAddress), Map);
 
-/// The thread that asks. It ends when this is dropped.
+/// The handle to the thread that asks the seeds. The thread ends when this is dropped.
 pub(super) struct Seeds {
     is_wanted: Arc<AtomicBool>,
     found: Receiver<Found>,
@@ -46,7 +47,7 @@ struct Asker {
 }
 
 impl Seeds {
-    /// None if `seeds` names no other node.
+    /// Starts the thread. Returns `None` if `seeds` names no other node.
     pub(super) fn start(
         seeds: &[MemberAddress],
         members: &Members,
@@ -83,7 +84,8 @@ impl Seeds {
 
 impl Asker {
     fn run(&self) {
-        // Read anew for each search, for the files may have been replaced. The reactor reports unusable ones.
+        // Read the TLS files again for each search, because they may have been replaced. The reactor reports unusable
+        // ones.
         let read =
             || self.tls.as_ref().map(|options| Tls::read(options, &self.members)).transpose().ok();
         let mut search = None;

@@ -1,4 +1,4 @@
-//! What a node that runs as a service needs: a configuration that can be reloaded, and word to systemd.
+//! What a node that runs as a service needs: a reloadable configuration, and notifications to systemd.
 
 use sd_notify::NotifyState;
 use tracing::debug;
@@ -12,16 +12,17 @@ pub trait Configuration: Send {
     /// Gives a node its settings, before it serves.
     fn apply(&mut self, node: &mut Node);
 
-    /// SIGHUP.
+    /// Reloads the settings on SIGHUP.
     fn reload(&mut self, node: &mut Node);
 
-    /// CONFIG REWRITE.
+    /// Saves the settings for CONFIG REWRITE.
     ///
     /// # Errors
-    /// With the reason, for the client.
+    ///
+    /// With the reason, which is sent to the client.
     fn rewrite(&mut self, settings: &Settings) -> Result<(), String>;
 
-    /// Clients may have changed settings.
+    /// Called periodically with the current settings, which clients may have changed.
     fn follow(&mut self, settings: &Settings);
 }
 
@@ -30,7 +31,7 @@ pub(super) struct Service {
     watchdog: Option<Watchdog>,
 }
 
-/// systemd's watchdog, which restarts a process that it no longer hears from.
+/// systemd's watchdog, which restarts a process that stops notifying it.
 pub(super) struct Watchdog {
     /// How often systemd is notified, and when next.
     every: Millis,
@@ -38,7 +39,7 @@ pub(super) struct Watchdog {
 }
 
 impl Watchdog {
-    /// None unless systemd watches this process.
+    /// Returns `None` unless systemd's watchdog is enabled for this process.
     pub(super) fn of_process() -> Option<Self> {
         let limit = sd_notify::watchdog_enabled()?;
         Some(Self { every: Millis(limit.as_millis() as u64 / 4), due_at: Instant::ZERO })
@@ -54,8 +55,8 @@ impl Watchdog {
 }
 
 impl Service {
-    /// The node has its data and takes connections. It need not have a majority, or nodes that are started
-    /// one after the other would wait for each other.
+    /// Tells systemd that the node is ready: it has loaded its data and accepts connections. This does not wait for a
+    /// majority, or nodes that are started one after the other would wait for each other.
     pub(super) fn begin(configuration: Box<dyn Configuration>) -> Self {
         notify(NotifyState::Ready);
         Self { configuration, watchdog: Watchdog::of_process() }

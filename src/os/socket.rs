@@ -1,8 +1,8 @@
-//! One socket and its readiness. Events are edge-triggered: each comes once, so it is remembered here until a
-//! read or a write shows that it is over.
+//! One socket and its readiness. Events are edge-triggered, so readiness is remembered here until a read or a write
+//! shows that it has ended.
 //!
-//! Invariants: `unread` is false once `ended` is true. The socket is registered for WRITABLE from its connect
-//! or a short write until a write succeeds in full.
+//! Invariants: `unread` is false once `ended` is true. The socket is registered for WRITABLE from its connect or a
+//! short write until a write succeeds in full.
 
 use std::io::{self, Read as _, Write as _};
 use std::sync::Arc;
@@ -12,10 +12,11 @@ use mio::{Interest, Registry, Token, event::Event, net::TcpStream};
 use crate::tls::Link;
 use base::record::NodeId;
 
-/// How many buffers of unread bytes are dropped in one turn.
+/// Maximum number of buffers of unread bytes that are discarded in one turn.
 const DISCARDS_MAX: usize = 16;
 
-/// A read stops at TCP's urgent mark as if there were no more bytes. Only Linux has an event for the mark.
+/// The interest for reading. A read stops at TCP's urgent mark as if there were no more bytes. Only Linux has an event
+/// for the mark.
 #[cfg(target_os = "linux")]
 pub(super) const READS: Interest = Interest::READABLE.add(Interest::PRIORITY);
 #[cfg(not(target_os = "linux"))]
@@ -27,23 +28,23 @@ pub(super) struct Socket {
     pub(super) state: State,
     pub(super) layer: Layer,
     pub(super) keepalive: Keepalive,
-    /// The system may hold bytes or an end of stream that we have not read.
+    /// Whether the system may hold bytes or an end of stream that we have not read.
     pub(super) unread: bool,
-    /// There is an urgent mark among the unread bytes.
+    /// Whether there is an urgent mark among the unread bytes.
     marked: bool,
-    /// An end of stream or an error follows the unread bytes.
+    /// Whether an end of stream or an error follows the unread bytes.
     pub(super) hung_up: bool,
-    /// The end of the stream has been read.
+    /// Whether the end of the stream has been read.
     ended: bool,
-    /// The last write was short, and the node waits until the socket takes more.
+    /// Whether the last write was short, so that the node is waiting for the socket to accept more.
     short: bool,
-    /// Registered for WRITABLE too.
+    /// Whether the socket is also registered for WRITABLE.
     wants_room: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum State {
-    /// Its place in the slab is freed at the end of the turn.
+    /// The socket is closed. Its slab entry is freed at the end of the turn.
     Closed,
     /// A write failed.
     Dead,
@@ -53,15 +54,15 @@ pub(super) enum State {
     LingeringClose,
 }
 
-/// What is between the socket and the node.
+/// Whether the socket's bytes pass through TLS.
 pub(super) enum Layer {
     Plain,
     Tls(Box<Link>),
-    /// Accepted; the first byte will tell.
+    /// The connection was just accepted. Its first byte will show whether it uses TLS.
     Unknown,
 }
 
-/// What a socket has to do with the keepalive thread.
+/// How a socket is related to the keepalive thread.
 pub(super) enum Keepalive {
     /// The socket is a keepalive connection. The thread gets it when its link is freed.
     Accepted,
@@ -76,7 +77,7 @@ pub(super) enum Keepalive {
 #[derive(Debug)]
 pub(super) enum Got {
     Bytes(usize),
-    /// The end of the stream, once.
+    /// The end of the stream. Reported only once.
     End,
     Failed(io::Error),
     Nothing,
@@ -100,7 +101,7 @@ impl Socket {
         }
     }
 
-    /// Notes what an event says about reading. True if there is something unread that was not there before.
+    /// Records the read readiness from an event. Returns true if the socket has just become readable.
     pub(super) fn on_readable(&mut self, event: &Event) -> bool {
         let hung_up = is_gone(event) || event.is_read_closed();
         self.marked |= is_marked(event);
@@ -111,7 +112,7 @@ impl Socket {
         !std::mem::replace(&mut self.unread, true)
     }
 
-    /// Notes what an event says about writing. True if the node waits for it.
+    /// Records the write readiness from an event. Returns true if the node was waiting to write.
     pub(super) fn on_writable(&mut self, event: &Event) -> bool {
         let told = self.short && (event.is_writable() || is_gone(event));
         self.short &= !told;
@@ -123,7 +124,7 @@ impl Socket {
         self.ended && is_gone(event)
     }
 
-    /// The result of a connect; `None` while it is under way. The steps are those of mio's documentation of
+    /// Returns the result of a connect, or `None` while it is in progress. Follows the steps in mio's documentation of
     /// `connect`.
     pub(super) fn connected(&self) -> Option<io::Result<()>> {
         match self.stream.take_error() {
@@ -151,8 +152,8 @@ impl Socket {
                 Got::End
             }
             Ok(count) => {
-                // A short read has emptied the socket, and new bytes cause a new event. But an end of stream
-                // or bytes behind an urgent mark may be there already, and their event has come.
+                // A short read has emptied the socket, and new bytes cause a new event. But an end of stream, or bytes
+                // after an urgent mark, may already be there, and their event will not come again.
                 self.unread = count == scratch.len() || self.hung_up || self.marked;
                 Got::Bytes(count)
             }
@@ -193,7 +194,7 @@ impl Socket {
         (taken, self.want_room(self.short, registry, token))
     }
 
-    /// Registers for WRITABLE, or not any more.
+    /// Registers or unregisters the socket for WRITABLE.
     pub(super) fn want_room(
         &mut self,
         wants_room: bool,
@@ -208,8 +209,8 @@ impl Socket {
         registry.reregister(&mut self.stream, token, interest)
     }
 
-    /// Sends what is encrypted already. False while the socket does not take all of it; a read finds out if it
-    /// has failed.
+    /// Sends the data that is already encrypted. Returns false if the socket does not accept all of it. If the socket
+    /// has failed, a read detects that.
     pub(super) fn flush(&mut self) -> bool {
         match &mut self.layer {
             Layer::Plain | Layer::Unknown => true,
@@ -225,12 +226,12 @@ impl Socket {
         }
     }
 
-    /// The other side has ended its direction, though perhaps not that of the socket.
+    /// Records that the other side has ended its stream, even though it may not have shut down the socket.
     pub(super) const fn end(&mut self) {
         (self.unread, self.ended) = (false, true);
     }
 
-    /// Drops some unread bytes and returns how many; None at the end of the stream.
+    /// Discards some unread bytes and returns how many, or `None` at the end of the stream.
     pub(super) fn drop_unread(&mut self, scratch: &mut [u8]) -> Option<usize> {
         let mut size = 0;
         for _ in 0..DISCARDS_MAX {
@@ -246,8 +247,8 @@ impl Socket {
         Some(size)
     }
 
-    /// Drops unread bytes before a close: with unread bytes the system sends a reset, which can destroy our last
-    /// reply. Bounded, so a sender that never pauses gets the reset.
+    /// Discards unread bytes before a close. Otherwise the system sends a reset, which can destroy our last reply. The
+    /// amount is bounded, so a sender that never pauses still gets the reset.
     pub(super) fn discard_unread(&mut self, scratch: &mut [u8]) {
         if self.ended {
             return;

@@ -1,11 +1,11 @@
-//! All connections of a node: its [`Transport`].
+//! All connections of a node. This is its [`Transport`].
 //!
-//! A link's id is its place in a slab and its mio token. There is one shared buffer for reading and none for
-//! writing: bytes that a socket does not take stay with the node.
+//! A link's id is its key in a slab and also its mio token. There is one shared buffer for reading and none for
+//! writing: bytes that a socket does not accept stay with the node.
 //!
 //! Invariants:
-//! - The place of a closed link is freed by [`Sockets::reap`] at the end of the turn, so no event or command
-//!   of that turn can reach another link.
+//! - The slab entry of a closed link is freed by [`Sockets::reap`] at the end of the turn, so no event or command of
+//!   that turn can reach another link.
 //! - `ready` holds exactly the open links with something unread, each once.
 
 use std::collections::BTreeMap;
@@ -38,10 +38,11 @@ use base::{
 };
 use node::{Addresses, CertificateEnds, LinkId, Proof, turn::Transport};
 
-/// The most that is read from one link in one turn: enough for hundreds of pipelined requests, little enough
-/// that others need not wait long.
+/// Maximum number of bytes read from one link in one turn: enough for hundreds of pipelined requests, and little enough
+/// not to delay other links much.
 const SCRATCH_SIZE: usize = 128 * 1024;
-/// Parts up to this size are joined before they are encrypted: each would be a record and a system call.
+/// Parts up to this total size are concatenated before they are encrypted. Otherwise each would cost a TLS record and a
+/// system call.
 const JOINED_SIZE_MAX: usize = 256 * 1024;
 
 /// All sockets of a reactor except its listeners.
@@ -49,7 +50,7 @@ pub(super) struct Sockets {
     registry: Registry,
     routes: Routes,
     slab: Slab<Socket>,
-    /// The dial under way, by member.
+    /// The dial in progress for each member.
     dialing: BTreeMap<NodeId, LinkId>,
     /// Open links with unread bytes, in the order in which they are served.
     ready: Vec<LinkId>,
@@ -57,9 +58,9 @@ pub(super) struct Sockets {
     dead: Vec<LinkId>,
     /// Members with a failed dial that the node does not know of yet.
     failed_dials: Vec<NodeId>,
-    /// Why TLS has failed on routes to shards, as far as the node does not know it yet.
+    /// The causes of TLS failures on routes to shards that the node does not know of yet.
     refusals: BTreeMap<NodeId, String>,
-    /// Closed links. Their places are freed at the end of the turn.
+    /// Closed links. Their slab entries are freed at the end of the turn.
     closed: Vec<LinkId>,
     /// Links that are closed for the node, but not yet by the other side.
     lingering: LingeringCloses,
@@ -68,7 +69,7 @@ pub(super) struct Sockets {
     /// None until the keepalive thread runs.
     keepalive: Option<Orders>,
     notices: Notices,
-    /// Connections to it are never encrypted.
+    /// The HTTP port. Connections to it are never encrypted.
     pub(super) http_port: Option<u16>,
     /// When this turn began.
     now: Instant,
@@ -81,11 +82,11 @@ pub(super) enum Change {
     DialFailed(NodeId),
     /// A link is closed both ways.
     Gone(LinkId),
-    /// Nothing, or unread bytes.
+    /// Nothing to report. The link may have unread bytes.
     None,
     /// A dial succeeded.
     Opened(LinkId, NodeId),
-    /// A link takes more bytes after a short write.
+    /// A link accepts more bytes after a short write.
     Writable(LinkId),
 }
 
@@ -93,9 +94,10 @@ pub(super) enum Change {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Read<'a> {
     Bytes(&'a [u8]),
-    /// An encrypted link is open now, and the other side has proved this. The node has bytes for it perhaps.
+    /// The TLS handshake is complete, with the identity that the other side has proved, if any. The node may have bytes
+    /// waiting to be sent.
     Encrypted(Option<Proof>),
-    /// The end of the stream, once.
+    /// The end of the stream. Reported only once.
     End,
     /// The read failed, or the other side is refused: the link is closed both ways.
     Gone,
@@ -103,7 +105,7 @@ pub(super) enum Read<'a> {
 }
 
 impl Sockets {
-    /// `waker` ends the sleep of the event loop when the address of a member is found.
+    /// Creates an empty set of sockets. `waker` wakes the event loop when the address of a member is resolved.
     pub(super) fn new(
         registry: Registry,
         members: &Members,
@@ -145,7 +147,7 @@ impl Sockets {
         Ok((link, addresses))
     }
 
-    /// Notes what an event says, and returns what the node must know of it.
+    /// Records an event, and returns what the node must be told about it.
     pub(super) fn on_event(&mut self, event: &Event) -> Change {
         let Some(link) = link_of(event.token()) else { return Change::None };
         let Some(socket) = self.slab.get_mut(key(link)) else { return Change::None };
@@ -216,12 +218,12 @@ impl Sockets {
         self.ready.len()
     }
 
-    /// One of the links with something unread. Their order stays until [`Sockets::update_ready`].
+    /// Returns the ready link at index `at`. The order does not change until [`Sockets::update_ready`].
     pub(super) fn ready(&self, at: usize) -> LinkId {
         self.ready[at]
     }
 
-    /// Moves the ready links before this one to the end.
+    /// Moves the ready links before index `at` to the end.
     pub(super) fn begin_ready_at(&mut self, at: usize) {
         self.ready.rotate_left(at);
     }
@@ -233,7 +235,7 @@ impl Sockets {
     /// Reads once from an open link.
     pub(super) fn read(&mut self, link: LinkId) -> Read<'_> {
         let socket = &mut self.slab[key(link)];
-        // A reload or a late handshake has ended it in this turn, and it is still among the ready ones.
+        // A TLS reload or a handshake timeout has ended the link in this turn, but it is still in the ready list.
         if socket.state == State::Dead {
             return Read::Nothing;
         }
@@ -260,7 +262,7 @@ impl Sockets {
         }
     }
 
-    /// The first unread byte, without reading it. That of a link with TLS is not known.
+    /// Peeks at the first unread byte. For a TLS link, returns `TLS_BYTE` during the handshake and `None` after it.
     pub(super) fn first_byte(&self, link: LinkId) -> Option<u8> {
         let mut first = [0];
         let socket = &self.slab[key(link)];
@@ -280,7 +282,7 @@ impl Sockets {
         self.slab[key(link)].hung_up
     }
 
-    /// Removes links without unread bytes from the ready ones.
+    /// Removes links without unread bytes from the ready list.
     pub(super) fn update_ready(&mut self) {
         let slab = &self.slab;
         self.ready.retain(|link| {
@@ -289,14 +291,14 @@ impl Sockets {
         });
     }
 
-    /// The next link with a failed write, for the node. It is closed with this.
+    /// Closes and returns the next link with a failed write, so that the node can be told.
     pub(super) fn pop_dead(&mut self) -> Option<LinkId> {
         let link = self.dead.pop()?;
         self.retire(link);
         Some(link)
     }
 
-    /// The next member whose dial failed at once, for the node.
+    /// Returns the next member whose dial failed immediately, so that the node can be told.
     pub(super) fn pop_failed_dial(&mut self) -> Option<NodeId> {
         self.failed_dials.pop()
     }
@@ -305,12 +307,12 @@ impl Sockets {
         self.refusals.pop_first()
     }
 
-    /// Whether there are failures for the node, which cause no event.
+    /// Whether there are failures to report to the node. They cause no event.
     pub(super) fn has_failures(&self) -> bool {
         !self.dead.is_empty() || !self.failed_dials.is_empty() || !self.refusals.is_empty()
     }
 
-    /// Begins a turn: dials members whose addresses were found, and drops what has come on lingering links.
+    /// Starts a turn: dials members whose addresses were resolved, and discards input on lingering links.
     pub(super) fn begin_turn(&mut self, now: Instant) {
         self.now = now;
         while let Some(peer) = self.routes.poll(now) {
@@ -326,7 +328,8 @@ impl Sockets {
         over.into_iter().for_each(|link| self.retire(link));
     }
 
-    /// The last turn took this long. That time does not count against handshakes and lingering links.
+    /// Extends the deadlines of handshakes and lingering links by `span`, the length of the last turn, so that it does
+    /// not count against them.
     pub(super) fn postpone(&mut self, span: Millis) {
         self.encryption.iter_mut().for_each(|encryption| encryption.handshakes.postpone(span));
         self.lingering.postpone(span);
@@ -336,7 +339,7 @@ impl Sockets {
     pub(super) fn close_oldest_lingering(&mut self) -> bool {
         let oldest = self.lingering.pop();
         if let Some(link) = oldest {
-            // Freed at once: the node has closed it, so no command of this turn can be about it.
+            // The link can be freed at once: the node has closed it, so no command of this turn can refer to it.
             self.free(link);
         }
         oldest.is_some()
@@ -356,7 +359,7 @@ impl Sockets {
         }
     }
 
-    /// Ends a turn: frees the places of closed links.
+    /// Ends a turn: frees the slab entries of closed links.
     pub(super) fn reap(&mut self) {
         if self.closed.is_empty() && self.dead.is_empty() {
             return;
@@ -390,14 +393,14 @@ impl Sockets {
         Ok(link)
     }
 
-    /// Goes on with a dial, and notes if it has failed.
+    /// Continues a dial, and records the failure if no address is left.
     fn dial_on(&mut self, peer: NodeId) {
         if !self.dial_next(peer) {
             self.failed_dials.push(peer);
         }
     }
 
-    /// Connects to the next address of a member. False if there is none left, and no lookup under way.
+    /// Connects to the next address of a member. Returns false if there is none left and no lookup is in progress.
     fn dial_next(&mut self, peer: NodeId) -> bool {
         while let Some(address) = self.routes.next(peer) {
             match self.connect(peer, address) {
@@ -417,7 +420,7 @@ impl Sockets {
         self.insert(stream, State::Dialing(peer), BOTH)
     }
 
-    /// Leaves a link to the other side, which may still be sending.
+    /// Starts a lingering close of a link whose other side may still be sending.
     fn linger(&mut self, link: LinkId) {
         self.slab[key(link)].state = State::LingeringClose;
         if let Some(encryption) = &mut self.encryption {
@@ -428,7 +431,7 @@ impl Sockets {
         }
     }
 
-    /// Marks a link as closed. Its place is freed at the end of the turn.
+    /// Marks a link as closed. Its slab entry is freed at the end of the turn.
     fn retire(&mut self, link: LinkId) {
         let socket = &mut self.slab[key(link)];
         assert_ne!(socket.state, State::Closed, "a link closes once");
@@ -498,10 +501,10 @@ impl Transport for Sockets {
         if matches!(socket.layer, Layer::Tls(_)) {
             return if size <= JOINED_SIZE_MAX { self.send(link, &parts.concat()) } else { 0 };
         }
-        // After a failure `send` fails too, and handles it.
+        // Errors are ignored here, because the next `send` fails too and handles them.
         let taken = socket.stream.write_vectored(&parts.map(IoSlice::new)).unwrap_or(0);
         if taken == size {
-            // This ends the wait for room, without a write.
+            // An empty send stops waiting for WRITABLE, without a write.
             self.send(link, &[]);
         }
         taken

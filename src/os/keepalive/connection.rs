@@ -1,7 +1,7 @@
-//! The bytes of one keepalive connection.
+//! The wire protocol of one keepalive connection.
 //!
-//! The dialer begins with [`PEER_BYTE`] and [`Frame::Keepalive`], which the other side's reactor reads. The dialer
-//! then sends nothing until the other side's thread has answered with the same frame, so no byte is lost when the
+//! The dialer starts with [`PEER_BYTE`] and [`Frame::Keepalive`], which the other side's reactor reads. The dialer then
+//! sends nothing until the other side's keepalive thread has responded with the same frame, so no byte is lost when the
 //! reactor passes the socket on. After that each side sends [`Frame::Busy`] while it is busy.
 
 use std::{
@@ -21,24 +21,24 @@ use node::{
 
 /// The longest frame that is accepted. A Busy frame has 49 bytes.
 const FRAME_SIZE_MAX: usize = 256;
-/// Bytes of one read. rustls must have room for all of them once they are decrypted.
+/// The size of one read. rustls must have room for all these bytes once they are decrypted.
 const READ_SIZE: usize = 4096;
-/// Reads after one event. A connection that has even more to read is flooded, and is closed.
+/// Maximum number of reads after one event. A connection that has even more to read is being flooded, and is closed.
 const READS_MAX: usize = 64;
 
 pub(super) struct Connection {
     pub(super) stream: TcpStream,
     pub(super) tls: Option<Box<rustls::Connection>>,
-    /// The other side's thread reads the connection.
+    /// Whether the other side's keepalive thread has taken over the connection.
     pub(super) is_open: bool,
     /// The beginning of a frame whose rest has not arrived.
     input: Vec<u8>,
-    /// What a connection without TLS has not taken yet: one frame at most.
+    /// The bytes that a socket without TLS has not accepted yet: at most one frame.
     output: Vec<u8>,
 }
 
 impl Connection {
-    /// Begins to connect. The first event of the socket sends the first bytes.
+    /// Starts connecting. The opening bytes are sent on the socket's first event.
     pub(super) fn dial(to: SocketAddr, tls: Option<Box<rustls::Connection>>) -> io::Result<Self> {
         let stream = TcpStream::connect(to)?;
         // TCP connects a socket to itself if nobody listens on the port, and the system picks that port for this end.
@@ -49,7 +49,7 @@ impl Connection {
         Self::open(stream, tls, false)
     }
 
-    /// Takes over an accepted connection. The first event of the socket sends the answer.
+    /// Takes over an accepted connection. The response is sent on the socket's first event.
     pub(super) fn adopt(
         stream: TcpStream,
         tls: Option<Box<rustls::Connection>>,
@@ -72,7 +72,7 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Sends an encoded frame, unless the other side is not ready or has not taken the last one.
+    /// Sends an encoded frame, unless the other side is not ready or the previous frame is still unsent.
     pub(super) fn send(&mut self, frame: &[u8]) -> io::Result<()> {
         if self.is_open && !self.has_output() {
             self.queue(frame)?;
@@ -80,7 +80,8 @@ impl Connection {
         self.flush()
     }
 
-    /// Reads and writes all that the socket allows, and shows each frame that has come. An error ends the connection.
+    /// Reads and writes as much as the socket allows, and calls `on_busy` for each frame received. An error ends the
+    /// connection.
     pub(super) fn on_event(&mut self, mut on_busy: impl FnMut(Busy)) -> io::Result<()> {
         let mut bytes = [0; READ_SIZE];
         for _ in 0..READS_MAX {
@@ -133,7 +134,7 @@ impl Connection {
         Ok(())
     }
 
-    /// rustls keeps the bytes until its handshake is over.
+    /// Queues bytes for sending. With TLS, rustls buffers them until its handshake is complete.
     fn queue(&mut self, bytes: &[u8]) -> io::Result<()> {
         match &mut self.tls {
             Some(tls) => tls.writer().write_all(bytes),
@@ -165,7 +166,7 @@ impl Connection {
     }
 }
 
-/// Some systems answer `NotConnected` while a socket is still connecting.
+/// Whether the operation must wait for an event. Some systems return `NotConnected` while a socket is still connecting.
 fn must_wait(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::NotConnected)
 }

@@ -37,10 +37,10 @@ mod tests;
 mod turn;
 mod worker;
 
-/// Orders that the thread has not taken yet. The thread waits for nothing else, so a full queue empties at once.
+/// Maximum number of queued commands for the thread. The thread blocks on nothing else, so a full queue drains at once.
 const ORDERS_MAX: usize = 1024;
 
-/// The reactor's end of the thread. Dropping it ends the thread and closes its connections.
+/// The reactor's handle to the keepalive thread. Dropping it ends the thread and closes its connections.
 pub(crate) struct Keepalive {
     shared: Arc<Shared>,
     orders: Orders,
@@ -50,7 +50,7 @@ pub(crate) struct Keepalive {
 }
 
 impl Keepalive {
-    /// Starts the thread. It wakes `reactor` whenever a frame has come.
+    /// Starts the thread. It wakes `reactor` whenever a frame arrives.
     pub(crate) fn start(clock: Clock, timing: Timing, reactor: &Stopper) -> io::Result<Self> {
         let (poll, shared) = (Poll::new()?, Arc::new(Shared::default()));
         let (sender, receiver) = mpsc::sync_channel(ORDERS_MAX);
@@ -86,8 +86,8 @@ impl Keepalive {
         }
     }
 
-    /// Shows the newest frame that each connection has brought since the last call. The frame comes with the route
-    /// if this node has dialed the connection.
+    /// Calls `handle` with the newest frame that each connection has received since the last call, and with the
+    /// connection's route if this node dialed it.
     pub(crate) fn take_frames(&self, handle: impl FnMut(Option<NodeId>, &Busy)) {
         self.shared.take_frames(handle);
     }

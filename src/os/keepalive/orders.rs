@@ -1,4 +1,4 @@
-//! What the reactor and its sockets ask of the keepalive thread.
+//! The commands (`Order`) that the reactor and its sockets send to the keepalive thread.
 
 use std::{
     net::SocketAddr,
@@ -30,7 +30,7 @@ pub(crate) struct Dial {
     pub(crate) address: SocketAddr,
     /// The name that the other side's certificate must have.
     pub(crate) name: MemberAddress,
-    /// The link's socket holds the only strong reference.
+    /// Tells whether the link is still open: its socket holds the only strong reference.
     pub(crate) link: Weak<()>,
 }
 
@@ -46,7 +46,7 @@ impl Orders {
         Self { sender, waker: Arc::new(waker) }
     }
 
-    /// An order for a thread that has ended is dropped.
+    /// Sends an order and wakes the thread. The order is dropped if the thread has ended.
     pub(crate) fn give(&self, order: Order) {
         if self.sender.send(order).is_ok()
             && let Err(error) = self.waker.wake()

@@ -1,4 +1,4 @@
-//! The decision to send a frame, and two nodes' threads and sockets on loopback.
+//! Tests the decision to send a Busy frame, and the keepalive threads and sockets of two nodes on loopback.
 
 use std::{
     io::{Read as _, Write as _},
@@ -69,7 +69,7 @@ struct Side {
     clock: Clock,
     sockets: Sockets,
     keepalive: Keepalive,
-    /// Plain bytes from the link that was accepted last.
+    /// The plaintext read from the most recently accepted link.
     opening: Vec<u8>,
 }
 
@@ -86,7 +86,8 @@ impl Side {
         Self { poll, clock, sockets, keepalive, opening: Vec::new() }
     }
 
-    /// Reads all links, and passes on one that begins as a keepalive connection. Returns a link that it has dialed.
+    /// Reads all links, and passes a link that starts as a keepalive connection to the thread. Returns a link whose
+    /// dial has just succeeded, if any.
     fn serve(&mut self) -> Option<LinkId> {
         let mut events = Events::with_capacity(8);
         self.poll.poll(&mut events, Some(Duration::from_millis(1))).unwrap();
@@ -128,7 +129,7 @@ fn opening() -> Vec<u8> {
     bytes
 }
 
-/// Repeats `step` without sleeping, so that the calling thread works, until it has a result.
+/// Repeats `step` until it returns a result. Never sleeps, so that the calling thread counts as working.
 fn spin_until<T>(mut step: impl FnMut() -> Option<T>) -> T {
     let start = StdInstant::now();
     loop {
@@ -221,9 +222,9 @@ fn a_blocked_reactor_is_not_heard() {
 #[test]
 fn a_turn_beyond_the_limit_is_not_heard() {
     let mut pair = Pair::new(None);
-    // Unless a thread is watched, the reactor counts as working.
+    // No thread is watched here, so the reactor counts as working.
     pair.dialer.keepalive.set_frame(FRAME, HEARTBEAT);
-    // The thread takes its orders in sequence, so it has the limit once it has dialed this.
+    // The thread processes its orders in sequence, so it has the new limit once it has dialed this connection.
     pair.dialer.sockets.dial(ROUTE);
     let link = spin_until(|| pair.serve());
     pair.dialer.sockets.dial_keepalive(link, ROUTE);

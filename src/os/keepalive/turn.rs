@@ -39,21 +39,22 @@ pub(super) struct Turn {
     stat: OnceLock<File>,
 }
 
-/// The running request. A reader may see parts of two requests, but not the same mixture at two looks.
+/// The id of the running request. A reader may see a mix of two requests, but not the same mix in two consecutive
+/// checks.
 #[derive(Default)]
 struct Running {
     member: AtomicU16,
     origin: AtomicU64,
-    /// 0 while no request runs.
+    /// The request's number, or 0 while no request is running.
     number: AtomicU64,
 }
 
 /// What the system says about the reactor's thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Activity {
-    /// The thread runs, or waits only for a processor.
+    /// Whether the thread is running, or is waiting only for a processor.
     pub(super) is_runnable: bool,
-    /// Its processor time, in clock ticks.
+    /// The thread's processor time, in clock ticks.
     pub(super) ticks: u64,
 }
 
@@ -94,7 +95,7 @@ impl Turn {
             .filter(|request| request.number != 0)
     }
 
-    /// None if the system does not tell.
+    /// Returns the state of the reactor's thread, or `None` if the system does not report it.
     pub(super) fn activity(&self) -> Option<Activity> {
         let mut bytes = [0; STAT_SIZE_MAX];
         let size = self.stat.get()?.read_at(&mut bytes, 0).ok()?;
@@ -114,22 +115,23 @@ impl Activity {
     }
 }
 
-/// What the thread remembers from its earlier looks at one turn.
+/// What the keepalive thread remembers from its earlier checks of one turn.
 #[derive(Debug)]
 pub(super) struct Observation {
     pub(super) began: Instant,
-    /// The reactor's processor time at the last look.
+    /// The reactor's processor time at the last check.
     ticks: Option<u64>,
-    /// The request that ran at the last look.
+    /// The request that was running at the last check.
     request: Option<RequestId>,
 }
 
-/// The outcome of a look at a long turn.
+/// The outcome of one check of a long turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     /// Send a frame that names this request.
     Busy(Option<RequestId>),
-    /// The reactor is blocked, or its turn takes longer than any request may. Others should take it for dead.
+    /// Send nothing: the reactor is blocked, or its turn has lasted longer than any request may. Other nodes should
+    /// consider it dead.
     Silent,
 }
 
@@ -138,8 +140,9 @@ impl Observation {
         Self { began, ticks: None, request: None }
     }
 
-    /// Judges the turn. Looks are a heartbeat apart, and the first comes a heartbeat after the turn began.
-    /// Where the system tells no `activity`, the reactor counts as working until `busy_max` is over.
+    /// Decides whether to send a frame for the turn. Checks are a heartbeat apart, and the first comes a heartbeat
+    /// after the turn began. If the system reports no `activity`, the reactor counts as working until `busy_max` has
+    /// passed.
     pub(super) fn look(
         &mut self,
         (now, busy_max): (Instant, Millis),

@@ -1,4 +1,4 @@
-//! The event loop of the keepalive thread: it keeps the connections open, reads them, and looks at the reactor once
+//! The event loop of the keepalive thread. It keeps the connections open, reads them, and checks on the reactor once
 //! per heartbeat.
 
 use std::{
@@ -31,19 +31,19 @@ use base::{
 };
 use node::Busy;
 
-/// With so many connections the thread takes no more from other nodes: one from each node of the largest cluster,
-/// and its own to each shard and each member. The limit on open files usually applies first.
+/// With this many connections the thread accepts no more from other nodes. It allows one from each node of the largest
+/// cluster, and its own to each shard and each member. The limit on open files usually applies first.
 const CONNECTIONS_MAX: usize = SHARDS_MAX * MEMBERS_MAX + SHARDS_MAX + MEMBERS_MAX;
-/// Events taken from the system at a time.
+/// Maximum number of events per poll.
 const EVENTS_MAX: usize = 64;
 
-/// What the reactor and the thread both use.
+/// The state that the reactor and the keepalive thread share.
 #[derive(Default)]
 pub(super) struct Shared {
     pub(super) turn: Turn,
     /// The newest frame of each connection that the reactor has not taken yet, so [`CONNECTIONS_MAX`] at most.
     frames: Mutex<BTreeMap<usize, (Option<NodeId>, Busy)>>,
-    /// Spares the reactor the lock while there are no frames.
+    /// Whether `frames` is non-empty, so that the reactor can skip the lock otherwise.
     has_frames: AtomicBool,
     connections: AtomicUsize,
 }
@@ -93,7 +93,7 @@ pub(super) struct Worker {
 struct Peer {
     /// None during the pause before the next dial.
     connection: Option<Connection>,
-    /// None if the other side has dialed.
+    /// How to dial the connection. `None` if the other side dialed it.
     dial: Option<Dial>,
     /// When to dial again if there is no connection, and the pause after the next failure.
     redial: (Instant, Millis),
@@ -151,14 +151,16 @@ impl Worker {
         }
     }
 
-    /// The thread of a single node has nobody to tell, and sleeps until it gets an order.
+    /// Returns the poll timeout. On a node with no peers and no watchdog there is nobody to notify, so the thread
+    /// sleeps until it gets an order.
     fn sleep_time(&self) -> Option<Duration> {
         let left = self.look_at.as_micros().saturating_sub(self.clock.mono().as_micros());
         let has_listener = !self.peers.is_empty() || self.watchdog.is_some();
         has_listener.then(|| Duration::from_millis(left.div_ceil(1000)))
     }
 
-    /// Sends a frame if the reactor works on a long turn. The first frame leaves a heartbeat after the turn began.
+    /// Sends a frame if the reactor is working on a long turn. The first frame is sent a heartbeat after the turn
+    /// began.
     fn look_at_reactor(&mut self, now: Instant) {
         let (turn, heartbeat) = (&self.shared.turn, self.timing.heartbeat);
         self.look_at = now + heartbeat;
@@ -182,7 +184,7 @@ impl Worker {
         self.watchdog.iter_mut().for_each(|watchdog| watchdog.feed(now));
     }
 
-    /// Closes the connections whose link is gone, and dials those again whose pause is over.
+    /// Closes the connections whose link is gone, and redials those whose pause has elapsed.
     fn look_at_dials(&mut self, now: Instant) {
         self.peers.retain(|_, peer| peer.dial.iter().all(|dial| dial.link.strong_count() > 0));
         let is_due = |peer: &Peer| peer.connection.is_none() && peer.redial.0 <= now;
