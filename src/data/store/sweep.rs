@@ -1,10 +1,9 @@
-//! Finds records that may be removed: tombstones, and expired values.
+//! Finds records that may be removed: tombstones and expired values.
 //!
-//! Two bounds per slot, the age of its oldest tombstone and the time at which its first value
-//! expires, let a search skip slots with nothing to find. The value of an expired record is freed,
-//! and its version and expiry stay. When it has been expired for long enough it is dead like a
-//! deleted key. From then on it counts as a tombstone, so it is looked at again only when it may be
-//! removed.
+//! Each slot has two bounds, the age of its oldest tombstone and the time at which its first value expires, which let a
+//! search skip slots with nothing to find. The value of an expired record is freed, but its version and expiry time
+//! stay. Once it has been expired for long enough, the record is *dead*, like a deleted key. From then on it counts as
+//! a tombstone, so it is looked at again only when it may be removed.
 
 use super::{PageCursor, Store};
 use base::{
@@ -16,11 +15,11 @@ use base::{
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
     pub db: Db,
-    /// Dead records up to this clock reading may be removed.
+    /// Dead records up to this hybrid logical clock value may be removed.
     pub hlc: u64,
     /// Values with an expiry up to this time, in Unix milliseconds, have expired.
     pub over_ms: u64,
-    /// So many milliseconds later they are dead.
+    /// Number of milliseconds after its expiry at which a record becomes dead.
     pub kept_ms: u64,
 }
 
@@ -29,12 +28,12 @@ pub struct Search {
 pub struct Found {
     pub key: Box<[u8]>,
     pub version: Version,
-    /// It is dead and to be removed. Otherwise only its value is to be freed.
+    /// Whether the record is dead and is to be removed. Otherwise only its value is to be freed.
     pub goes: bool,
 }
 
 impl Search {
-    /// Ok if a record is dead, otherwise when it is to be looked at again.
+    /// Returns `Ok` if the record is dead, and otherwise the time at which to look at it again.
     fn look(&self, record: &Record<'_>) -> Result<(), u64> {
         let Some(end) = record.expires_at_ms else {
             return if record.value.is_none() { Ok(()) } else { Err(u64::MAX) };
@@ -43,7 +42,7 @@ impl Search {
         match end <= self.over_ms {
             true if gone <= self.over_ms => Ok(()),
             true => Err(gone),
-            // A member with a faster clock may have found it to be expired.
+            // A member with a faster clock may already have expired the value.
             false if record.value.is_none() => Err(gone),
             false => Err(end),
         }
@@ -51,8 +50,8 @@ impl Search {
 }
 
 impl Store {
-    /// No dead record of `db` that was found so far is older than this clock reading. The highest
-    /// there is if none was found.
+    /// Returns a lower bound on the clock values of the dead records of `db` that were found so far, or `u64::MAX` if
+    /// none was found.
     pub fn oldest_dead(&self, db: Db) -> u64 {
         self.database(db).oldest.iter().copied().min().unwrap_or(u64::MAX)
     }
@@ -68,8 +67,8 @@ impl Store {
         oldest <= hlc
     }
 
-    /// No value of `db` expires before this time, and no expired record becomes dead, except those
-    /// that were found to be.
+    /// Returns a time before which no value of `db` expires and no expired record becomes dead. Records that were
+    /// already found to be dead don't count.
     pub fn earliest_end(&self, db: Db) -> u64 {
         self.database(db).ends.iter().copied().min().unwrap_or(u64::MAX)
     }
@@ -85,9 +84,8 @@ impl Store {
         Some(first + ahead as u32)
     }
 
-    /// Looks at about `budget` records of a slot from `cursor` on. Adds to `found` what is dead and
-    /// `due`, and expired values; the caller removes them. Returns where to go on, or none at the
-    /// end of the slot.
+    /// Looks at about `budget` records of a slot from `cursor` on. Adds expired values, and dead records for which
+    /// `due` is true, to `found`; the caller removes them. Returns where to continue, or `None` at the end of the slot.
     pub fn find_dead(
         &mut self,
         search: &Search,
@@ -200,7 +198,7 @@ mod tests {
         assert_eq!((store.earliest_end(db), store.oldest_dead(db)), (1000, u64::MAX));
         assert_eq!(store.next_with_dead(&search(200, 999), 0), None);
         let (bytes, digest) = (store.bytes(db), store.digest(db, 0, 8));
-        // Over, whoever may remember less: nobody goes, but 11 values do.
+        // Values have expired but no record is dead yet: no record is removed, but 11 values are freed.
         assert_eq!(sweep(&mut store, &search(200, 1020)), 0);
         assert_eq!((store.live(db), store.expiring(db), store.tombstones(db)), (49, 19, 11));
         assert_eq!((store.bytes(db), store.digest(db, 0, 8)), (bytes - 11 * 1000, digest));
@@ -208,7 +206,7 @@ mod tests {
         assert_eq!(store.next_with_dead(&search(200, 1020), 0), None, "looked at once");
         let held = store.get(db, b"k20").expect("its version");
         assert_eq!((held.version.hlc(), held.expires_at_ms, held.value), (120, Some(1020), None));
-        // Dead, but not due.
+        // Records are dead, but not yet due for removal.
         assert_eq!(sweep(&mut store, &search(99, 1520)), 0);
         assert_eq!((store.earliest_end(db), store.oldest_dead(db)), (1522, 100));
         assert_eq!(store.next_with_dead(&search(99, 1520), 0), None);

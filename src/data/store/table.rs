@@ -11,7 +11,7 @@ use prefetch_index::prefetch_index;
 use super::arena::Handle;
 
 const EMPTY: u64 = 0;
-/// A record was here, and a search must go on.
+/// Marks a bucket whose record was removed. A search must continue past it.
 const REMOVED: u64 = 1;
 const HANDLE_MASK: u64 = (1 << Handle::BITS) - 1;
 const BUCKETS_MIN: usize = 4;
@@ -20,16 +20,16 @@ pub(super) const GROUP: usize = u64::BITS as usize;
 
 #[derive(Clone, Debug)]
 pub(super) struct Table {
-    /// None, or a power of two, of which at least a quarter are empty.
+    /// Either no buckets, or a power of two of them, of which at least a quarter are empty.
     buckets: Box<[u64]>,
     len: u32,
-    /// Buckets that are not empty.
+    /// Number of buckets that hold a record or a `REMOVED` marker.
     used: u32,
-    /// How often records have moved while it did not grow.
+    /// The rehash count: how often records have moved while the table did not grow. Part of the table's layout.
     moves: u32,
 }
 
-/// What a bucket keeps of a hash. Never zero, like that of buckets without a record.
+/// Returns the bits of a hash that a bucket stores. Never zero, which is what buckets without a record have there.
 #[inline]
 fn fingerprint(hash: u64) -> u64 {
     (hash >> Handle::BITS).max(1)
@@ -62,8 +62,8 @@ impl Table {
         (0..self.buckets()).filter_map(|bucket| self.get(bucket))
     }
 
-    /// The records of [`GROUP`] buckets from `first` on. No branch asks whether a bucket is empty: the processor
-    /// would guess wrong half the time.
+    /// Returns the buckets and records among the [`GROUP`] buckets from `first` on. Uses no branch to test whether a
+    /// bucket is empty, because the processor would mispredict it half the time.
     #[inline]
     pub(super) fn group(&self, first: usize) -> impl Iterator<Item = (usize, Handle)> + Clone {
         let words = &self.buckets[first..self.buckets().min(first + GROUP)];
@@ -75,13 +75,13 @@ impl Table {
         })
     }
 
-    /// Has the processor load the bucket at which a search begins, without waiting for it.
+    /// Prefetches the bucket at which a search for `hash` starts.
     #[inline]
     pub(super) fn prefetch(&self, hash: u64) {
         prefetch_index(&self.buckets, self.home(hash));
     }
 
-    /// The buckets that may be that of a key with this hash, with their records.
+    /// Returns the buckets that may hold a key with this hash, with their handles.
     #[inline(always)]
     pub(super) fn candidates(&self, hash: u64) -> impl Iterator<Item = (usize, Handle)> {
         let mut next = self.home(hash);
@@ -97,7 +97,7 @@ impl Table {
         })
     }
 
-    /// Adds the record of a key that has none, and returns its bucket.
+    /// Adds the record of a key that is not in the table, and returns its bucket.
     pub(super) fn insert(&mut self, hash: u64, handle: Handle) -> usize {
         if self.used as usize >= self.buckets() / 4 * 3 {
             self.rebuild();
@@ -106,7 +106,7 @@ impl Table {
         self.place(fingerprint(hash) << Handle::BITS | handle.0)
     }
 
-    /// The record of a bucket is elsewhere now.
+    /// Points a bucket to another location of its record.
     pub(super) fn set(&mut self, bucket: usize, handle: Handle) {
         self.buckets[bucket] = self.buckets[bucket] & !HANDLE_MASK | handle.0;
     }
@@ -121,8 +121,9 @@ impl Table {
         }
     }
 
-    /// A record that was removed and is inserted again goes from `now` to the bucket that it had, or a cursor between
-    /// the two would miss it. Where that can't be, the layout changes.
+    /// Moves a record that was removed and inserted again from bucket `now` back to the bucket that it had, because a
+    /// cursor between the two would otherwise miss it. If that is not possible, changes the layout instead, so that
+    /// cursors restart.
     pub(super) fn move_back(&mut self, now: usize, (layout, bucket): (u64, usize)) {
         if layout == self.layout() && now == bucket {
             return;
@@ -141,17 +142,17 @@ impl Table {
         self.used += empty as u32;
     }
 
-    /// No earlier cursor fits it any more.
+    /// Changes the layout, so that all earlier cursors restart.
     pub(super) const fn void_cursors(&mut self) {
         self.moves = self.moves.wrapping_add(1);
     }
 
-    /// Leaves it empty.
+    /// Returns the table's contents, and leaves it empty.
     pub(super) fn take(&mut self) -> Self {
         std::mem::replace(self, Self::new(self.moves))
     }
 
-    /// Doubles the table, unless clearing the marks of removals makes as much room.
+    /// Rehashes the table. Doubles its size, unless clearing the `REMOVED` markers frees as much space.
     fn rebuild(&mut self) {
         let grows = 2 * self.len >= self.used;
         let size = (self.buckets() << u32::from(grows)).max(BUCKETS_MIN);

@@ -1,4 +1,4 @@
-//! The store against a plain map.
+//! Tests the store against a plain map as the model.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -37,7 +37,7 @@ impl Owned {
     }
 }
 
-/// Records as they occur: few keys, and one body per version, since a version names its body.
+/// Generates realistic records: few keys, and one value per version, because a version identifies its value.
 fn record() -> impl Strategy<Value = Owned> {
     (0..3_u8, 0..12_u8, 1..40_u64, 0..3_u16).prop_map(|(db, key, hlc, node)| {
         let version = Version::at(hlc, NodeId(node), 1);
@@ -52,7 +52,7 @@ fn record() -> impl Strategy<Value = Owned> {
 enum Step {
     Merge(Owned),
     Flush(Db, u64),
-    /// Of the held version if it is exact, otherwise of one beside it.
+    /// A removal that names the stored version if `exact` is true, and otherwise a neighbouring version.
     Remove {
         db: Db,
         key: Vec<u8>,
@@ -60,7 +60,7 @@ enum Step {
     },
 }
 
-/// What replicas may do in any order.
+/// Generates the steps that replicas may apply in any order.
 fn step() -> impl Strategy<Value = Step> {
     let flush = (0..3_u8, 1..30_u64);
     prop_oneof![
@@ -95,10 +95,10 @@ fn beside(version: Version, exact: bool) -> Version {
     if exact { version } else { Version::from_bits(version.to_bits() ^ 1) }
 }
 
-/// A record in its parts.
+/// A record as (database, key, version, value).
 type Row = (Db, Vec<u8>, Version, Option<Vec<u8>>);
 
-/// Everything that replicas compare and users read.
+/// Returns everything that replicas compare and users read, sorted.
 fn image(store: &Store) -> Vec<Row> {
     let mut all = Vec::new();
     for db in Db::ALL {
@@ -133,7 +133,7 @@ proptest! {
         for db in Db::ALL {
             prop_assert_eq!(straight.digest(db, 0, SLOTS), other.digest(db, 0, SLOTS));
         }
-        // Two halves merged apart and then into each other are the same again.
+        // Applying each half to its own store and then merging the stores gives the same result.
         let (left, right) = steps.split_at(steps.len() / 2);
         let (mut a, mut b) = (store(), store());
         left.iter().for_each(|step| apply(&mut a, step));
@@ -264,18 +264,18 @@ fn digests_tell_tombstones_and_versions_apart() {
     assert_eq!(a.digest(Db::QUORUM, 0, SLOTS), 0);
 }
 
-/// The keys of a table of one slot, bucket by bucket.
+/// Returns the key in each bucket of a store that has one slot.
 fn buckets(store: &Store) -> Vec<Option<u32>> {
     let Database { slots, arena, .. } = &store.databases[0];
     let number = |at| u32::from_le_bytes(arena.get(at).key().try_into().expect("four bytes"));
     (0..slots[0].table.buckets()).map(|at| slots[0].table.get(at).map(number)).collect()
 }
 
-/// A removal amid many full buckets leaves a mark that takes up room. A table full of marks is
-/// cleaned without growing, which moves records. Reading page by page must not miss them.
+/// A removal amid many full buckets leaves a marker that takes up a bucket. A table full of markers is rehashed without
+/// growing, which moves records. Reading page by page must not miss them.
 #[test]
 fn pages_miss_nothing_that_a_table_moves_without_growing() {
-    // Of 32 buckets 24 may be full, and 11 of them after such a clearing.
+    // A table of 32 buckets holds up to 24 records. It is rehashed without growing if only 11 of them are left.
     const FULL: u32 = 24;
     const GOING: usize = 13;
     const GROUP: usize = 14;
@@ -303,7 +303,7 @@ fn pages_miss_nothing_that_a_table_moves_without_growing() {
         let Some(run) = runs.find(|run| run.len() >= GROUP) else { continue };
         let going: BTreeSet<u32> = run.iter().flatten().copied().take(GOING).collect();
         let stay: Vec<u32> = (0..FULL).filter(|key| !going.contains(key)).collect();
-        // The same once more, now that it is known what a flush is to spare.
+        // Build the same table again, with versions that make a flush remove exactly the keys in `going`.
         let mut store = Store::new(1, 5, seed);
         for key in 0..FULL {
             put(&mut store, key, if going.contains(&key) { 1 } else { 2 });
@@ -339,7 +339,8 @@ fn pages_miss_nothing_that_a_table_moves_without_growing() {
     assert!(moved.iter().all(|tables| *tables > 20), "{moved:?} tables moved records in place");
 }
 
-/// Sizes on both sides of a class's and of the pools' limit, and more records than a chunk has.
+/// Uses sizes on both sides of a size class boundary and of the pools' size limit, and more records than fit in a
+/// chunk.
 #[test]
 fn records_survive_moves_and_memory_follows_their_number() {
     const KEYS: u64 = 12_000;

@@ -1,4 +1,4 @@
-//! The tables against a plain model: changes, their encoding, undo, images and WATCH.
+//! Tests the tables against a simple model: changes, their encoding, undo, snapshots and WATCH.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,7 +33,7 @@ fn any_key(rng: &mut Rng) -> Vec<u8> {
     format!("key{}", rng.below(60)).into_bytes()
 }
 
-/// Makes a random change of the model, and returns it encoded.
+/// Makes a random change to the model, and returns it encoded.
 fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
     let (db, key, version) =
         (any_db(rng), &any_key(rng)[..], Version::from_bits(last.to_bits() + 1));
@@ -133,7 +133,8 @@ fn changes_do_what_the_model_does_and_undo_takes_them_back() {
     }
 }
 
-/// Whether each of some images was the tables at its beginning, while they changed and changes were taken back.
+/// Whether each of several snapshots equals the tables at its start, although changes were applied and rolled back
+/// while it was read.
 fn images_are_exact() -> bool {
     (0..60).all(|seed| {
         let (rng, mut tables, mut model) =
@@ -182,7 +183,7 @@ fn watch_sees_every_change_of_its_key_and_no_other() {
             tables.apply_all(&change, |_, _| {});
         }
         let told = tables.has_changed(place.0, tables.key(&place.1), watch);
-        // A flush or swap may have taken a key that came in between.
+        // A false positive is allowed after a flush or swap, which may have removed a key that was created in between.
         assert!(told == is_changed || (told && is_rearranged), "seed {seed}");
         outcomes.insert((watch.existed, model.contains_key(&place), told));
     }
@@ -256,7 +257,7 @@ fn the_sweep_misses_no_key_while_tables_grow_empty_and_are_rolled_back() {
             if rng.below(4) == 0 {
                 tables.undo_to(before);
             }
-            // A sweep that has paused may have passed the new keys, so the next one must end too.
+            // A paused sweep may already be past the new keys, so the next sweep must finish too.
             let mut passes = 0;
             while passes < 2 {
                 let mut found = Vec::new();
@@ -276,7 +277,7 @@ fn the_sweep_misses_no_key_while_tables_grow_empty_and_are_rolled_back() {
 fn the_sweep_finds_a_key_whose_deletion_was_rolled_back() {
     let (mut tables, keys) = (Tables::new(1, 1), (0..3000_u16).map(u16::to_le_bytes));
     keys.clone().for_each(|key| put_expiring(&mut tables, &key, Some(u64::MAX - 1)));
-    // The gaps make a restored key land before its old bucket, to which it is then moved.
+    // The gaps make a restored key land before its old bucket, so it has to be moved back there.
     keys.clone().step_by(2).for_each(|key| delete(&mut tables, &key));
     tables.keep_undo(true);
     for key in keys.skip(1).step_by(2) {

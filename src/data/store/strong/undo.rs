@@ -1,5 +1,6 @@
-//! How to take changes back, newest first. Old records are copied here, so that a value is still overwritten in place.
-//! Of a large one only the part that changes is copied, and one that leaves its place is kept as it is.
+//! The undo log, which rolls changes back, newest first. Old records are copied here, so that a value can still be
+//! overwritten in place. For a large record only the part that changes is copied, and a large record that is replaced
+//! or removed is kept without a copy.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -14,7 +15,7 @@ use base::{
     shards::Layout,
 };
 
-/// Each step is its bytes, then their size u32, a database u8 and one of these.
+/// The kinds of undo step. A step is encoded as its bytes, followed by their size (u32), a database (u8) and its kind.
 const RESTORE: u8 = 0;
 const REMOVE: u8 = 1;
 const REARRANGE: u8 = 2;
@@ -25,69 +26,69 @@ const EDIT: u8 = 6;
 const RESTORE_TREE: u8 = 7;
 const RESTORE_LAYOUT: u8 = 8;
 const TRAILER_SIZE: usize = 6;
-/// A buffer with more capacity shrinks when less than one part in [`SPARSE_PART`] of it is in use.
+/// A buffer with more capacity than this shrinks when less than one part in [`SPARSE_PART`] of it is in use.
 const SHRUNK_SIZE_MIN: usize = 1024 * 1024;
 const SPARSE_PART: usize = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Undo {
     steps: OutBuf,
-    /// Bytes that have left `steps` at the front.
+    /// Number of bytes that have been dropped from the front of `steps`.
     forgotten: u64,
     /// Flushes and swaps, each with the position of its step.
     arrangements: VecDeque<(u64, Arrangement)>,
-    /// The same for large records, and the sum of their sizes.
+    /// Large records, each with the position of its step. `kept_size` is the sum of their sizes.
     kept: VecDeque<(u64, Large)>,
     kept_size: usize,
-    /// The same for trees.
+    /// Trees, each with the position of its step.
     trees: VecDeque<(u64, Tree)>,
-    /// The same for what this shard knew about shards.
+    /// Earlier shard states, each with the position of its step.
     layouts: VecDeque<(u64, Option<Logged>)>,
 }
 
-/// A layout, and the version of the change that has set it.
+/// The shard state, with the version of the change that set it.
 pub(super) type Logged = (Version, Arc<Layout>);
 
-/// Which records each database has, and when that last changed.
+/// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Binding {
-    /// The place of its records among all databases.
+    /// Index into `Tables::databases`.
     pub(super) place: usize,
-    /// The last flush or swap.
+    /// The version of the last flush or swap.
     pub(super) replaced: Version,
-    /// No key that came after this version has gone by a flush or swap.
+    /// No key that was created after this version has been removed by a flush or swap.
     pub(super) lost: Version,
 }
 
 /// The bindings before a flush or swap.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Arrangement {
-    /// It holds the old records.
+    /// The old binding keeps the flushed records alive.
     Flush(StrongDb, Binding),
     Swap([(StrongDb, Binding); 2]),
 }
 
 pub(super) enum Step {
-    /// A key, the version and the expiry that it had, and the steps of an edit, which are to be applied in reverse
-    /// order.
+    /// Undoes an edit. Holds the key, its earlier (version, expiry time), and the inverse steps, which must be applied
+    /// in reverse order.
     Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
-    /// A key that is restored already, with the layout of its table and its bucket before it was deleted.
+    /// Moves an already restored key back to its old position: (layout of its table, bucket) before it was deleted.
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
-    /// An encoded patch.
+    /// Applies an encoded patch.
     Patch(StrongDb, Vec<u8>),
     Rearrange(Arrangement),
-    /// The key did not exist.
+    /// Removes a key that did not exist before.
     Remove(StrongDb, Vec<u8>),
-    /// An encoded record.
+    /// Restores an encoded record.
     Restore(StrongDb, Vec<u8>),
     RestoreLarge(StrongDb, Large),
-    /// An encoded record, and the tree that it stood for.
+    /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
     RestoreLayout(Option<Logged>),
 }
 
 impl Undo {
-    /// Where the next step goes, counted from the first byte ever.
+    /// Returns the position of the next step, counted in bytes from the first step ever written.
     pub(super) const fn end(&self) -> u64 {
         self.forgotten + self.steps.len() as u64
     }
@@ -96,20 +97,20 @@ impl Undo {
         self.steps.len() + self.kept_size
     }
 
-    /// A key is about to change. `held` is its record.
+    /// Records undo for a key that is about to change. `held` is its encoded record, or `None` if it does not exist.
     #[inline]
     pub(super) fn note(&mut self, db: StrongDb, key: &[u8], held: Option<&[u8]>) {
         self.push(held.unwrap_or(key), db, if held.is_some() { RESTORE } else { REMOVE });
     }
 
-    /// The same for a large record that is about to leave its place.
+    /// Records undo for a large record that is about to be replaced or removed, without copying it.
     pub(super) fn keep(&mut self, db: StrongDb, held: &Large) {
         self.kept.push_back((self.end(), held.clone()));
         self.kept_size += held.bytes().len();
         self.push(&[], db, RESTORE_KEPT);
     }
 
-    /// The same for a record that stands for a tree.
+    /// Records undo for a record that refers to a tree, and keeps the tree.
     pub(super) fn keep_tree(&mut self, db: StrongDb, held: &[u8], tree: Tree) {
         self.trees.push_back((self.end(), tree));
         self.push(held, db, RESTORE_TREE);
@@ -134,7 +135,7 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, PATCH);
     }
 
-    /// A key is about to be deleted from this bucket of a table with this layout.
+    /// Records the table layout and the bucket of a key that is about to be deleted.
     pub(super) fn note_bucket(&mut self, db: StrongDb, key: &[u8], (layout, bucket): (u64, usize)) {
         let before = self.steps.len();
         Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
@@ -163,7 +164,7 @@ impl Undo {
         self.steps.extend(&[a, b, c, d, db.number(), kind]);
     }
 
-    /// Takes the newest step.
+    /// Removes and returns the newest step.
     pub(super) fn pop(&mut self) -> Option<Step> {
         let &[a, b, c, d, db, kind] = self.steps.pending().last_chunk::<TRAILER_SIZE>()?;
         let (all, db) = (self.steps.tail(), StrongDb::new(db)?);
@@ -195,13 +196,14 @@ impl Undo {
         })
     }
 
-    /// The next tree of a step before a position.
+    /// Removes and returns the oldest kept tree, if its step is before position `until`.
     #[inline]
     pub(super) fn forget_tree(&mut self, until: u64) -> Option<Tree> {
         self.trees.pop_front_if(|(at, _)| *at < until).map(|(_, tree)| tree)
     }
 
-    /// Drops the steps before a position. `release` gets the places of flushed databases among them.
+    /// Drops the steps before position `until`. For each flush among them, `release` is called with the index of the
+    /// flushed database.
     pub(super) fn forget(&mut self, until: u64, mut release: impl FnMut(usize)) {
         let count = until.saturating_sub(self.forgotten);
         let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
@@ -221,8 +223,8 @@ impl Undo {
         }
     }
 
-    /// Frees the room that a large request has left. A busy leader always has some steps, so it is not enough to do
-    /// that when none is left.
+    /// Frees the capacity that a large request has left behind. A busy leader always has some steps, so it is not
+    /// enough to do that when the log is empty.
     #[cold]
     fn shrink(&mut self) {
         self.steps.tail().shrink_to_fit();

@@ -1,4 +1,5 @@
-//! A large collection as changes of bounded size: a put of an empty one, and edits that push its elements.
+//! Turns ("unfolds") a large collection into changes of bounded size: a put of an empty collection, followed by edits
+//! that push its elements.
 
 use smallvec::SmallVec;
 
@@ -10,7 +11,7 @@ use super::{
 use crate::store::sequence::{Edit, Sequence, Steps, Tree};
 use base::record::{Encoded, Record};
 
-/// Bytes of one edit, unless an element is larger.
+/// Approximate size of one edit in bytes, unless a single element is larger.
 const EDIT_SIZE: usize = 16 * 1024;
 
 #[derive(Clone, Debug)]
@@ -19,12 +20,12 @@ pub(super) struct Unfolding {
     /// The encoded record, without elements.
     empty: Vec<u8>,
     pub(super) tree: Tree,
-    /// The rank of the next element; none before the put.
+    /// The rank of the next element, or `None` until the put is emitted.
     next: Option<usize>,
 }
 
 impl Unfolding {
-    /// `record` is the one that stands for the tree.
+    /// `record` is the record that refers to `tree`.
     pub(super) fn new(db: StrongDb, record: &Record<'_>, tree: Tree) -> Self {
         let (mut value, mut empty) = (SmallVec::<[u8; 32]>::new(), Vec::new());
         Head::of(record)
@@ -38,8 +39,8 @@ impl Unfolding {
         self.next == Some(self.tree.len())
     }
 
-    /// Shows the next change, of about `size` bytes at most, and returns its size. The push of a large element is set
-    /// `aside` instead, and counts as all of `size`.
+    /// Passes the next change, of at most about `size` bytes, to `show`, and returns its size. The push of a large
+    /// element is set `aside` instead, and counts as all of `size`.
     pub(super) fn step(
         &mut self,
         size: usize,
@@ -63,7 +64,7 @@ impl Unfolding {
             base: Base::of(version),
             steps,
         };
-        // The key is repeated in each edit.
+        // Each edit repeats the key, so its steps are made at least as large as the empty record.
         while edit.steps().0.len() < size.min(EDIT_SIZE).max(self.empty.len())
             && let Some(element) = left.next()
         {

@@ -1,12 +1,12 @@
-//! Random requests on the tables and to Redis must have the same replies. No node takes part.
+//! Runs random requests on the tables and on Redis, and checks that the replies are the same. No node takes part.
 //!
-//! It uses the `redis-server` on the path. `QUORATE_DIFFERENTIAL` sets the number of requests. Not drawn are:
-//! - what `tests/cluster/differential.rs` of the repository names: OBJECT, large offsets, long fractions;
-//! - scripts that raise an error, for they are undone here;
-//! - FLUSHALL in a transaction or a script, which is refused here;
-//! - NX or XX behind IFEQ or IFNE. Redis 8.8 refuses them only in the other order, and here both are refused.
+//! Uses the `redis-server` on the path. `QUORATE_DIFFERENTIAL` sets the number of requests. These are not generated:
+//! - what the repository's `tests/cluster/differential.rs` lists: OBJECT, large offsets, long fractions;
+//! - scripts that raise an error, because quorate undoes their writes;
+//! - FLUSHALL in a transaction or a script, which quorate refuses;
+//! - NX or XX after IFEQ or IFNE. Redis 8.8 refuses them only in the other order, and quorate refuses both orders.
 //!
-//! [`Pair::is_alike`] lists the differences that may occur.
+//! [`Pair::is_alike`] lists the differences that are allowed.
 
 #![cfg(unix)]
 
@@ -38,7 +38,7 @@ fn wall_ms() -> u64 {
 struct Pair {
     host: Host,
     redis: Server,
-    /// The longest time between our and their carrying out of a request.
+    /// The longest time so far between our execution of a request and Redis'.
     lag_ms: u64,
     differences: Vec<String>,
 }
@@ -63,7 +63,7 @@ impl Pair {
         [reply, theirs]
     }
 
-    /// `commands` are those in the request.
+    /// Runs a request on both sides and records any difference. `commands` are the commands inside the request.
     fn compare(&mut self, ask: &Ask, commands: &[Words]) {
         let [ours, theirs] = self.replies(ask);
         let (ours, theirs) = match ask {
@@ -98,7 +98,7 @@ impl Pair {
         };
         match &words[0][..] {
             _ if ours == theirs => true,
-            // The two read their clocks a moment apart.
+            // The two sides read their clocks a moment apart.
             b"PTTL" | b"PEXPIRETIME" => is_near(self.lag_ms),
             b"TTL" | b"EXPIRETIME" => is_near(self.lag_ms.div_ceil(1000)),
             // Keys come in any order.
@@ -115,7 +115,7 @@ impl Pair {
         }
     }
 
-    /// Compares all keys. The reads come first, for Redis counts expired keys until it meets them.
+    /// Compares all keys. The reads come first, because Redis counts expired keys until it accesses them.
     fn compare_contents(&mut self) {
         for db in DATABASES {
             let mut commands = vec![words(&format!("SELECT {db}"))];
@@ -128,7 +128,7 @@ impl Pair {
         self.host.tables.check();
     }
 
-    /// Watches a key during one command.
+    /// Watches a key while one command runs, and compares whether EXEC aborts.
     fn compare_watch(&mut self, drawing: &mut Drawing) {
         let (Ask::One(command), commands) = drawing.ask() else { return };
         if command[0] == b"EVAL" {
@@ -143,9 +143,9 @@ impl Pair {
         self.compare(&Ask::One(command.clone()), &commands);
         let existed = watched.watch.existed;
         let [ours, theirs] = self.replies(&Ask::Multi(vec![watched], Vec::new()));
-        // Here a swap counts as a change of keys that neither database has.
+        // In quorate, a swap also counts as a change of keys that neither database has.
         let is_cautious = command[0] == b"SWAPDB" && !existed && theirs.starts_with("*0");
-        // Redis 7.0 creates a key whose time is over. Later ones don't, and neither does this.
+        // Redis 7.0 creates a key whose expiry time has already passed. Later versions don't, and neither does quorate.
         let is_over = command[0] == b"SET"
             && command.iter().any(|word| word.ends_with(b"XAT"))
             && !existed

@@ -1,4 +1,4 @@
-//! A `redis-server` of the test's own, on a Unix socket, and replies as trees.
+//! A private `redis-server` for the test, on a Unix socket, and replies parsed into trees.
 
 use std::{
     fmt, fs,
@@ -15,7 +15,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Reply {
-    /// The first line, and what a bulk string has after it.
+    /// The reply's first line, followed by the body if it is a bulk string.
     pub(crate) bytes: Vec<u8>,
     pub(crate) items: Vec<Self>,
 }
@@ -54,7 +54,7 @@ impl fmt::Debug for Reply {
     }
 }
 
-/// It ends with this value.
+/// A child process that is killed, and whose folder is removed, when this value is dropped.
 struct Process {
     child: Child,
     folder: PathBuf,
@@ -72,12 +72,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// None if Redis is not installed.
+    /// Starts a server. Returns `None` if Redis is not installed.
     pub(crate) fn start(name: &str) -> Option<Self> {
         Self::start_as("redis-server", name)
     }
 
-    /// The same for Redis 8.4 or later.
+    /// Like `start`, but requires Redis 8.4 or later.
     pub(crate) fn start_recent(name: &str) -> Option<Self> {
         let program =
             std::env::var("QUORATE_REDIS_SERVER").unwrap_or_else(|_| "redis-server".into());

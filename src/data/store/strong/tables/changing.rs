@@ -1,4 +1,4 @@
-//! How the tables change, how changes are taken back, and images.
+//! Applies changes to the tables, undoes them, and takes snapshots.
 
 use slab::Slab;
 use smallvec::SmallVec;
@@ -29,13 +29,14 @@ use base::{
 };
 use std::sync::Arc;
 
-/// Undo copies a smaller record, so that a value of the same size is still written in its place.
+/// Undo copies a record below this size instead of sharing it, so that a new value of the same size can still be
+/// written in place.
 const KEPT_SIZE_MIN: usize = 16 * 1024;
 
-/// Changing.
+/// Methods that apply changes.
 impl Tables {
-    /// Applies encoded changes, and shows their notes to `on_note` in between. Returns false at a change that can't
-    /// be read.
+    /// Applies encoded changes in order, and calls `on_note` for each note among them. Returns false at a change that
+    /// can't be decoded.
     pub fn apply_all(&mut self, changes: &[u8], mut on_note: impl FnMut(&mut Self, &[u8])) -> bool {
         let mut changes = Change::all(changes).peekable();
         while changes.peek().is_some() {
@@ -57,7 +58,7 @@ impl Tables {
         true
     }
 
-    /// `key` is its key, if that is hashed already.
+    /// Applies one change. `key` is the change's key, if the caller has already hashed it.
     #[inline]
     pub fn apply_at(&mut self, change: Change<'_>, key: Option<Key<'_>>) {
         let key = key.or_else(|| change.key().map(|(_, key)| self.key(key)));
@@ -87,13 +88,13 @@ impl Tables {
         }
     }
 
-    /// [`Change::Put`]. Returns the bytes of the record.
+    /// Applies a [`Change::Put`]. Returns the encoded record.
     #[inline(always)]
     pub fn put(&mut self, db: StrongDb, key: Key<'_>, record: &Record<'_>) -> &[u8] {
         self.put_at(db, key, self.find(db, key), record)
     }
 
-    /// The same for a key that was just looked up.
+    /// Like `put`, for a key that was just looked up with the result `found`.
     #[inline(always)]
     pub(crate) fn put_at(
         &mut self,
@@ -113,7 +114,7 @@ impl Tables {
         )
     }
 
-    /// [`Tables::put_at`] for a string that has its allocation already, and is not copied.
+    /// Like [`Tables::put_at`], for a string that already has its own allocation. The string is not copied.
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
         self.count_in(record.record().version, record.bytes().len() as u64);
@@ -121,8 +122,8 @@ impl Tables {
         database.put_large(key, found, record, (self.slots, self.seed));
     }
 
-    /// Finds at most about `most` keys that have expired, in the slots that this shard serves. The caller must delete
-    /// them. Returns whether it has looked at all keys that may have expired.
+    /// Finds up to about `most` expired keys in the slots that this shard serves. The caller must delete them. Returns
+    /// whether the search has covered all keys that may have expired.
     pub fn find_expired(
         &mut self,
         wall_ms: u64,
@@ -139,7 +140,7 @@ impl Tables {
         })
     }
 
-    /// Drops all keys and all undo. The keys of an image at this version follow, as puts.
+    /// Drops all keys and all undo, before the keys of a snapshot at `version` are loaded as puts.
     pub fn reset(&mut self, version: Version) {
         self.forget_undo(self.savepoint());
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
@@ -164,12 +165,13 @@ impl Tables {
         self.garbage.free_some();
     }
 
-    /// A copy of a tree is no longer needed.
+    /// Queues a clone of a tree that is not needed any more to be freed.
     pub(crate) fn discard(&mut self, tree: crate::store::sequence::Tree) {
         self.garbage.pruned.add(tree);
     }
 
-    /// Saves the record of a key for undo and for images. The one that takes its place has `size` bytes.
+    /// Saves a key's current record for undo and for snapshots. `size` is the size in bytes of the record that will
+    /// replace it.
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
         let database = &self.databases[self.bindings[db.index()].place];
@@ -195,7 +197,7 @@ impl Tables {
         }
     }
 
-    /// Takes a record that is about to change out of the sums, and shows it to the images.
+    /// Subtracts a record that is about to change from the totals, and offers it to the open snapshots.
     #[inline(always)]
     pub(super) fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
         let ((keys, bytes), size) = (self.keys_and_bytes, stored_size(&self.record(db, found)));
@@ -203,7 +205,7 @@ impl Tables {
         self.show_to_images(db, key, found);
     }
 
-    /// A record is about to change.
+    /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
     #[inline(always)]
     pub(super) fn show_to_images(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
         if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
@@ -231,7 +233,7 @@ impl Tables {
         self.databases[place].remove(key, found, self.seed);
     }
 
-    /// Overwrites a part of a value, and gives it the expiry that `end` makes of the old one.
+    /// Overwrites a part of a string. `end` maps the old expiry time to the new one.
     fn splice(
         &mut self,
         db: StrongDb,
@@ -287,10 +289,10 @@ impl Tables {
 
     fn flush(&mut self, db: StrongDb, version: Version) {
         let old = self.bindings[db.index()];
-        // The newest record may have been taken back, and its version lie in the future.
+        // The newest record may have been undone, so its version may be above the current one.
         let lost = old.lost.max(self.databases[old.place].newest.min(version));
         let mut empty = Database::new();
-        // A shard may put back the keys of slots that the flush is not for.
+        // A shard may put back the keys of slots that the flush does not apply to.
         empty.refills =
             self.databases[old.place].refills.wrapping_add(self.layout.is_some().into());
         self.bindings[db.index()] =
@@ -306,7 +308,7 @@ impl Tables {
     #[cold]
     fn set_layout(&mut self, version: Version, bytes: &[u8]) {
         let layout = Layout::decode(bytes).expect("it was checked with its change");
-        // The keys of a slot that comes back are in other buckets than before.
+        // The keys of a slot that comes back to this shard are in different buckets than before.
         let gained = self.layout().map(|old| layout.served().without(&old.served()));
         for slot in gained.unwrap_or_default().iter() {
             self.bindings
@@ -335,9 +337,9 @@ impl Tables {
     }
 }
 
-/// Undo.
+/// Methods that undo changes.
 impl Tables {
-    /// Whether changes from now on can be taken back.
+    /// Sets whether later changes record undo, so that they can be rolled back.
     pub const fn keep_undo(&mut self, keeps: bool) {
         self.keeps_undo = keeps;
     }
@@ -348,7 +350,7 @@ impl Tables {
         Savepoint { undo: self.undo.end(), version: self.version }
     }
 
-    /// Takes back all changes since then. No image may have begun later.
+    /// Rolls back all changes since `savepoint`. No open snapshot may have started after the savepoint.
     pub fn undo_to(&mut self, savepoint: Savepoint) {
         let keeps_undo = std::mem::take(&mut self.keeps_undo);
         while self.undo.end() > savepoint.undo
@@ -405,7 +407,7 @@ impl Tables {
         (self.version, self.keeps_undo) = (savepoint.version, keeps_undo);
     }
 
-    /// The changes until then will never be taken back.
+    /// Drops the undo of the changes before `until`, which will never be rolled back.
     pub fn forget_undo(&mut self, until: Savepoint) {
         while let Some(tree) = self.undo.forget_tree(until.undo) {
             self.garbage.pruned.add(tree);
@@ -415,24 +417,25 @@ impl Tables {
     }
 }
 
-/// Images.
+/// Methods for snapshots (`Image`).
 impl Tables {
-    /// Begins an image of all keys as they are now. It holds memory until [`Tables::end_image`]: at most as much as
-    /// the keys take now.
+    /// Starts a snapshot of all keys in their current state. The snapshot holds memory until [`Tables::end_image`], at
+    /// most as much as the keys use at its start.
     pub fn begin_image(&mut self) -> ImageId {
         let places = self.bindings.map(|binding| binding.place);
         places.iter().for_each(|place| self.databases[*place].holders += 1);
         ImageId(self.images.insert(Image::new(self.version, places, self.layout.clone())))
     }
 
-    /// Confines an image to the keys of some slots, and returns its layout instead of showing it. Nothing may have
-    /// changed since it began.
+    /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. Nothing may
+    /// have changed since the snapshot started.
     pub fn narrow_image(&mut self, image: ImageId, slots: Slots) -> Option<Arc<Layout>> {
         self.images[image.0].narrow(slots).map(|(_, layout)| layout)
     }
 
-    /// From now on an image does not show the changes that are [large](Change::is_large) for `value_size_max`. Its
-    /// reader must get them from [`Tables::take_large_change`] after each call of [`Tables::read_image`].
+    /// Makes a snapshot set aside the changes that are [large](Change::is_large) for `value_size_max` instead of
+    /// emitting them. Its reader must get them from [`Tables::take_large_change`] after each call of
+    /// [`Tables::read_image`].
     pub fn set_large_changes_aside(&mut self, image: ImageId, value_size_max: usize) {
         let aside = &mut self.images[image.0].aside;
         (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
@@ -442,8 +445,8 @@ impl Tables {
         self.images[image.0].aside.changes.pop_front()
     }
 
-    /// Shows about `size` more bytes of the changes that make its keys: puts, and edits of large collections. Returns
-    /// whether all were shown.
+    /// Passes about `size` more bytes of a snapshot to `show`, as the changes that rebuild its keys: puts, and edits of
+    /// large collections. Returns whether the snapshot is complete.
     pub fn read_image(
         &mut self,
         image: ImageId,
@@ -453,7 +456,7 @@ impl Tables {
         self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, true), show)
     }
 
-    /// The same with records alone. That of a large collection has no elements.
+    /// Like `read_image`, but emits only records. The record of a large collection has no elements.
     pub fn list_image(
         &mut self,
         image: ImageId,

@@ -1,4 +1,4 @@
-//! How collections change. A small one is rewritten in its record, and a tree is edited in its place.
+//! Changes to collections. A small collection is rewritten in its record, and a tree is edited in place.
 
 use smallvec::SmallVec;
 
@@ -14,23 +14,24 @@ use crate::store::{
 };
 use base::record::{Db, Record, Version};
 
-/// An edit that removes more than one in so many elements is undone by a copy of the tree, for it changes most leaves.
+/// An edit that removes more than one in this many elements changes most leaves, so its undo is a clone of the tree.
 const COPIED_PART: usize = 8;
-/// The inverse of one edit takes no more steps once it has so many bytes, because undo has 32 bits for its size.
+/// No more steps are added to the inverse of one edit once it has this many bytes, because undo stores its size in 32
+/// bits.
 const INVERSE_SIZE_MAX: usize = 1 << 30;
 
-/// The value of a record that holds its elements.
+/// A buffer for the value of a record that holds its elements inline.
 type Packed = SmallVec<[u8; 2048]>;
 
-/// What a change gives a record besides its value: a version, and an expiry.
+/// What a change gives a record besides its value: (version, expiry time).
 pub(crate) type Stamp = (Version, Option<u64>);
 
-/// What an edit needs to know of a collection. It is true until the next change.
+/// What an edit needs to know about a collection. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Edited {
     found: Found,
     head: Head,
-    /// The number of its tree, if it has one.
+    /// The number of the collection's tree, if it has one.
     tree: Option<usize>,
     pub(crate) stamp: Stamp,
     pub(crate) len: usize,
@@ -48,8 +49,8 @@ const fn record<'a>(key: Key<'a>, (version, expires_at_ms): Stamp, value: &'a [u
 }
 
 impl Tables {
-    /// Puts a new collection, and returns the bytes of its record. That has the elements that `steps` make if they are
-    /// few, and else none: the flag tells which.
+    /// Stores a new collection. Returns its encoded record, and whether that contains the elements that `steps` create.
+    /// If they are too large to be packed inline, the collection is stored empty.
     pub(crate) fn create(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
@@ -69,7 +70,7 @@ impl Tables {
         (self.put(db, key, &record(key, stamp, value)), is_whole)
     }
 
-    /// None if the key is absent or a string.
+    /// Looks up a collection for an edit. Returns `None` if the key is absent or holds a string.
     #[inline(always)]
     pub(crate) fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<Edited> {
         let database = self.database(db);
@@ -83,7 +84,8 @@ impl Tables {
         Some(Edited { found, head, tree, stamp: (held.version, held.expires_at_ms), len })
     }
 
-    /// Applies an edit from the log. One that was made for another state of its key is counted, and has no effect.
+    /// Applies an edit from the log. An edit that was made for a different state of its key is counted as skipped, and
+    /// has no effect.
     pub(super) fn apply_edit(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
@@ -99,7 +101,8 @@ impl Tables {
         }
     }
 
-    /// Applies steps that fit a collection, and remove or replace so many of its elements.
+    /// Applies steps whose ranks are valid for the collection. `removed` is the number of elements that they remove or
+    /// replace.
     #[inline]
     pub(crate) fn edit<'s>(
         &mut self,
@@ -127,8 +130,8 @@ impl Tables {
         }
     }
 
-    /// Undo gets the inverse of each step. From the first step on whose inverse would be long, it gets a copy of the
-    /// tree instead, which costs only the nodes that change afterwards.
+    /// Edits a tree in place, and records the inverse of each step for undo. At the first step whose inverse would be
+    /// long, undo gets a clone of the tree instead, which costs only the nodes that change afterwards.
     #[inline(always)]
     fn edit_tree<'s>(
         &mut self,
@@ -179,7 +182,8 @@ impl Tables {
         self.version = self.version.max(stamp.0);
     }
 
-    /// Gives a key the tree of another one. The two share its nodes until one of them changes.
+    /// Applies a `Change::Copy`: gives a key the tree of another key. The two share its nodes until one of them
+    /// changes.
     pub(super) fn apply_copy(
         &mut self,
         to: (StrongDb, Key<'_>),
@@ -196,7 +200,7 @@ impl Tables {
             Form::Tree { number, .. } => {
                 self.put_tree(to, head, stamp, self.database(db).trees[number].clone())
             }
-            // It was loaded from an image after it had shrunk.
+            // The source has shrunk and was then loaded from a snapshot, so it is packed on this node.
             Form::Packed(_) => {
                 let value = held.value.unwrap_or_default().to_vec();
                 self.put(to.0, to.1, &record(to.1, stamp, &value));
@@ -217,7 +221,8 @@ impl Tables {
         self.put(db, key, &record(key, stamp, value));
     }
 
-    /// A record that stands for a tree is about to go. Undo gets both.
+    /// Detaches the tree of a record that is about to be replaced or removed. Undo, if it is kept, gets both the record
+    /// and the tree.
     pub(super) fn retire_tree(&mut self, db: StrongDb, found: Found) {
         let database = &mut self.databases[self.bindings[db.index()].place];
         let Some(number) = tree_of(&database.encoded(found).record()) else { return };
@@ -229,7 +234,8 @@ impl Tables {
         }
     }
 
-    /// Only a repair leaves a gap in the changes. The ranks of later edits mean nothing then.
+    /// Counts a change that does not match its key and is skipped. That happens only after a repair has left a gap in
+    /// the changes, which makes the ranks in later edits meaningless.
     #[cold]
     pub(super) fn skip(&mut self, version: Version) {
         (self.version, self.skipped) = (self.version.max(version), self.skipped + 1);

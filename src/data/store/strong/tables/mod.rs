@@ -1,4 +1,4 @@
-//! The strong databases together, and lookups in them.
+//! `Tables`, which holds all strong databases, and lookups in them.
 
 use std::hash::{Hash, Hasher};
 
@@ -42,45 +42,45 @@ pub(crate) use collections::Edited;
 pub struct Tables {
     databases: Slab<Database>,
     bindings: [Binding; StrongDb::COUNT],
-    /// That of the last change.
+    /// The version of the last change.
     version: Version,
-    /// The sum of those of the sixteen databases.
+    /// Number of keys and bytes, summed over the sixteen databases.
     keys_and_bytes: (u64, u64),
     deletions: Deletions,
     quiet_edits: QuietEdits,
     undo: Undo,
-    /// Changes can be taken back, as a leader needs it.
+    /// Whether changes record undo so that they can be rolled back, which a leader needs.
     keeps_undo: bool,
     images: Slab<Image>,
     garbage: Garbage,
-    /// Where a small collection is edited.
+    /// A scratch tree in which small collections are edited.
     scratch: Tree,
-    /// Changes of collections that did not fit.
+    /// Number of changes that were skipped because they did not match their collection.
     skipped: u64,
     has_had_collections: bool,
     has_had_large_values: bool,
-    /// None until a shard is added to the cluster.
+    /// The shard state. `None` until a shard is added to the cluster.
     layout: Option<Logged>,
     has_had_layout: bool,
     slots: u32,
-    /// Each node chooses its own, so that no client can fill one bucket.
+    /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
     seed: u64,
 }
 
-/// Keys whose records are being loaded.
+/// Hashed keys whose records are being prefetched.
 pub type Prefetched<'k> = SmallVec<[Key<'k>; PREFETCH_MAX]>;
 
-/// A state to which the tables can go back.
+/// A state to which the tables can be rolled back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Savepoint {
     undo: u64,
     pub version: Version,
 }
 
-/// What WATCH remembers of a key. It is valid at every member.
+/// What WATCH remembers about a key. Valid on every member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Watch {
-    /// That of the tables then.
+    /// The version of the tables when the key was watched.
     pub since: Version,
     pub existed: bool,
 }
@@ -145,7 +145,7 @@ impl Tables {
         self.database(db).encoded(found).record()
     }
 
-    /// None for a string.
+    /// Returns the collection at `found`, or `None` for a string.
     #[inline(always)]
     #[must_use]
     pub fn collection(&self, db: StrongDb, found: Found) -> Option<Collection<'_>> {
@@ -153,12 +153,12 @@ impl Tables {
         database.collection(&database.encoded(found).record())
     }
 
-    /// The value of a record, unless it stands for a tree.
+    /// Returns the value of a record, unless the record refers to a tree.
     pub(crate) fn portable_value<'r>(record: &Record<'r>) -> Option<&'r [u8]> {
         record.value.filter(|_| tree_of(record).is_none())
     }
 
-    /// Shows changes of bounded size that make a key what it is. `record` is its record in these tables.
+    /// Passes changes of bounded size to `show` that rebuild one key. `record` is the key's record in these tables.
     pub fn unfold(&self, db: StrongDb, record: Record<'_>, mut show: impl FnMut(Change<'_>)) {
         let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
         let mut unfolding = Unfolding::new(db, &record, self.database(db).trees[number].clone());
@@ -167,8 +167,8 @@ impl Tables {
         }
     }
 
-    /// Whether a splice has made a string longer than `VALUE_SIZE_MAX` since these tables were made, or
-    /// [`Tables::note_large_value`] was called. A put of such a string is not noticed here, to keep puts cheap.
+    /// Whether a splice has made a string longer than `VALUE_SIZE_MAX` since these tables were created, or
+    /// [`Tables::note_large_value`] was called. A put of such a string is not detected here, to keep puts cheap.
     #[must_use]
     pub const fn has_had_large_values(&self) -> bool {
         self.has_had_large_values
@@ -178,27 +178,27 @@ impl Tables {
         self.has_had_large_values = true;
     }
 
-    /// Whether a key has been a collection since these tables were made.
+    /// Whether any key has held a collection since these tables were created.
     #[must_use]
     pub const fn has_had_collections(&self) -> bool {
         self.has_had_collections
     }
 
-    /// What this shard knows about shards.
+    /// Returns the shard state: what this shard knows about shards.
     #[inline]
     #[must_use]
     pub fn layout(&self) -> Option<&Layout> {
         self.layout.as_ref().map(|(_, layout)| &**layout)
     }
 
-    /// The same with the version of the change that has set it.
+    /// Returns the shard state with the version of the change that set it.
     #[inline]
     #[must_use]
     pub const fn logged_layout(&self) -> Option<&(Version, Arc<Layout>)> {
         self.layout.as_ref()
     }
 
-    /// The layout, if this shard is one of several.
+    /// Returns the shard state, if this shard is one of several.
     #[inline]
     #[must_use]
     pub fn sharded(&self) -> Option<&Layout> {
@@ -210,7 +210,7 @@ impl Tables {
         self.has_had_layout
     }
 
-    /// The last flush or swap of any database.
+    /// Returns the version of the last flush or swap of any database.
     #[must_use]
     pub fn rearranged(&self) -> Version {
         self.bindings.iter().map(|binding| binding.replaced).max().unwrap_or_default()
@@ -233,13 +233,14 @@ impl Tables {
         self.database(db).find_encoded(key).map(|(_, held)| held.record())
     }
 
-    /// A value without a copy, if it is large. Later changes don't affect it.
+    /// Returns a value without copying it, if it is large. Later changes don't affect the returned value.
     #[must_use]
     pub fn share(&self, db: StrongDb, found: Found) -> Option<Shared> {
         self.database(db).large(found)?.share_value()
     }
 
-    /// The last change that can have affected a key whose record has this version, or that is absent.
+    /// Returns the version of the last change that can have affected a key. `held` is the version of the key's record,
+    /// or `None` if the key is absent.
     #[inline]
     #[must_use]
     pub fn last_change(&self, db: StrongDb, key: Key<'_>, held: Option<Version>) -> Version {
@@ -263,13 +264,14 @@ impl Tables {
         }
     }
 
-    /// The last change was an edit of this key that WATCH must not see. `from` is the version that the key had before.
+    /// Records that the last change was an edit of this key that WATCH must not see. `from` is the version that the key
+    /// had before.
     pub(crate) fn note_quiet_edit(&mut self, (db, key): (StrongDb, Key<'_>), from: Version) {
         self.quiet_edits.note((db.number(), key), (from, self.version));
     }
 
-    /// Has the processor load the records of some keys. A lookup waits for memory three times, and here all keys take
-    /// each step together.
+    /// Prefetches the records of some keys into the CPU cache, and returns the hashed keys. A lookup waits for memory
+    /// three times, and here all keys take each of those steps together.
     pub fn prefetch<'k>(&self, keys: impl Iterator<Item = (StrongDb, &'k [u8])>) -> Prefetched<'k> {
         let (mut hashed, mut databases) = (SmallVec::new(), SmallVec::<[_; PREFETCH_MAX]>::new());
         for (db, key) in keys.take(PREFETCH_MAX) {
@@ -284,7 +286,7 @@ impl Tables {
         hashed
     }
 
-    /// The same for keys of one database, which are added to `hashed`.
+    /// Like `prefetch`, for keys of one database. Appends the hashed keys to `hashed`.
     #[inline]
     pub(crate) fn prefetch_in<'k>(
         &self,
@@ -298,7 +300,7 @@ impl Tables {
             database.prefetch_slot(key);
             hashed.push(key);
         }
-        // A single key would wait at each step, as its lookup does anyway.
+        // Prefetching gains nothing for a single key, which would wait at each step as its lookup does anyway.
         if hashed.len() > 1 {
             hashed.iter().for_each(|key| database.prefetch_bucket(*key));
             hashed.iter().for_each(|key| database.prefetch_record(*key));
@@ -310,31 +312,32 @@ impl Tables {
         self.database(db).counts
     }
 
-    /// Of all databases.
+    /// Returns the number of keys and bytes in all databases together.
     #[must_use]
     pub const fn keys_and_bytes(&self) -> (u64, u64) {
         self.keys_and_bytes
     }
 
-    /// Whether any key expires.
+    /// Whether any key has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
         self.bindings.iter().any(|binding| self.databases[binding.place].counts.expiring > 0)
     }
 
-    /// Bytes that undo and images hold.
+    /// Returns the number of bytes that undo and snapshots hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
         self.undo.size() + self.images.iter().map(|(_, image)| image.memory()).sum::<usize>()
     }
 
-    /// The number of keys in a slot, and the layout of its table.
+    /// Returns the number of keys in a slot, and the layout (size and rehash count) of its table.
     #[must_use]
     pub fn slot(&self, db: StrongDb, slot: u32) -> (usize, u64) {
         self.database(db).table(slot).map_or((0, 0), |table: &Table| (table.len(), table.layout()))
     }
 
-    /// Shows `visit` the records of a slot from `cursor` on, while it returns true. Returns where to go on.
+    /// Calls `visit` for each record of a slot from `cursor` on, while it returns true. Returns where to continue, or
+    /// `None` at the end.
     pub fn page(
         &self,
         db: StrongDb,
@@ -354,7 +357,7 @@ impl Tables {
         self.database(db).records().map(Encoded::record)
     }
 
-    /// Equal for equal contents. It reads all of them.
+    /// Returns a digest that is equal for equal contents. Reads all the data.
     #[must_use]
     pub fn digest(&self) -> u128 {
         let of = |db: StrongDb| {
@@ -366,12 +369,14 @@ impl Tables {
         StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
     }
 
-    /// The same for one slot, unless that costs more than `size_max` bytes; and the bytes that this has cost.
+    /// Returns the digest of one slot, or `None` if that would cost more than `size_max` bytes of hashing. Also returns
+    /// the cost so far, in bytes.
     #[must_use]
     pub fn digest_of(&self, db: StrongDb, slot: u32, size_max: usize) -> (Option<u128>, usize) {
-        /// What a cache miss costs, in bytes that could be hashed meanwhile.
+        /// The cost of a cache miss, in bytes that could be hashed in that time.
         const RECORD_COST: usize = 256;
-        /// Of one collection. Its size tells of most differences in the rest.
+        /// Maximum number of elements that are hashed per collection. The collection's size reveals most differences in
+        /// the rest.
         const ELEMENTS_MAX: usize = 128;
         if self.slot(db, slot).0 > size_max / RECORD_COST {
             return (None, 0);
@@ -411,7 +416,7 @@ impl Tables {
     }
 }
 
-/// Hashes what is held, not where in the tables it is.
+/// Hashes the contents, regardless of their positions in the tables.
 impl Hash for Tables {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.digest(), self.undo.size(), self.images.len()).hash(state);

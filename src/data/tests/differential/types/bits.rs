@@ -1,4 +1,4 @@
-//! Fields of bits, and operations on short and long strings.
+//! Tests BITFIELD and the other bit commands, on short and long strings.
 
 use base::rng::Rng;
 

@@ -1,4 +1,4 @@
-//! Payloads go from Redis to here and back, in each encoding that Redis chooses for them.
+//! Tests that DUMP payloads go from Redis to quorate and back, in each encoding that Redis chooses for them.
 
 use base::rng::Rng;
 use quorate_data::rdb::{self, Unfit, Value};
@@ -10,13 +10,13 @@ use crate::{
     wall_ms, words,
 };
 
-/// Each width of an integer in a listpack, and what only looks like one.
+/// Integers of each width that a listpack has, and strings that only look like integers.
 const NUMBERS: &str = "0|12|127|128|-1|4095|-4096|4096|32767|-32769|8388607|-8388609|2147483648|\
     9223372036854775807|-9223372036854775808|9223372036854775808|007|-0|1.5";
-/// Around the sizes at which a listpack writes a size differently.
+/// Sizes around the points at which a listpack changes how it encodes a size.
 const SIZES: &str = "0|1|63|64|125|126|4095|4096|16377|16378|16379|20000";
 const SCORES: &str = "0|1|-7|1.5|1e300|-1e-300|inf|-inf|0.1|4503599627370497";
-/// What XINFO tells of how a stream is stored.
+/// Prefixes of the XINFO fields that describe how a stream is stored.
 const INTERNALS: [&str; 4] = ["radix-tree-", "idmp-", "pids-", "iids-"];
 
 fn ours(host: &mut Host, command: &Words) -> Reply {
@@ -30,7 +30,7 @@ fn body(reply: &Reply) -> Vec<u8> {
     reply.bytes[start..reply.bytes.len() - 2].to_vec()
 }
 
-/// `<p>` stands for the payload.
+/// Splits `line` into words, and replaces `<p>` with the payload.
 fn with_payload(line: &str, payload: &[u8]) -> Words {
     words(line)
         .into_iter()
@@ -46,7 +46,7 @@ fn text(rng: &mut Rng, is_short: bool) -> String {
     }
 }
 
-/// Commands that make the key `a`, and the one that shows it.
+/// Returns random commands that create the key `a`, and the command that shows its contents.
 fn draw(kind: u64, rng: &mut Rng) -> (Vec<Words>, &'static str) {
     let (count, is_short) = ([1, 5, 100, 700][rng.below(4) as usize], rng.below(2) == 0);
     let (of_integers, mut all) = (rng.below(3) == 0, Vec::new());
@@ -85,7 +85,7 @@ fn draw(kind: u64, rng: &mut Rng) -> (Vec<Words>, &'static str) {
     (all, shows[kind as usize])
 }
 
-/// Without what may differ between two servers that hold the same.
+/// Normalizes the reply to `show`, removing what may differ between two servers that hold the same data.
 fn level(show: &str, reply: Reply) -> Vec<Vec<Reply>> {
     let width = if show.starts_with(['H', 'X']) { 2 } else { 1 };
     let mut all = Vec::from_iter(reply.items.chunks(width).map(<[Reply]>::to_vec));
@@ -118,7 +118,7 @@ fn payloads_go_from_redis_to_here_and_back() {
         let theirs = body(&redis.ask(&[words("DUMP a")]));
         let reply = ours(host, &with_payload("RESTORE a 0 <p> REPLACE", &theirs));
         assert!(reply.starts_with("+OK"), "round {round}: {reply:?}");
-        // Releases add fields to what XINFO shows of a group.
+        // Redis releases keep adding fields to what XINFO shows of a group, so compare only the entries.
         let show_here = if round % 6 == 5 { "XRANGE a - +" } else { show };
         let [here, there] = [ours(host, &words(show_here)), redis.ask(&[words(show_here)])];
         assert!(
@@ -150,7 +150,8 @@ fn options_and_errors_are_those_of_redis() {
         assert_eq!(ours(host, &command), redis.ask(std::slice::from_ref(&command)), "{command:?}")
     };
     lines.split(';').for_each(|line| compare(with_payload(line, &list)));
-    // Empty, a member twice, a score that is NaN, cut off, and a count beyond all bytes.
+    // Invalid payloads: empty, a duplicate member or field, a NaN score, truncated, and a count larger than the
+    // payload.
     let bodies: [&[u8]; 6] = [
         b"\x01\x00",
         b"\x02\x02\x01a\x01a",
@@ -164,7 +165,7 @@ fn options_and_errors_are_those_of_redis() {
     }
 }
 
-/// Redis 7 and later no longer write these.
+/// Only versions of Redis before 7 write these encodings.
 #[test]
 fn old_encodings_are_read() {
     let strings = |line: &str| line.split(' ').map(str::as_bytes).collect();
@@ -201,7 +202,7 @@ fn old_encodings_are_read() {
     }
 }
 
-/// A stream as Redis 6.2 writes it: the entries 2-0, 3-0 and 4-0, and a group that has come up to `last`.
+/// Returns a stream as Redis 6.2 writes it: the entries 2-0, 3-0 and 4-0, and a group that has read up to `last`.
 fn old_stream(len: u8, last: u8) -> Vec<u8> {
     let entry = |ms| [2, 1, ms, 1, 0, 1, 0x81, b'v', 2, 4, 1];
     let head = [3, 1, 0, 1, 1, 1, 0x81, b'f', 2, 0, 1];
@@ -225,7 +226,7 @@ fn the_groups_of_an_old_stream_know_how_much_they_have_read_at_its_ends() {
 
 #[test]
 fn what_expands_too_far_or_does_not_exist_here_is_refused() {
-    // A list of strings, each of which is 264,001 bytes in 3,002.
+    // A list of strings, each of which is 264,001 bytes compressed into 3,002.
     let string =
         [&b"\xc3\x4b\xba\x80\x00\x04\x07\x41\x00x"[..], &b"\xe0\xff\x00".repeat(1000)].concat();
     let list =

@@ -1,6 +1,6 @@
-//! Places in a town, all over the earth, and at the edges of the map.
+//! Tests the geo commands with points in one town, all over the earth, and at the edges of the map.
 //!
-//! No two places are at the same point, for Redis leaves the order of those open.
+//! No two members are at the same point, because Redis leaves their order unspecified.
 
 use base::{proto::Stored, rng::Rng};
 
@@ -54,7 +54,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
     of(choices, rng)
 }
 
-/// Redis 7.2 writes a coordinate with 17 decimals, and later versions with as many as it needs.
+/// Normalizes coordinates. Redis 7.2 writes them with 17 decimals, and later versions with as many as they need.
 fn level(command: &Words, reply: &mut Reply) {
     reply.items.iter_mut().for_each(|item| level(command, item));
     let is_distance = command[0] != b"ZRANGE"
@@ -87,7 +87,7 @@ fn coordinates_have_the_digits_of_redis_7() {
     assert_eq!(point, ["13.36138933897018433", "38.11555639549629859"]);
 }
 
-/// The rights of a user are checked by the keys that the table finds.
+/// This matters because a user's permissions are checked against the keys that the command table finds.
 #[test]
 fn the_key_that_is_written_is_the_one_that_the_table_finds() {
     const WORDS: &str = "STORE|store|STOREDIST|COUNT|1|ASC|x";

@@ -1,4 +1,4 @@
-//! Small and large hashes. Their random fields and cursors are tested with those of sets.
+//! Tests small and large hashes. Random fields and cursors are tested together with those of sets.
 
 use base::rng::Rng;
 

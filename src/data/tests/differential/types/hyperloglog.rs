@@ -1,4 +1,4 @@
-//! Sparse and dense HyperLogLogs, their exchange with Redis, and such that are corrupt.
+//! Tests sparse, dense and corrupt HyperLogLogs, and exchanging them with Redis.
 
 use base::rng::Rng;
 
@@ -25,7 +25,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
     }
 }
 
-/// Only Redis has a cached count in the header.
+/// Zeroes the cached count in the header, which only Redis maintains.
 fn level(_: &Words, reply: &mut Reply) {
     if let Some(at) = reply.bytes.windows(4).position(|magic| magic == b"HYLL") {
         reply.bytes[at + 8..at + 16].fill(0);

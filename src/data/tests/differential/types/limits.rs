@@ -1,4 +1,4 @@
-//! The limits of single commands: the size of values, the size of replies, and the time of repeated work.
+//! Tests the limits of single commands: the size of values, the size of replies, and the time spent on repeated work.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -9,7 +9,7 @@ use crate::{
     words,
 };
 
-/// The reply, with a space for each end of a line.
+/// Runs a command and returns its reply, with line ends replaced by spaces.
 fn tell(host: &mut Host, line: &str) -> String {
     let reply = host.lead(&Ask::One(words(line))).reply;
     String::from_utf8_lossy(&reply).trim_end().replace("\r\n", " ")
@@ -84,7 +84,8 @@ fn restore_applies_the_limit_of_values() {
     }
 }
 
-/// The error of a command itself. A reply that is found too large after it was written gets another text.
+/// The error of a command that refuses to write its reply. A reply that is found too large after it was written gets a
+/// different text.
 const NO_ROOM: &str = "ERR the reply would have more than";
 
 #[test]
@@ -110,7 +111,7 @@ fn large_replies_are_refused_before_they_are_written() {
         XREADGROUP GROUP g c COUNT 2 STREAMS x x x > > >;XREADGROUP GROUP g c COUNT 2 STREAMS x x x > 0 0;\
         SORT l ALPHA;SORT names BY nosort GET *;SORT names BY * ALPHA;DUMP l;DUMP z;DUMP x";
     commands.split(';').for_each(|line| assert_refused(host, line, NO_ROOM));
-    // A part of a collection that is larger than the limit can still be read.
+    // A collection that is larger than the limit can still be read in parts.
     let commands = "LRANGE l 0 3;HKEYS h;SRANDMEMBER s -4;ZRANGE z 0 3;XRANGE x - + COUNT 4;SORT l ALPHA LIMIT 0 4;\
         SORT names BY nosort GET * STORE stored;XREADGROUP GROUP g c COUNT 2 STREAMS x x > 0;LPOP l 4";
     commands.split(';').for_each(|line| assert!(!tell(host, line).starts_with('-'), "{line}"));

@@ -1,4 +1,4 @@
-//! Lists that are packed into their records, and such that are trees.
+//! Tests lists that are packed into their records, and lists that are trees.
 
 use base::rng::Rng;
 

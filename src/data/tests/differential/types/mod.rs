@@ -1,8 +1,8 @@
-//! Random commands of each type. Their replies must be those of Redis, and their changes must do the same at a
-//! follower, be undone whole, and leave an image as it was.
+//! Runs random commands on each data type. Their replies must equal those of Redis. Their changes must have the same
+//! effect on a follower, be undone completely, and leave an open snapshot unchanged.
 //!
-//! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.4 or later, if the one on the path is older. Without one, all but
-//! the replies is checked.
+//! `QUORATE_REDIS_SERVER` names a `redis-server` of 8.4 or later, if the one on the path is older. Without such a
+//! server, everything but the replies is checked.
 
 mod bits;
 mod dump;
@@ -26,27 +26,27 @@ use crate::{
 };
 
 const REQUESTS: usize = 4000;
-/// Requests between two checks of follower, undo and image.
+/// Number of requests between two checks of the follower, undo and the snapshot.
 const ROUND: usize = 40;
-/// Commands on keys of any type. `<k>` is one of few keys.
+/// Commands on keys of any type. `<k>` is one of a few keys.
 const GENERIC: &str = "TYPE <k>;TYPE <k>;EXISTS <k>;GET <k>;STRLEN <k>;SETRANGE string 0 x;MGET <k> string;\
     EXPIREAT <k> 4102444800;EXPIRETIME <k>;PERSIST <k>;RENAME <k> <k>;COPY <k> <k> REPLACE;DEL <k>;SETNX <k> x";
 
-/// How the commands of one type are drawn and judged.
+/// How the commands of one data type are generated and compared.
 pub(crate) struct Forms {
     pub(crate) name: &'static str,
-    /// Separated by `;`. A word in angle brackets is drawn by `word`, but for `<k>`. One in square brackets is repeated
-    /// any number of times, and one that ends with `*` sometimes some hundred times.
+    /// Command templates, separated by `;`. A name in angle brackets, except `<k>`, is expanded by `word`. A name in
+    /// square brackets is expanded any number of times, and sometimes a few hundred times if it ends with `*`.
     pub(crate) commands: &'static str,
-    /// The words, separated by spaces, for a name without its brackets. They are drawn in turn.
+    /// Expands a name, given without its brackets, to words separated by spaces. Those are expanded in turn.
     pub(crate) word: fn(&str, &mut Rng) -> String,
-    /// Makes two replies to a command equal if they differ in a way that is allowed, as in the order of members.
+    /// Normalizes the reply to a command, to hide allowed differences such as the order of members.
     pub(crate) level: fn(&Words, &mut Reply),
-    /// Commands that show all of the key `<k>`.
+    /// Commands that show the whole contents of the key `<k>`.
     pub(crate) whole: &'static str,
 }
 
-/// One of some choices, which are separated by `|`.
+/// Picks one of the `|`-separated choices at random.
 pub(crate) fn of(choices: &str, rng: &mut Rng) -> String {
     let all = Vec::from_iter(choices.split('|'));
     all[rng.below(all.len() as u64) as usize].to_owned()
@@ -74,7 +74,7 @@ impl Forms {
         }
     }
 
-    /// Sometimes it has one argument too many or too few.
+    /// Generates a random command, sometimes with one argument too many or too few.
     fn draw(&self, rng: &mut Rng) -> Words {
         let (all, mut words) =
             (if rng.below(25) == 0 { GENERIC } else { self.commands }, Vec::new());
@@ -94,12 +94,13 @@ struct Trial<'f> {
     host: Host,
     redis: Option<Server>,
     follower: Tables,
-    /// At the start of the round: the state, its digest, and an image, with the tables that it fills.
+    /// The state at the start of the round: its savepoint, its digest, a snapshot of it, and the tables that the
+    /// snapshot is loaded into.
     start: (Savepoint, u128, ImageId, Tables),
 }
 
 impl Trial<'_> {
-    /// In a transaction, where nothing blocks.
+    /// Runs a command on both sides, inside a transaction so that it can't block.
     fn run(&mut self, command: &Words) {
         self.host.wall_ms = wall_ms();
         let is_known = crate::drawing::called(command).is_some();
@@ -132,7 +133,7 @@ impl Trial<'_> {
         );
     }
 
-    /// Returns whether the image is whole.
+    /// Copies the next slice of the snapshot. Returns whether the snapshot is complete.
     fn read_image(&mut self) -> bool {
         let (mut changes, (.., image, copy)) = (Vec::new(), &mut self.start);
         let is_done =

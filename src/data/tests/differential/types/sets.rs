@@ -1,4 +1,5 @@
-//! Sets of integers, small ones and large ones; and what sets and hashes share: random members, cursors and limits.
+//! Tests integer sets, small sets and large sets, and what sets and hashes have in common: random members, cursors and
+//! limits.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +12,8 @@ use crate::{
     words,
 };
 
-/// SPOP gets a set of one member, which stays so if the request is given an argument too many.
+/// SPOP runs on a set with one member, so that its result is not random. The set still has one member if
+/// `SADD one more` gets the extra argument `more`.
 const COMMANDS: &str = "SADD <k> <m> [m*];SADD <k> <n> [n*];SADD <k> <n> [n*];SADD <k> <m>;SADD <k> <n>;\
     SREM <k> <m> [m*];SREM <k> <n> [n*];SMOVE <k> <k> <m>;SCARD <k>;SISMEMBER <k> <m>;SMISMEMBER <k> <m> [m*];\
     SMEMBERS <k>;SADD one more;SPOP one [few];SRANDMEMBER <k> <all>;SSCAN <k> <cursor> COUNT 9999 [scan];DEL <k>;\
@@ -67,7 +69,7 @@ pub(super) fn texts(reply: &Reply) -> Vec<String> {
     reply.items.iter().map(text).collect()
 }
 
-/// `form` for each number, which takes the place of `#`.
+/// Repeats `form` for each number, with `#` replaced by the number.
 pub(super) fn each(numbers: impl Iterator<Item = usize>, form: &str) -> String {
     Vec::from_iter(numbers.map(|number| form.replace('#', &number.to_string()))).join(" ")
 }
@@ -103,7 +105,7 @@ fn integers_are_in_numeric_order() {
     assert_eq!(texts(&ask(host, "SMEMBERS s")), ["-30", "-2", "0", "1", "9", "10", "100"]);
 }
 
-/// With so many members some have the same hash.
+/// With this many members, some have the same hash.
 #[test]
 fn members_of_one_hash_are_told_apart() {
     let (host, len) = (&mut Host::new(4, 1), 200_000);

@@ -1,4 +1,4 @@
-//! SORT on each type that it takes, and the rights that its patterns need.
+//! Tests SORT on each type that it accepts, and the permissions that its patterns need.
 
 use std::sync::Arc;
 
@@ -11,8 +11,9 @@ use crate::{
     words,
 };
 
-/// Elements with equal weights have no order under BY with ALPHA. So there, all of the result is a weight. A set
-/// is left unsorted only where it is stored. No weight is empty: that is 0 in Redis 7.2 and an error in 8.
+/// With BY and ALPHA, elements with equal weights have no defined order, so that template returns only the weights.
+/// `BY nosort` is applied to a set only together with STORE. No weight is empty, because that is 0 in Redis 7.2 and an
+/// error in Redis 8.
 const COMMANDS: &str = "RPUSH <k> <e> [e*];SADD <k> <e> [e*];ZADD <k> <n> <e> [scored*];DEL <k>;\
     <weigh>;<weigh>;<weigh>;SORT <k> [option];SORT <k> [option] [option];SORT_RO <k> [option] [option];\
     SORT <k> <by> [number] [get];SORT <k> [option] STORE out;SORT <k> ALPHA BY w_* GET w_* [number];\
