@@ -1,8 +1,8 @@
-//! The classes of keyspace events that are switched on, by the letters of `notify-keyspace-events`.
+//! The classes of keyspace events that are enabled, by the letters of `notify-keyspace-events`.
 
 use std::fmt::{self, Write as _};
 
-/// In the order in which Redis shows them. The bit of each is its place here.
+/// The class letters, in the order in which Redis shows them. A letter's index here is the number of its bit.
 const LETTERS: &[u8; 14] = b"g$lshzxetdnKEm";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -21,10 +21,11 @@ impl Events {
     pub(crate) const STREAM: Self = Self::of(b't');
     pub(crate) const NEW: Self = Self::of(b'n');
     pub(crate) const MISS: Self = Self::of(b'm');
-    /// The channels that are named after the key, and those that are named after the event.
+    /// `K` enables the keyspace channels, which are named after the key. `E` enables the keyevent channels, which are
+    /// named after the event.
     pub(super) const BY_KEY: Self = Self::of(b'K');
     pub(super) const BY_EVENT: Self = Self::of(b'E');
-    /// What `A` stands for.
+    /// The classes that `A` stands for.
     const USUAL: Self = Self(Self::NEW.0 - 1);
 
     const fn of(letter: u8) -> Self {
@@ -35,7 +36,7 @@ impl Events {
         Self(1 << place)
     }
 
-    /// None if a letter is unknown.
+    /// Parses the value of `notify-keyspace-events`. Returns `None` if a letter is unknown.
     #[must_use]
     pub fn parse(letters: &[u8]) -> Option<Self> {
         let bits = letters.iter().try_fold(0, |bits, letter| match letter {

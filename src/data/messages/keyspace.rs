@@ -1,9 +1,9 @@
 //! Keyspace events, by the names that Redis gives them.
 //!
-//! After a command, its changes tell which keys it has changed and what is left of each, and its name tells the event.
-//! Most events are named after their command; this file has the exceptions. Some commands of streams publish their
-//! events themselves, because their changes don't show whether they have trimmed or added a consumer.
-//! XGROUP SETID and LTRIM have an event even if they change nothing.
+//! After a command has run, its changes show which keys it modified and the resulting state of each, and its name
+//! determines the event. Most events are named after their command, and this file lists the exceptions. Some stream
+//! commands publish their events themselves, because their changes don't show whether they trimmed the stream or added
+//! a consumer. XGROUP SETID and LTRIM have an event even if they change nothing.
 
 use super::{Events, Message, Topic};
 use crate::{
@@ -12,7 +12,7 @@ use crate::{
 };
 use base::{proto::Args, record::Version};
 
-/// Appends the messages of an event, if its class is switched on.
+/// Appends the Pub/Sub messages of an event to `changes`, if its class is enabled.
 pub(crate) fn encode(
     events: Events,
     (class, event): (Events, &str),
@@ -31,7 +31,7 @@ pub(crate) fn encode(
     }
 }
 
-/// What a command has left of a key.
+/// The state of a key after a command.
 #[derive(Clone, Copy, Debug)]
 struct Left<'a> {
     key: (StrongDb, &'a [u8]),
@@ -39,7 +39,8 @@ struct Left<'a> {
     expires: bool,
 }
 
-/// The messages for the changes of one command. `expired` are the versions of those that deleted a key that was over.
+/// Returns the encoded event messages for the changes of one command. `expired` has the sorted versions of the changes
+/// that deleted an expired key, which are skipped.
 pub(crate) fn of_command(
     events: Events,
     (called, args): (&Spec, Args<'_>),
@@ -58,7 +59,7 @@ pub(crate) fn of_command(
         _ => None,
     };
     if let Some((from, to)) = own {
-        // The key that it replaces is gone only for a moment.
+        // A destination key that is overwritten is deleted only for a moment, so it does not count as gone.
         all.iter().filter(|left| left.is_gone).for_each(|left| emit((Events::GENERIC, from), left));
         all.iter().filter(|left| !left.is_gone).for_each(|left| emit((Events::GENERIC, to), left));
     } else if called.name.ends_with("move") || called.name.ends_with("poplpush") {
@@ -74,7 +75,8 @@ type Emit<'e> = &'e mut dyn FnMut((Events, &str), &Left<'_>);
 const DELETED: (Events, &str) = (Events::GENERIC, "del");
 const EXPIRES: (Events, &str) = (Events::GENERIC, "expire");
 
-/// Changes in a row of one key count as one, unless MSET has named the key again.
+/// Returns the resulting state of each key that the command changed. Consecutive changes of one key count as one,
+/// unless MSET has named the key again.
 fn left_by<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
     let mut all: Vec<Left<'a>> = Vec::new();
     for change in Change::all(changes).flatten() {
@@ -93,7 +95,7 @@ fn left_by<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<Lef
     all
 }
 
-/// LMOVE and its kin, and SMOVE.
+/// Emits the events of LMOVE, RPOPLPUSH, their blocking variants, and SMOVE.
 fn moved((called, args): (&Spec, Args<'_>), all: &[Left<'_>], emit: Emit<'_>) {
     let left_of = |at| all.iter().rfind(|left| Some(left.key.1) == args.get(at));
     let is_left = |at| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(b"left"));
@@ -113,10 +115,10 @@ fn moved((called, args): (&Spec, Args<'_>), all: &[Left<'_>], emit: Emit<'_>) {
     last.into_iter().for_each(|to| emit((class, given), to));
 }
 
-/// Any other command.
+/// Emits the events for one key of a command that moves nothing between keys.
 fn changed((called, args): (&Spec, Args<'_>), left: &Left<'_>, emit: Emit<'_>) {
     let event = event_of(called, args, left);
-    // Those that take elements out tell that first, and the others only that the key is gone.
+    // If the key is gone, commands that remove elements emit their own event before `del`. The others emit only `del`.
     let takes = ["pop", "rem", "trim", "hdel"].iter().any(|part| event.1.contains(part));
     if !left.is_gone || takes {
         emit(event, left);
@@ -131,7 +133,7 @@ fn changed((called, args): (&Spec, Args<'_>), left: &Left<'_>, emit: Emit<'_>) {
 
 fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &Left<'_>) -> (Events, &'a str) {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
-    // The side of LMPOP and ZMPOP is the last word, or comes before COUNT and its number.
+    // The side of LMPOP and ZMPOP is the last argument, or comes before COUNT and its number.
     let has_count = args.len() > 2 && args.get(args.len() - 2).is_some_and(|w| is(w, "count"));
     let side = args.get(args.len() - if has_count { 3 } else { 1 }).unwrap_or_default();
     let is_option =

@@ -1,12 +1,14 @@
-//! The notes that tell a node what its listening clients need to know, and the changes don't show.
+//! Notes in the Raft log that give a node the information that its subscribers and tracking clients need, and that the
+//! data changes don't show.
 //!
 //! ```text
 //!   kind 9, reader u64, key
 //!   kind 10, the name of a transaction
-//!   kind 11, 1 before the changes of a flush and 0 behind them
-//!   kind 21, guest u64, reader u64 before what a relayed request leaves in the log, and nothing behind it
+//!   kind 11, 1 before the changes of a flush and 0 after them
+//!   kind 21, guest u64, reader u64 before what a relayed request leaves in the log, and no fields after it
 //! ```
-//! The client's node has chosen the reader and the name, and only that node understands them.
+//! A reader identifies a client with CLIENT TRACKING, and a guest is a node that relays its clients' requests to a
+//! shard's leader. The client's node chooses the reader and the name, and only that node can interpret them.
 
 use super::MESSAGE_NOTE;
 use crate::store::strong::Change;
@@ -16,27 +18,30 @@ const READS: u8 = MESSAGE_NOTE + 2;
 const SUBSCRIBES: u8 = MESSAGE_NOTE + 3;
 const FLUSHES: u8 = MESSAGE_NOTE + 4;
 const RELAYED: u8 = 21;
-/// A member has its number in the high half of a reader, and of the first field of a name. No member has this bit.
+/// The bit that marks a reader, or the first field of a transaction's name, as coming from a guest. A member of the
+/// shard puts its node number in the high half instead, and no node number has this bit.
 const OF_GUEST: u64 = 1 << 63;
 const ONLY_WRITES: u64 = 1 << 62;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Listening<'a> {
-    /// Whether the changes that follow are those of FLUSHDB or FLUSHALL. They may be single deletions, or none.
+    /// Whether the changes that follow belong to FLUSHDB or FLUSHALL. They may be individual deletions, or there may be
+    /// none.
     Flushes(bool),
     /// The script of a client with CLIENT TRACKING has read a key.
     Reads { reader: u64, key: &'a [u8] },
-    /// The guest and its client whose requests have made the changes and notes that follow.
+    /// The guest and its client whose requests made the changes and notes that follow. `None` marks the end of those.
     Relayed(Option<(u64, Reader)>),
-    /// This transaction has come to its next SUBSCRIBE, or one of its kin.
+    /// The transaction with this name has reached its next SUBSCRIBE, UNSUBSCRIBE or a variant of them.
     Subscribes(&'a [u8]),
 }
 
-/// A client with CLIENT TRACKING, as its relayed requests name it.
+/// Identifies a client with CLIENT TRACKING in its relayed requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reader(pub u64);
 
-/// The name of a transaction whose subscriptions all shards count before it runs. It is the same in any log.
+/// The name of a transaction whose subscriptions are counted by all shards before it runs. The name is the same in
+/// every shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     pub guest: u64,
@@ -45,7 +50,8 @@ pub struct Place {
 }
 
 impl Reader {
-    /// The number tells it from earlier ones on that link. Without `has_scripts` it does not cache what those read.
+    /// Creates the reader for a client on `link`. `number` distinguishes it from earlier readers on that link.
+    /// `has_scripts` is whether the client caches the keys that its scripts read.
     #[must_use]
     pub const fn new((link, number): (u32, u64), has_scripts: bool) -> Self {
         let bits = OF_GUEST | ((number << 32) % ONLY_WRITES) | link as u64;
@@ -80,7 +86,7 @@ impl Place {
         name
     }
 
-    /// None for the name of a transaction that knows only its own shard.
+    /// Decodes a transaction's name. Returns `None` for a transaction that involves only its own shard.
     #[must_use]
     pub fn decode(name: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(name);
@@ -88,7 +94,7 @@ impl Place {
         Some(Self { link, guest: fields.u64()?, number: fields.u64()? })
     }
 
-    /// That in a note of [`Listening::Subscribes`].
+    /// Decodes the name in a [`Listening::Subscribes`] note.
     #[must_use]
     pub fn of_note(note: &[u8]) -> Option<Self> {
         Self::decode(note.strip_prefix(&[SUBSCRIBES])?)
@@ -114,7 +120,7 @@ impl<'a> Listening<'a> {
         }
     }
 
-    /// None if the note is of another kind.
+    /// Decodes a note. Returns `None` if it is of another kind.
     #[must_use]
     pub fn decode(note: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(note);

@@ -1,7 +1,7 @@
-//! Publish and subscribe.
+//! Pub/Sub.
 //!
-//! A message is a note among the changes of an entry. So it is sent if and only if its request commits, and all
-//! subscribers see one order.
+//! A message is stored as a note among the changes of a Raft entry. So it is sent if and only if its request commits,
+//! and all subscribers see the same order.
 //!
 //! ```text
 //!   kind 7, topic u8, channel after its size u32, payload
@@ -9,8 +9,8 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `topics` | something for each channel and pattern, and the patterns that match a channel |
-//! | `events` | the classes of keyspace events that are switched on |
+//! | `topics` | a map by channel and pattern, and the patterns that match a channel |
+//! | `events` | the classes of keyspace events that are enabled |
 //! | `keyspace` | the events that the changes of a command stand for |
 //! | `listening` | the notes for listening clients: of reads in scripts, subscriptions in transactions, and flushes |
 
@@ -27,9 +27,9 @@ pub use topics::{Audience, Fit, Topic, Topics};
 use crate::store::strong::Change;
 use base::record::fields::Fields;
 
-/// The kind of its note. [`Listening`] and the node have the others.
+/// The kind of the note that holds a message. [`Listening`] and the node define the other kinds.
 pub const MESSAGE_NOTE: u8 = 7;
-/// Bytes of a channel: room for the keyspace channel of the longest key.
+/// Maximum size of a channel's name in bytes, which is enough for the keyspace channel of the longest key.
 pub const CHANNEL_SIZE_MAX: usize = 128 * 1024;
 pub const PATTERN_SIZE_MAX: usize = 4096;
 
@@ -56,7 +56,7 @@ impl<'a> Message<'a> {
                 || self.channel.starts_with(b"__keyevent@"))
     }
 
-    /// None if the note is of another kind.
+    /// Decodes a message. Returns `None` if the note is of another kind.
     #[inline]
     #[must_use]
     pub fn decode(note: &'a [u8]) -> Option<Self> {

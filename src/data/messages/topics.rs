@@ -1,20 +1,21 @@
-//! Something for each channel and pattern, and the patterns that match a channel.
+//! A map with a value for each channel and pattern, and the search for the patterns that match a channel.
 
 use std::collections::BTreeMap;
 
 use crate::command::glob;
 
-/// Steps that all patterns together may take for one message: about a tenth of a second.
+/// Maximum number of matching steps for one message over all patterns, which is about a tenth of a second.
 const STEPS_MAX: usize = 32_000_000;
-/// Steps that one pattern may take for each of its bytes and of the channel's. Usual ones take one or two.
+/// Maximum number of matching steps for one pattern, per byte of the pattern and of the channel. Typical patterns take
+/// one or two.
 const STEPS_PER_BYTE: usize = 32;
 
-/// What can be subscribed to.
+/// The kind of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Topic {
     Channel = 0,
     Pattern = 1,
-    /// A channel of SPUBLISH. No pattern matches it.
+    /// A shard channel, as used by SPUBLISH. No pattern matches it.
     Shard = 2,
 }
 
@@ -26,7 +27,7 @@ impl Topic {
         Self::ALL.get(usize::from(number)).copied()
     }
 
-    /// The command that begins a subscription, or that ends it.
+    /// Returns the name of the command that subscribes if `is_on`, or else unsubscribes.
     #[must_use]
     pub const fn command(self, is_on: bool) -> &'static str {
         let all = [
@@ -38,18 +39,18 @@ impl Topic {
     }
 }
 
-/// Why a pattern is shown for a channel.
+/// Why `patterns_for` returns a pattern for a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fit {
     Matches,
-    /// It would take too long to find out.
+    /// Matching would take too long, so the result is unknown.
     TooCostly,
 }
 
 #[derive(Clone, Debug, Hash)]
 pub struct Topics<T>([BTreeMap<Box<[u8]>, T>; 3]);
 
-/// How many clients of the whole cluster have subscribed to each.
+/// The number of subscribers of each channel and pattern in the whole cluster.
 pub type Audience = Topics<u64>;
 
 impl<T> Default for Topics<T> {
@@ -78,7 +79,7 @@ impl<T> Topics<T> {
         Topic::ALL.into_iter().flat_map(all_of)
     }
 
-    /// The patterns that match a channel, or might.
+    /// Iterates over the patterns that match a channel, and those that are too costly to check.
     pub fn patterns_for<'s>(
         &'s self,
         (topic, channel): (Topic, &'s [u8]),
@@ -97,7 +98,7 @@ impl<T> Topics<T> {
 }
 
 impl Audience {
-    /// The number of subscribers of a name is this from now on.
+    /// Sets the number of subscribers of a channel or pattern.
     pub fn set(&mut self, topic: Topic, name: &[u8], count: u64) {
         let all = self.of_mut(topic);
         if count == 0 {
@@ -114,7 +115,8 @@ impl Audience {
         self.of(topic).get(name).copied().unwrap_or(0)
     }
 
-    /// How often a message is delivered.
+    /// Returns the number of deliveries of a message on `channel`, to its own subscribers and through matching
+    /// patterns.
     #[must_use]
     pub fn receivers(&self, topic: Topic, channel: &[u8]) -> u64 {
         let matching = self.patterns_for((topic, channel)).filter(|(.., fit)| *fit == Fit::Matches);
@@ -122,11 +124,11 @@ impl Audience {
     }
 }
 
-/// The audience as a request sees it.
+/// The subscriber counts as a request sees them.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Counts<'a> {
     pub(crate) all: &'a Audience,
-    /// What its own transaction has added to each count.
+    /// The change that the request's own transaction has made to each count.
     pub(crate) added: Option<&'a Topics<i64>>,
 }
 
@@ -136,7 +138,7 @@ impl<'a> Counts<'a> {
         self.all.get(topic, name).saturating_add_signed(added.copied().unwrap_or(0))
     }
 
-    /// Those that have subscribers.
+    /// Iterates over the channels or patterns that have subscribers.
     pub(crate) fn names(self, topic: Topic) -> impl Iterator<Item = &'a [u8]> {
         let added = self.added.into_iter().flat_map(move |added| added.of(topic).keys());
         let new = added.filter(move |name| self.all.get(topic, name) == 0);
@@ -144,7 +146,7 @@ impl<'a> Counts<'a> {
         names.filter(move |name| self.added.is_none() || self.get(topic, name) > 0)
     }
 
-    /// How many there are.
+    /// Returns the number of channels or patterns that have subscribers.
     pub(crate) fn len(self, topic: Topic) -> usize {
         let added = self.added.into_iter().flat_map(|added| added.of(topic).keys());
         added.fold(self.all.of(topic).len(), |count, name| {
@@ -153,7 +155,8 @@ impl<'a> Counts<'a> {
         })
     }
 
-    /// How often a message is delivered.
+    /// Returns the number of deliveries of a message on `channel`, to its own subscribers and through matching
+    /// patterns.
     #[inline]
     pub(crate) fn receivers(self, topic: Topic, channel: &[u8]) -> u64 {
         let before = self.all.receivers(topic, channel);

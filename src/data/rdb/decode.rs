@@ -19,10 +19,10 @@ use super::{
     value::{Strings, Value},
 };
 
-/// A value, or why it can't be kept.
+/// A decoded value, or the reason why it cannot be stored.
 pub type Decoded = Result<Value, Unfit>;
 
-/// Reads a value that may take `size_max` bytes. None says that the code is unknown.
+/// Reads a value that may take at most `size_max` bytes in memory. Returns `None` if the type code is unknown.
 pub(super) fn value<R: BufRead>(
     input: &mut Input<R>,
     (code, valkey): (u8, bool),
@@ -58,7 +58,7 @@ pub(super) fn value<R: BufRead>(
     Ok(Some(from.unfit.or_else(|| is_empty.then_some(Unfit::Empty)).map_or(Ok(value), Err)))
 }
 
-/// Whether [`value`] knows a code.
+/// Whether [`value`] can read this type code.
 pub(super) const fn is_known(code: u8, valkey: bool) -> bool {
     matches!(code, 0..=5 | 7 | 9..=22) || (!valkey && matches!(code, 23..=28))
 }
@@ -71,7 +71,7 @@ fn skipped<R: BufRead>(
     skip(from.input, parts).map(|()| Some(Err(Unfit::Type(name))))
 }
 
-/// Each element has `width` strings.
+/// Reads a count and that many elements, each of which has `width` strings.
 fn plain<R: BufRead>(from: &mut Decoder<'_, R>, width: usize) -> io::Result<Strings> {
     let mut all = Strings::default();
     from.each(|from| (0..width).try_for_each(|_| from.add_string(&mut all)))?;
@@ -153,7 +153,8 @@ fn parsed(digits: &[u8]) -> Option<f64> {
     str::from_utf8(digits).ok()?.parse().ok().filter(|score: &f64| !score.is_nan())
 }
 
-/// Each field has an expiry, which is 0 for none. 24 and 25 begin with the earliest one.
+/// Reads a Redis hash in which each field has an expiry, which is 0 for none. Type codes 24 and 25 start with the
+/// earliest expiry.
 fn expiring_hash<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Strings> {
     let (mut all, mut expires) = (Strings::default(), false);
     from.input.skip(if code >= 24 { 8 } else { 0 })?;
@@ -175,7 +176,7 @@ fn expiring_hash<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<
     Ok(all)
 }
 
-/// The expiry follows each field, and is -1 for none.
+/// Reads a Valkey hash in which each field and value are followed by an expiry, which is -1 for none.
 fn expiring_hash_of_valkey<R: BufRead>(from: &mut Decoder<'_, R>) -> io::Result<Strings> {
     let mut all = Strings::default();
     from.each(|from| {

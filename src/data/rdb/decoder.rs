@@ -1,7 +1,7 @@
-//! Reads the strings of one value, and keeps account of the memory that they take.
+//! Reads the strings of one value, and tracks the memory that they take.
 //!
-//! No memory is reserved for an announced count or size: each string is added when its bytes were read. A value that is
-//! too large is still read to its end, but nothing more of it is kept or unpacked.
+//! No memory is reserved for a declared count or size: each string is added once its bytes have been read. A value that
+//! is too large is still read to its end, but nothing more of it is kept or decompressed.
 
 use std::io::{self, BufRead};
 
@@ -12,24 +12,24 @@ use super::{
 };
 use base::record::{KEY_SIZE_MAX, STRONG_VALUE_SIZE_MAX};
 
-/// A value may take this many times the bytes of its encoding. Compression gives less than 100, and the rest is for
-/// streams, which write the names of fields once for many entries.
+/// A decoded value may be at most this many times as large as its encoding. Compression yields a factor below 100, and
+/// the rest is for streams, which store field names once for many entries.
 const EXPANSION_MAX: u64 = 1000;
-/// Values up to this size may have any expansion.
+/// Values up to this size are exempt from `EXPANSION_MAX`.
 const SMALL_SIZE: u64 = 32 * 1024 * 1024;
-/// Redis puts no more into one listpack or ziplist.
+/// The size of the largest listpack or ziplist that Redis creates.
 const PACKED_SIZE_MAX: u64 = 1 << 30;
 
-/// Why a sound value can't be kept here.
+/// Why a well-formed value cannot be stored here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unfit {
     /// A collection without elements, which Redis drops too.
     Empty,
     /// A hash in which some fields have an expiry.
     ExpiringFields,
-    /// One of its strings, or all of it.
+    /// One of the value's strings, or the value as a whole, exceeds a size limit.
     TooLarge,
-    /// The name of a type that does not exist here.
+    /// A type that is not supported here, with its name.
     Type(&'static str),
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Decoder<'i, R> {
     pub(super) input: &'i mut Input<R>,
     start: u64,
     size_max: u64,
-    /// Bytes of the value so far, and of the packed strings that it was read from.
+    /// The size of the decoded value so far. `unpacked` is the total size of the packed strings that it was read from.
     size: u64,
     unpacked: u64,
     /// The last string that was read.
@@ -62,7 +62,7 @@ impl<'i, R: BufRead> Decoder<'i, R> {
         self.input.invalid("damaged: a value is malformed")
     }
 
-    /// Reads a count, and calls `read` so many times. Each call must read at least one byte.
+    /// Reads a count, and calls `read` that many times. Each call must read at least one byte.
     pub(super) fn each(
         &mut self,
         mut read: impl FnMut(&mut Self) -> io::Result<()>,
@@ -70,14 +70,14 @@ impl<'i, R: BufRead> Decoder<'i, R> {
         (0..self.input.number()?).try_for_each(|_| read(self))
     }
 
-    /// Accounts for so many more bytes. Returns whether the value is still kept.
+    /// Adds `size` bytes to the size of the value. Returns whether the value is still being kept.
     pub(super) fn grow(&mut self, size: usize) -> bool {
         let by_expansion = (self.input.offset - self.start).saturating_mul(EXPANSION_MAX);
         self.size = self.size.saturating_add(size as u64);
         self.require(self.size <= self.size_max.min(by_expansion.max(SMALL_SIZE)))
     }
 
-    /// Reads a string. It is empty if the value is no longer kept.
+    /// Reads a string. The result is empty once the value has been found unfit to keep.
     pub(super) fn string(&mut self) -> io::Result<&[u8]> {
         let room = self.size_max.saturating_sub(self.size).min(STRONG_VALUE_SIZE_MAX as u64);
         let limit = if self.unfit.is_some() { 0 } else { room as usize };
@@ -86,7 +86,7 @@ impl<'i, R: BufRead> Decoder<'i, R> {
         Ok(if is_kept { &self.string } else { &[] })
     }
 
-    /// The same for the name of a group or consumer.
+    /// Reads the name of a group or consumer, which may be no longer than a key.
     pub(super) fn name(&mut self) -> io::Result<Vec<u8>> {
         let name = self.string()?.to_vec();
         self.require(name.len() <= KEY_SIZE_MAX);
@@ -111,8 +111,8 @@ impl<'i, R: BufRead> Decoder<'i, R> {
         }
     }
 
-    /// Reads a packed string, and calls `read` until it has taken all items. Each call must take one at least, and
-    /// returns `None` if they are malformed.
+    /// Reads a packed string, and calls `read` until it has consumed all items. Each call must consume at least one,
+    /// and returns `None` if they are malformed.
     pub(super) fn packed(
         &mut self,
         packing: Packing,

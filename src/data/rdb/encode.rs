@@ -1,4 +1,4 @@
-//! Writes a value in the plainest encoding that Redis has for its type, without compression.
+//! Writes a value in the simplest encoding that Redis has for its type, without compression.
 
 use std::ops::Range;
 
@@ -8,11 +8,11 @@ use super::{
     value::{Group, Id, Stream, Strings, Value},
 };
 
-/// A node of a stream ends at so many entries or bytes, as it does by default in Redis.
+/// A listpack node of a stream ends at this many entries or bytes, which are Redis' defaults.
 const NODE_ENTRIES: usize = 100;
 const NODE_SIZE: usize = 4096;
 
-/// Appends the type code and the value. Returns the first version of RDB that has both.
+/// Appends the type code and the value. Returns the oldest RDB version that supports both.
 pub(super) fn value(value: &Value, out: &mut Vec<u8>) -> u16 {
     let (code, version) = match value {
         Value::Hash(_) => (4, 9),

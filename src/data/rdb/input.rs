@@ -1,4 +1,4 @@
-//! The numbers and strings of an RDB file, and the checksum of all that was read.
+//! Reads the numbers and strings of an RDB file, and computes the checksum of everything read.
 
 use std::{
     fmt::Display,
@@ -28,7 +28,7 @@ impl<R: BufRead> Input<R> {
         io::Error::new(ErrorKind::InvalidData, format!("byte {}: {what}", self.offset))
     }
 
-    /// Passes on `count` bytes in parts, so that no memory is reserved for an announced length.
+    /// Reads `count` bytes and passes them to `take` in chunks, so that no memory is reserved for a declared length.
     fn pass(&mut self, mut count: u64, mut take: impl FnMut(&[u8])) -> io::Result<()> {
         while count > 0 {
             let ready = self.bytes.fill_buf()?;
@@ -77,7 +77,7 @@ impl<R: BufRead> Input<R> {
         })
     }
 
-    /// Replaces `out` by the first `limit` bytes of a string. Returns whether these are all.
+    /// Reads a string, and replaces `out` with its first `limit` bytes. Returns whether that is the whole string.
     pub(super) fn string(&mut self, limit: usize, out: &mut Vec<u8>) -> io::Result<bool> {
         out.clear();
         let integer: i32 = match self.byte()? {
@@ -99,7 +99,8 @@ impl<R: BufRead> Input<R> {
         Ok(digits.len() <= limit)
     }
 
-    /// LZF: runs of literal bytes, and repetitions of earlier output.
+    /// Like `string`, for an LZF-compressed string, which consists of runs of literal bytes and back-references to
+    /// earlier output.
     fn compressed(&mut self, limit: usize, out: &mut Vec<u8>) -> io::Result<bool> {
         const DAMAGED: &str = "damaged: a compressed string is malformed";
         let (packed, size) = (self.number()?, self.number()?);
@@ -114,7 +115,7 @@ impl<R: BufRead> Input<R> {
             let count = 2 + high + usize::from(if high == 7 { self.byte()? } else { 0 });
             let distance = 1 + usize::from(u16::from_be_bytes([low, self.byte()?]));
             let from = out.len().checked_sub(distance).ok_or_else(|| self.invalid(DAMAGED))?;
-            // Byte by byte, for it may repeat what it has just added.
+            // Copy byte by byte, because the source may overlap the bytes being added.
             (from..from + count).for_each(|at| out.push(out[at]));
         }
         if self.offset > end || (whole && (self.offset, out.len() as u64) != (end, size)) {

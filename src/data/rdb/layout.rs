@@ -1,11 +1,11 @@
-//! The layouts of what is skipped. RDB tells no sizes, so each must be read to its end.
+//! The layouts of the data that is skipped. RDB does not record its size, so it must be parsed to its end.
 
 use std::io::{self, BufRead};
 
 use super::input::Input;
 use Part::{Bytes, Each, Element, Module, Numbers, Text};
 
-/// A part of a value. Each takes at least one byte, so no count outlasts the file.
+/// A part of a value. Each takes at least one byte, so a loop over a declared count stops at the end of the file.
 #[derive(Clone, Copy)]
 pub(super) enum Part {
     Bytes(u64),
@@ -13,11 +13,11 @@ pub(super) enum Part {
     Each(&'static [Self]),
     Numbers(u8),
     Text,
-    /// Tagged fields up to an end mark.
+    /// Module data: tagged fields up to an end marker.
     Module,
-    /// All of a sparse array.
+    /// A whole sparse array.
     Array,
-    /// One tagged element of it.
+    /// One tagged element of a sparse array.
     Element,
 }
 

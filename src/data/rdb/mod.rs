@@ -1,16 +1,16 @@
 //! The RDB format of Redis and Valkey: files, which are read in one pass, and the payloads of DUMP and RESTORE.
 //!
-//! New versions of the format add type codes and keep the old ones. So a file is not refused for its
-//! version, but at the first code that is unknown.
+//! New versions of the format add type codes and keep the old ones. So a file is not rejected for its version, but at
+//! the first unknown code.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `value` | what a key holds, apart from any encoding |
+//! | `value` | the value of a key, independent of any encoding |
 //! | `input` | numbers, strings and the checksum |
 //! | `packed` | listpack, ziplist, zipmap and intset |
-//! | `decoder` | the limits of one value |
+//! | `decoder` | the size limits of one value |
 //! | `decode`, `streams` | reading each type code |
-//! | `layout` | skipping what does not exist here |
+//! | `layout` | skipping data that is not supported here |
 //! | `encode` | writing a value |
 //! | `payload` | a value with a version and a checksum |
 
@@ -35,14 +35,14 @@ use base::record::KEY_SIZE_MAX;
 use input::Input;
 use layout::{Part, skip};
 
-/// What files begin with.
+/// The magic strings that an RDB file can start with.
 pub const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
-/// The first version that ends with a checksum.
+/// The first RDB version whose files end with a checksum.
 const CHECKED_SINCE: u16 = 5;
-/// Hex digits with which a server ends a transfer. `redis-cli --rdb -` passes them on.
+/// Number of hex digits in the marker with which a server ends a transfer. `redis-cli --rdb -` passes them on.
 const END_MARK_SIZE: usize = 40;
 
-/// Bytes that are kept of the name and the value of a property.
+/// Number of bytes that are kept of the name and of the value of an auxiliary field.
 const PROPERTY_SIZE_MAX: usize = 32;
 
 const KEY_METADATA: u8 = 243;
@@ -58,29 +58,30 @@ const EXPIRY_SECONDS: u8 = 253;
 const SELECT: u8 = 254;
 const END: u8 = 255;
 
-/// A key of Redis.
+/// A key that was read from an RDB file.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Key<'a> {
     pub db: u64,
-    /// Perhaps only its start, if it is longer than [`KEY_SIZE_MAX`].
+    /// The key's name, truncated if it is longer than [`KEY_SIZE_MAX`].
     pub name: &'a [u8],
     pub expires_at_ms: Option<u64>,
-    /// It has no duplicates.
+    /// The key's value, which has been checked for duplicate members, or the reason why it cannot be stored.
     pub content: Decoded,
 }
 
-/// Its errors about the content have the kind [`io::ErrorKind::InvalidData`], and name the byte.
+/// Reads an RDB file key by key. Errors about the content have the kind [`io::ErrorKind::InvalidData`], and include the
+/// byte offset.
 pub struct Reader<R> {
     input: Input<R>,
     valkey: bool,
     version: u16,
     db: u64,
     name: Vec<u8>,
-    /// Libraries of Lua functions that were skipped.
+    /// Number of Lua function libraries that were skipped.
     pub libraries: u64,
-    /// The file has ended with the right checksum. Servers can be told to write none.
+    /// Whether the file has ended with a correct checksum. Servers can be configured to write none.
     pub verified: bool,
-    /// The file says that it is the base of an append-only folder, whose later writes are in other files.
+    /// Whether the file declares itself the base of a multi-part AOF, whose later writes are in other files.
     pub is_aof_base: bool,
 }
 
@@ -104,17 +105,17 @@ impl<R: BufRead> Reader<R> {
         })
     }
 
-    /// Bytes that were read.
+    /// Returns the number of bytes read so far.
     pub const fn offset(&self) -> u64 {
         self.input.offset
     }
 
-    /// That of all bytes that were read.
+    /// Returns the checksum of all bytes read so far.
     pub fn checksum(&self) -> u64 {
         self.input.checksum()
     }
 
-    /// The next key. None says that the file was complete; no key is to be trusted before that.
+    /// Returns the next key, or `None` once the file has ended correctly. No key should be trusted until then.
     pub fn next_key(&mut self) -> io::Result<Option<Key<'_>>> {
         let mut expiry = None;
         loop {

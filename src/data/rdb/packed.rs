@@ -1,4 +1,4 @@
-//! The four encodings in which Redis keeps several items in one string.
+//! The four encodings in which Redis packs several items into one string.
 //!
 //! ```text
 //!   listpack  size u32, count u16, each: tag and content, their size once more; 255
@@ -6,13 +6,13 @@
 //!   zipmap    count u8, each: size and field, size, number of spare bytes u8, value, the spare bytes; 255
 //!   intset    width u32, count u32, the integers
 //! ```
-//! Integers are little-endian, but for the sizes in tags. Items are borrowed, and nothing is allocated. `None` says
-//! that the bytes are malformed.
+//! Integers are little-endian, except for the sizes in tags. Items are borrowed, and nothing is allocated. A result of
+//! `None` means that the bytes are malformed.
 
 use base::record::fields::Fields;
 
 const END: u8 = 255;
-/// In a ziplist and a zipmap, a size that follows in four bytes.
+/// In a ziplist or a zipmap, the marker for a size that follows in four bytes.
 const LONG_SIZE: u8 = 254;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,21 +29,21 @@ pub(super) enum Item<'a> {
     String(&'a [u8]),
 }
 
-/// Reads the items of one such string.
+/// Reads the items of one packed string.
 #[derive(Clone, Debug)]
 pub(super) struct Items<'a> {
     packing: Packing,
-    /// Without the end mark.
+    /// The unread bytes, without the end marker.
     rest: &'a [u8],
-    /// That of the integers of an intset.
+    /// The width in bytes of the integers of an intset.
     width: usize,
-    /// How many there are, unless the header has no room for that number.
+    /// The number of items that the header declares, or `None` if that number is too large for the header.
     count: Option<usize>,
     taken: usize,
 }
 
 impl<'a> Item<'a> {
-    /// An integer stands for its digits.
+    /// Returns the item as a string. An integer is formatted in decimal.
     pub(super) fn text<'b>(self, digits: &'b mut itoa::Buffer) -> &'b [u8]
     where
         'a: 'b,
@@ -78,7 +78,8 @@ impl<'a> Items<'a> {
         Some(Self { packing, rest: head.rest()?.strip_suffix(end)?, width, count, taken: 0 })
     }
 
-    /// Whether all were read. If the header has promised another number, reading on fails.
+    /// Whether all items have been read. If the header declares a different number, this stays false and the next read
+    /// fails.
     pub(super) fn is_done(&self) -> bool {
         self.rest.is_empty() && self.count.is_none_or(|count| count == self.taken)
     }
@@ -105,7 +106,7 @@ impl<'a> Items<'a> {
         let item = match tag {
             0..0x80 => Item::Integer(tag.into()),
             0x80..0xc0 => self.string(usize::from(tag - 0x80))?,
-            // Thirteen bits with a sign.
+            // A signed integer of 13 bits.
             0xc0..0xe0 => Item::Integer((i16::from_be_bytes([tag, self.byte()?]) << 3 >> 3).into()),
             0xe0..0xf0 => {
                 let size = u16::from_be_bytes([tag - 0xe0, self.byte()?]);
@@ -119,7 +120,8 @@ impl<'a> Items<'a> {
             0xf4 => self.signed(8)?,
             _ => return None,
         };
-        // Seven bits in each byte, the highest first. Servers differ in how many bytes they use at the boundaries.
+        // The item's size follows it, with seven bits in each byte, the highest first. Servers differ in how many bytes
+        // they use at the boundaries.
         let (size, mut again) = ((before - self.rest.len()) as u64, 0);
         for _ in 0..5 {
             again = again << 7 | u64::from(self.byte()? & 0x7f);
@@ -162,7 +164,7 @@ impl<'a> Items<'a> {
         }
     }
 
-    /// An integer of 1 to 8 bytes.
+    /// Reads a signed integer of 1 to 8 bytes.
     fn signed(&mut self, width: usize) -> Option<Item<'a>> {
         let mut wide = [0; 8];
         wide.get_mut(8 - width..)?.copy_from_slice(self.rest.split_off(..width)?);
@@ -182,7 +184,7 @@ impl<'a> Items<'a> {
     }
 }
 
-/// Makes a listpack.
+/// Builds a listpack.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Listpack {
     items: Vec<u8>,
@@ -198,7 +200,7 @@ impl Listpack {
         }
     }
 
-    /// It must be shorter than 256 MiB.
+    /// Appends a string, which must be shorter than 256 MiB.
     pub(super) fn string(&mut self, string: &[u8]) {
         let [a, b, c, d] = (string.len() as u32).to_le_bytes();
         match string.len() {
@@ -218,7 +220,7 @@ impl Listpack {
         self.items.extend_from_slice(tag);
         self.items.extend_from_slice(content);
         let size = tag.len() + content.len();
-        // Older servers take another byte for the sizes 16,383 and 2,097,151, and no server accepts both forms.
+        // Older servers use one more byte for the sizes 16,383 and 2,097,151, and no server accepts both forms.
         let more = [1 << 7, 1 << 14, 1 << 21].iter().filter(|least| size >= **least).count();
         self.items.push((size >> (7 * more)) as u8);
         self.items.extend((0..more).rev().map(|at| (size >> (7 * at)) as u8 | 0x80));

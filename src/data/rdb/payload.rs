@@ -1,9 +1,9 @@
-//! What DUMP answers and RESTORE takes.
+//! The payload that DUMP returns and RESTORE accepts.
 //!
 //! ```text
 //!   type code u8, the value as in a file, version of RDB u16, CRC-64 of all before it u64
 //! ```
-//! Both numbers are little-endian. As with files, no version is refused, but an unknown type code is.
+//! Both numbers are little-endian. As with files, no version is rejected, but an unknown type code is.
 
 use super::{
     decode::{self, Decoded},
@@ -12,18 +12,19 @@ use super::{
     value::Value,
 };
 
-/// Valkey's own versions begin here.
+/// The first RDB version number that is specific to Valkey.
 const VALKEY_SINCE: u16 = 80;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BadPayload {
     Checksum,
     Malformed,
-    /// It may be of a later release.
+    /// An unknown type code, which may come from a later release.
     UnknownType(u8),
 }
 
-/// Redis 7.2 and later can restore it, and all but a stream from Redis 5 on.
+/// Serializes a value as a DUMP payload. Redis 7.2 and later can restore any value, and Redis 5 and later any but a
+/// stream.
 #[must_use]
 pub fn dump(value: &Value) -> Vec<u8> {
     let mut payload = Vec::new();
@@ -31,7 +32,7 @@ pub fn dump(value: &Value) -> Vec<u8> {
     seal(payload, version)
 }
 
-/// Makes a payload of a type code and a value.
+/// Completes a payload by appending the version and the checksum to `body`, which is a type code and a value.
 #[must_use]
 pub fn seal(mut body: Vec<u8>, version: u16) -> Vec<u8> {
     body.extend(version.to_le_bytes());
@@ -39,10 +40,11 @@ pub fn seal(mut body: Vec<u8>, version: u16) -> Vec<u8> {
     body
 }
 
-/// Reads a value that may take `size_max` bytes in memory. It [may have duplicates](Value::has_duplicates).
+/// Decodes a payload whose value may take at most `size_max` bytes in memory. The value [may have
+/// duplicates](Value::has_duplicates).
 ///
 /// # Errors
-/// If it is no payload that a known server writes.
+/// If the bytes are not a payload that a known server writes.
 pub fn load(payload: &[u8], size_max: u64) -> Result<Decoded, BadPayload> {
     let checked = payload
         .split_last_chunk()

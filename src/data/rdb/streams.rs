@@ -1,17 +1,18 @@
-//! Reads a stream.
+//! Reads a stream. In this layout, "from 19" means from type code 19 on.
 //!
 //! ```text
 //!   nodes, each: an id of 16 bytes, and a listpack
-//!       living entries, deleted ones, the number of shared fields, their names, 0
-//!       each entry: flags, its id less that of the node, [number of fields], [field] value ..., number of items
+//!       number of live entries, of deleted ones and of shared fields, their names, 0
+//!       each entry: flags, its id minus that of the node, [number of fields], [field] value ..., number of items
 //!   length, last id; from 19: first id, highest deleted id, entries added
 //!   groups, each: name, last id; from 19: entries read
 //!       pending entries, each: id, time, deliveries
 //!       consumers, each: name, time seen; from 21: time active; the ids of its pending entries
-//!       from 27: the ids that were given back by XNACK
-//!   from 26: what XADD remembers to drop repeated messages
+//!       from 27: the ids that were released by XNACK
+//!   from 26: the state with which XADD drops duplicate messages
 //! ```
-//! That memory is not kept. Entries that were given back have no consumer, so they get one with an empty name.
+//! That deduplication state is discarded. Entries released by XNACK have no consumer, so they are assigned to one with
+//! an empty name.
 
 use std::io::{self, BufRead};
 
@@ -25,7 +26,7 @@ use super::{
 
 const DELETED: i64 = 1;
 pub(super) const SAME_FIELDS: i64 = 2;
-/// The consumer of a pending entry, until one claims it.
+/// The placeholder for the consumer of a pending entry, until the entry is found in a consumer's list.
 const NOBODY: usize = usize::MAX;
 const PRODUCERS: Part = Part::Each(&[Part::Text, Part::Each(&[Part::Text, Part::Numbers(2)])]);
 
@@ -72,8 +73,8 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
     Ok(stream)
 }
 
-/// What a group has read of a stream that did not count that, and in which only the present entries count as added.
-/// As in Redis it is known only at the two ends.
+/// Estimates `entries-read` for a group whose last ID is `id`, in an old format that does not store it. Only the
+/// present entries count as added. As in Redis, the result is known only at the two ends of the stream.
 fn entries_up_to(id: Id, stream: &Stream) -> Option<u64> {
     match stream.entries.first() {
         None => Some(0),
@@ -160,7 +161,7 @@ fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
     Ok(group)
 }
 
-/// Reads the ids of the entries that are pending for one consumer.
+/// Reads the IDs of the entries that are pending for one consumer, and assigns those entries to it.
 fn claim<R: BufRead>(
     from: &mut Decoder<'_, R>,
     all: &mut [Pending],
@@ -187,7 +188,7 @@ const fn raw_id(bytes: [u8; 16]) -> Id {
     ((both >> 64) as u64, both as u64)
 }
 
-/// A negative one stands for never.
+/// Reads a time in milliseconds. Returns `None` for a negative time, which means never.
 fn time<R: BufRead>(input: &mut Input<R>) -> io::Result<Option<u64>> {
     Ok(i64::from_le_bytes(input.array()?).try_into().ok())
 }

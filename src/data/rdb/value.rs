@@ -1,45 +1,47 @@
-//! What a key of Redis holds, apart from any encoding.
+//! The value of a Redis key, independent of any encoding.
 //!
-//! It stands between the formats of Redis and the layouts of the store, so that neither knows the other.
+//! This is the intermediate form between the formats of Redis and the layouts of the store, so that neither depends on
+//! the other.
 
 use std::ops::Range;
 
-/// Bytes that a string counts as besides its own, and those of each other part of a value.
+/// The overhead in bytes that is counted for each string (`STRING_COST`), and for each other part of a value, such as a
+/// stream entry (`PART_COST`).
 pub(super) const STRING_COST: usize = 8;
 pub(super) const PART_COST: usize = 48;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// Fields and values in turn.
+    /// Alternating fields and values.
     Hash(Strings),
     List(Strings),
     Set(Strings),
-    /// Each member has a score, which is not NaN.
+    /// The members, and the score of each, which is never NaN.
     SortedSet(Strings, Vec<f64>),
     Stream(Box<Stream>),
     String(Vec<u8>),
 }
 
-/// Many strings in two allocations.
+/// A list of strings, stored in two allocations.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Strings {
     bytes: Vec<u8>,
     ends: Vec<usize>,
 }
 
-/// Milliseconds, and a number within them.
+/// A stream ID: milliseconds and a sequence number.
 pub type Id = (u64, u64);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Stream {
-    /// In rising order, each with its part of `fields`.
+    /// The entries in ascending ID order, each with its range in `fields`.
     pub entries: Vec<(Id, Range<usize>)>,
-    /// Fields and values in turn.
+    /// The alternating field names and values of all entries.
     pub fields: Strings,
-    /// No entry has a higher one.
+    /// The stream's last ID. No entry has a higher one.
     pub last: Id,
     pub deleted_max: Id,
-    /// How many entries it has ever had.
+    /// Number of entries ever added to the stream.
     pub added: u64,
     pub groups: Vec<Group>,
 }
@@ -48,10 +50,10 @@ pub struct Stream {
 pub struct Group {
     pub name: Vec<u8>,
     pub last: Id,
-    /// How many entries it has read, if that is known.
+    /// Number of entries that the group has read, if that is known.
     pub read: Option<u64>,
     pub consumers: Vec<Consumer>,
-    /// In rising order.
+    /// The group's pending entries, in ascending ID order.
     pub pending: Vec<Pending>,
 }
 
@@ -62,18 +64,18 @@ pub struct Consumer {
     pub active_ms: Option<u64>,
 }
 
-/// An entry that was delivered and not acknowledged. The stream may have lost it since.
+/// An entry that was delivered and not acknowledged. It may since have been deleted from the stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pending {
     pub id: Id,
-    /// An index into the consumers of its group.
+    /// The index of the owner among the consumers of the entry's group.
     pub consumer: usize,
     pub delivered_ms: u64,
     pub deliveries: u64,
 }
 
 impl Value {
-    /// As TYPE answers it.
+    /// Returns the name of the type, as TYPE reports it.
     #[must_use]
     pub const fn type_name(&self) -> &'static str {
         match self {
@@ -86,7 +88,7 @@ impl Value {
         }
     }
 
-    /// The number of elements, fields, members or entries. A string is one.
+    /// Returns the number of elements, fields, members or entries. A string counts as one.
     #[must_use]
     pub fn count(&self) -> usize {
         match self {
@@ -97,7 +99,7 @@ impl Value {
         }
     }
 
-    /// About how many bytes it takes.
+    /// Returns the approximate size of the value in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         match self {
@@ -112,7 +114,8 @@ impl Value {
         }
     }
 
-    /// Whether a field, member, group or consumer is there twice. It sorts them, so decoding leaves this to its caller.
+    /// Whether a field, member, group or consumer occurs twice. The check sorts them, so decoding leaves it to the
+    /// caller.
     #[must_use]
     pub fn has_duplicates(&self) -> bool {
         match self {
@@ -150,8 +153,10 @@ impl Strings {
         self.range(0..self.len())
     }
 
+    /// Iterates over the strings with these indexes.
+    ///
     /// # Panics
-    /// If there are not so many.
+    /// If an index is out of range.
     #[must_use]
     pub fn range(&self, some: Range<usize>) -> impl ExactSizeIterator<Item = &[u8]> + Clone {
         some.map(|at| {
@@ -159,7 +164,7 @@ impl Strings {
         })
     }
 
-    /// The same, two at a time.
+    /// Like `range`, but yields the strings in pairs.
     pub fn pairs(&self, some: Range<usize>) -> impl Iterator<Item = (&[u8], &[u8])> + Clone {
         let all = self.range(some);
         all.clone().step_by(2).zip(all.skip(1).step_by(2))

@@ -1,4 +1,4 @@
-//! Arguments and replies that several types share. The errors are in Redis' words.
+//! Helpers for arguments and replies that several types share. The errors use Redis' wording.
 
 use std::ops::Range;
 
@@ -19,13 +19,13 @@ pub(super) type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
 pub(super) const NOT_POSITIVE: &str = "ERR value is out of range, must be positive";
 
-/// Whether a word is this option, in any case.
+/// Whether `word` equals `option`, ignoring case.
 #[inline]
 pub(super) const fn is(word: &[u8], option: &str) -> bool {
     word.eq_ignore_ascii_case(option.as_bytes())
 }
 
-/// The word at `index` as a number that is not below `least`. `error` is for anything else.
+/// Parses the argument at `index` as an integer of at least `least`. Anything else fails with `error`.
 pub(super) fn at_least<'a>(
     args: Args<'_>,
     index: usize,
@@ -36,13 +36,14 @@ pub(super) fn at_least<'a>(
     number.filter(|number| *number >= least).ok_or(Fixed(error))
 }
 
-/// The word at `index` as a number whose sign is an option, so that it must have an absolute value.
+/// Parses the argument at `index` as an integer whose sign selects a mode. Rejects `i64::MIN`, which has no absolute
+/// value.
 pub(super) fn signed<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
     let error = "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
     Some(number(args, index)?).filter(|number| *number != i64::MIN).ok_or(Fixed(error))
 }
 
-/// A number as C's `strtod` reads it, but neither NaN nor one that is too large or too small for a double.
+/// Parses a number as C's `strtod` does, but rejects NaN and numbers that overflow or underflow a double.
 pub(super) fn float(text: &[u8]) -> Option<f64> {
     let number: f64 = str::from_utf8(text).ok()?.parse().ok()?;
     let mantissa = text.iter().take_while(|byte| !matches!(byte, b'e' | b'E'));
@@ -50,7 +51,8 @@ pub(super) fn float(text: &[u8]) -> Option<f64> {
     (!number.is_nan() && !(has_digits && (number.is_infinite() || number == 0.0))).then_some(number)
 }
 
-/// The ranks from `start` to `stop` in a collection of `len`. Both are included, and count from the end if negative.
+/// Resolves `start` and `stop` to a range of ranks in a collection of `len` elements. Both are inclusive, and count
+/// from the end if negative.
 #[inline]
 pub(super) fn ranks(start: i64, stop: i64, len: usize) -> Range<usize> {
     let from_start = |at: i64| if at < 0 { at + len as i64 } else { at };
@@ -59,9 +61,9 @@ pub(super) fn ranks(start: i64, stop: i64, len: usize) -> Range<usize> {
     if start < end { start as usize..end as usize } else { 0..0 }
 }
 
-/// The timeout of a blocking command, which is in seconds, as milliseconds. None is no limit.
+/// Parses the timeout of a blocking command, which is given in seconds, into milliseconds. `None` means no limit.
 pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
-    // Redis reads it like the step of INCRBYFLOAT, which may be hexadecimal.
+    // Redis parses the timeout like the increment of INCRBYFLOAT, so it may be hexadecimal.
     let seconds = float(text).or_else(|| float(float_sum(b"0", text).ok()?.as_bytes()));
     let seconds = seconds.ok_or(Fixed("ERR timeout is not a float or out of range"))?;
     let ms = (seconds * 1000.0).ceil();
@@ -74,8 +76,8 @@ pub(super) fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> 
     }
 }
 
-/// `numkeys key [key ...] A|B [COUNT count]`, as LMPOP and ZMPOP have it. `names` are A and B. Returns the keys,
-/// whether it is A, and the count.
+/// Parses `numkeys key [key ...] A|B [COUNT count]`, the arguments of LMPOP and ZMPOP. `names` are A and B. Returns the
+/// keys, whether A was given, and the count.
 pub(super) fn several_to_pop<'a>(
     args: Args<'a>,
     names: [&str; 2],
@@ -92,7 +94,8 @@ pub(super) fn several_to_pop<'a>(
     Ok((keys, end == 0, count))
 }
 
-/// About how many bytes so many elements of a collection have.
+/// Estimates the size in bytes of `count` elements of a collection, from their average size. Returns 0 for at most one
+/// element.
 #[inline]
 pub(super) fn share_of(elements: crate::store::sequence::Sequence<'_>, count: usize) -> usize {
     if count <= 1 { 0 } else { (elements.size() / elements.len().max(1)).saturating_mul(count) }

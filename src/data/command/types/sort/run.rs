@@ -33,8 +33,8 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
         Some((Some(kind @ (Kind::Set | Kind::SortedSet)), _)) => kind,
         _ => Kind::List,
     };
-    // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. A script is recognized here
-    // as a request that may not block.
+    // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. Here the second case is any
+    // request that may not block, which includes transactions.
     if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_wait) {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }

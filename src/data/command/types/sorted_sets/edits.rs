@@ -1,4 +1,4 @@
-//! Makes the edits that change a sorted set. They keep the index of a large one in step with its members.
+//! Builds the edits that change a sorted set. They keep the index of a large set consistent with its members.
 
 use std::ops::Range;
 
@@ -15,20 +15,20 @@ use crate::{
 };
 use base::rng::Rng;
 
-/// What a small set can hold. These are the defaults of Redis.
+/// The limits of the small layout, which are Redis' defaults.
 const SMALL_LEN_MAX: usize = 128;
 const SMALL_MEMBER_SIZE_MAX: usize = 64;
 
 /// Members to remove from one set and to add to it. A member whose score changes is in both.
 #[derive(Debug, Default)]
 pub(super) struct Batch<'m> {
-    /// Ranks in the sequence as it is.
+    /// The ranks of the elements to remove, in the sequence as it is before the edit.
     removed: SmallVec<[usize; 8]>,
-    /// None of them is in the set once the others are removed, and none is here twice.
+    /// The members to add, with their scores. None is in the set after the removals, and none is listed twice.
     added: SmallVec<[(Score, &'m [u8]); 4]>,
 }
 
-/// Entries of the index, each in two parts.
+/// Index entries, each as its fixed-size prefix and its member, which is empty if the entry omits it.
 type Entries<'m> = SmallVec<[([u8; ENTRY_SIZE], &'m [u8]); 4]>;
 
 impl<'m> Batch<'m> {
@@ -43,14 +43,14 @@ impl<'m> Batch<'m> {
         self.removed.extend(located.entry);
     }
 
-    /// Whether a small set has to become a large one.
+    /// Whether this batch makes a small set outgrow the small layout.
     #[inline]
     pub(super) fn outgrows(&self, set: SortedSet<'_>) -> bool {
         set.seed.is_none()
             && !is_small(set.len() + self.added.len() - self.removed.len(), &self.added)
     }
 
-    /// All of the large set that takes the place of a small one.
+    /// Builds the large set that replaces the small `set`, with this batch applied.
     pub(super) fn rebuild(&self, set: SortedSet<'_>, seed: u64) -> (Head, Edit) {
         let kept =
             set.range(0..set.len()).enumerate().filter(|(rank, _)| !self.removed.contains(rank));
@@ -58,7 +58,7 @@ impl<'m> Batch<'m> {
         build_distinct(seed, kept.map(|(_, scored)| scored).chain(added))
     }
 
-    /// The steps go from the lowest rank to the highest.
+    /// Appends the steps that apply this batch to `edit`, from the lowest rank to the highest.
     #[inline]
     pub(super) fn write(&mut self, set: SortedSet<'_>, edit: &mut Edit) {
         self.removed.sort_unstable();
@@ -74,7 +74,8 @@ impl<'m> Batch<'m> {
                 let shown = if at == 0 && precedes(member) { &[] } else { member };
                 entries.extend(set.seed.map(|seed| (entry_start(seed, member, score), shown)));
             }
-            // The member that was the first with this score is that no longer, so its entry must name it.
+            // A new member precedes the one that was first with this score, so the index entry of that one must name
+            // its member.
             if let Some((seed, first)) = set.seed.zip(first)
                 && precedes(least)
                 && self.removed.binary_search(&rank).is_err()
@@ -100,19 +101,20 @@ impl<'m> Batch<'m> {
     }
 }
 
-/// Turns rising ranks of the old sequence into steps.
+/// Turns insertions and removals at ascending ranks of the old sequence into edit steps.
 struct Merge<'a> {
     edit: &'a mut Edit,
-    /// Those that are yet to be removed, in rising order.
+    /// The ranks that are yet to be removed, in ascending order.
     removed: &'a [usize],
-    /// How far the steps so far have moved the elements behind them.
+    /// How far the steps so far have shifted the elements after them.
     shift: isize,
-    /// The rank behind the last one that was replaced.
+    /// The rank after the last one that was replaced.
     passed: usize,
 }
 
 impl Merge<'_> {
-    /// An element takes the place of a neighbour that is to be removed, for then nothing has to move.
+    /// Inserts an element at `rank`. If a neighbour is to be removed, the element replaces it instead, so that nothing
+    /// has to move.
     #[inline]
     fn insert(&mut self, rank: usize, parts: &[&[u8]]) {
         let rank = rank.max(self.passed);
@@ -156,7 +158,7 @@ pub(super) fn remove_range(set: SortedSet<'_>, some: Range<usize>, edit: &mut Ed
     edit.remove(some);
 }
 
-/// A new set. Of a member that is given several times, the last score counts. No score may be NaN.
+/// Builds a new set. If a member is repeated, its last score counts. No score may be NaN.
 pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Head, Edit) {
     members.reverse();
     members.sort_by_key(|(member, _)| *member);
@@ -164,7 +166,7 @@ pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Head, Edi
     build_distinct(rng.bits(), members.into_iter())
 }
 
-/// The same for members that all differ. The seed is used if the set is large.
+/// Builds a new set from distinct members. `seed` is used if the set gets the large layout.
 pub(crate) fn build_distinct<'m>(
     seed: u64,
     members: impl Iterator<Item = (&'m [u8], f64)>,
@@ -187,7 +189,7 @@ pub(crate) fn build_distinct<'m>(
     (set.head(), edit)
 }
 
-/// Replaces what a key holds by a set that was built of `len` members, and answers that number.
+/// Replaces the value of `key` with a newly built set of `len` members, and replies with that number.
 pub(crate) fn store<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,

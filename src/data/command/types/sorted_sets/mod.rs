@@ -1,18 +1,18 @@
-//! Sorted sets. The elements of the sequence are in the order of their bytes.
+//! Sorted sets. The elements of the sequence are in byte order.
 //!
 //! ```text
 //!   small, without a seed   score, member               for each member
-//!   large, with a seed      0, score, member            for each member, and behind all of these the index:
+//!   large, with a seed      0, score, member            for each member, and after all of these the index:
 //!                           1, hash, score, [member]    for each member
 //! ```
-//! A score is the 8 bytes of a double, big-endian, with the sign bit set if it is positive and all bits inverted if
-//! it is negative. -0 is stored as 0. The hash is that of [`hashed`](super::hashed).
+//! A score is the 8 bytes of a double, big-endian, with the sign bit set if it is positive and all bits inverted if it
+//! is negative. -0 is stored as 0. The hash is the one defined in [`hashed`](super::hashed).
 //!
-//! An entry of the index that leaves its member out stands for the first member with its score. So a member is stored
-//! twice only if it shares its score, and the member of each entry is found by one search, as ZSCAN needs it.
+//! An index entry that omits its member refers to the first member with its score. So a member is stored twice only if
+//! it shares its score, and the member of each entry is found with one search, which ZSCAN needs.
 //!
-//! A small set has up to 128 members of up to 64 bytes, and finds one by going through them. As in Redis, a large set
-//! that shrinks stays large.
+//! A small set has up to 128 members of up to 64 bytes, and a member is found by a linear scan. As in Redis, a large
+//! set that shrinks stays large.
 
 mod score;
 mod view;

@@ -1,4 +1,4 @@
-//! The commands that take the members with the lowest or highest scores, and those that wait for some.
+//! The commands that pop the members with the lowest or highest scores, including their blocking variants.
 
 use super::{edits::remove_range, score, view::SortedSet};
 use crate::{
@@ -17,10 +17,10 @@ use base::proto::{Args, Style};
 pub(super) const MIN: bool = true;
 pub(super) const MAX: bool = false;
 
-/// How the members that were taken are answered.
+/// The format of the reply with the popped members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Form {
-    /// Each member and its score.
+    /// A flat array in which each member is followed by its score.
     Flat,
     /// The key, the one member, and its score.
     NamedOne,
@@ -72,7 +72,7 @@ pub(super) fn pop_several<'a, const BLOCKS: bool>(
     take_first(tx, keys, (is_min, most, Form::NamedPairs), wait, reply)
 }
 
-/// Takes from the first of the sets that exists. If none does and there is a `wait`, it waits so long.
+/// Pops from the first of the sets that exists. If none does and `wait` is given, the client blocks with that timeout.
 fn take_first<'a>(
     tx: &mut Tx<'_>,
     keys: Args<'a>,
@@ -93,7 +93,7 @@ fn take_first<'a>(
     Ok(())
 }
 
-/// Removes at most so many members and answers them. Returns false if the set does not exist.
+/// Pops at most `most` members and replies with them. Returns false if the set does not exist.
 #[inline]
 fn take<'a>(
     tx: &mut Tx<'_>,

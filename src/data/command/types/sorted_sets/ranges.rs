@@ -22,18 +22,19 @@ const LIMIT_BY_RANK: &str =
     "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX";
 const SCORES_BY_LEX: &str = "ERR syntax error, WITHSCORES not supported in combination with BYLEX";
 
-/// What ZRANGE and its kin ask for.
+/// The parsed arguments of ZRANGE or one of its variants.
 #[derive(Clone, Copy, Debug)]
 struct Query<'a> {
     bounds: Bounds<'a>,
     is_reverse: bool,
     with_scores: bool,
-    /// How many members are passed over, and how many are taken at most.
+    /// The number of members to skip, and the maximum number to return.
     limit: (usize, usize),
 }
 
 impl<'a> Query<'a> {
-    /// `words` begin with the two ends. What the name of the command has `fixed` can't be an option.
+    /// Parses `words`, which start with the two ends of the range. `fixed` is the kind of range and whether it is
+    /// reversed, if the command's name determines them. BYSCORE, BYLEX and REV are then rejected.
     #[inline]
     fn parse(words: Args<'a>, fixed: Option<(By, bool)>, stores: bool) -> Checked<'a, Self> {
         let (mut by, mut is_reverse) = fixed.unzip();
@@ -105,7 +106,7 @@ pub(super) fn zrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     Query::parse(args.from(2), None, false)?.answer(tx, args, reply)
 }
 
-/// The older commands, whose names say what ZRANGE has options for.
+/// The older range commands, such as ZREVRANGEBYSCORE, whose names replace the options of ZRANGE.
 pub(super) fn zrange_by<'a, const BY: By, const IS_REVERSE: bool>(
     tx: &mut Tx<'_>,
     args: Args<'a>,

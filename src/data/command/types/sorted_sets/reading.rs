@@ -1,4 +1,4 @@
-//! The commands that read members by name, by chance, or with a cursor.
+//! The commands that read members by name, at random, or with a cursor.
 
 use super::{
     score,
@@ -87,7 +87,7 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     }
     let len = SortedSet::read(tx, key)?.len();
     let (ranks, set) = (RandomRanks::draw(tx.rng, len, wanted), SortedSet::again(tx, key));
-    // A score takes at least as much room as an empty member and one digit.
+    // In the reply, a score takes at least the framing of a string and one digit.
     let score_size = usize::from(with_scores) * (FRAMING_SIZE + 1);
     tx.reply_room().check_count(ranks.len(), score_size)?;
     ranks.check(tx.reply_room(), set.all.size(), |rank| set.at(rank).0.len() + score_size)?;
@@ -95,7 +95,7 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
     Ok(())
 }
 
-/// A small set is one page.
+/// ZSCAN. A set in the small layout is returned as one page.
 pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
@@ -129,7 +129,8 @@ pub(super) fn zscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     limit.finish(tx)
 }
 
-/// Whether the request has this option as its fourth word. Nothing else may follow the third.
+/// Returns whether the request ends with `option` at index 3. Any other arguments from that index on are a syntax
+/// error.
 fn ends_with(args: Args<'_>, option: &str) -> Checked<'static, bool> {
     match args.len() {
         3 => Ok(false),

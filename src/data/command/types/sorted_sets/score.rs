@@ -1,4 +1,4 @@
-//! Scores: as bytes that are in the order of the numbers, and as text in replies.
+//! Encodes scores as bytes that sort like the numbers, and as text in replies.
 
 use std::fmt::{self, Write as _};
 
@@ -9,15 +9,16 @@ use base::proto::Style;
 
 pub(super) const SCORE_SIZE: usize = 8;
 const SIGN: u64 = 1 << 63;
-/// Up to here Redis writes all digits of a whole number.
+/// The magnitude up to which Redis writes all digits of an integral score.
 const WHOLE_MAX: f64 = (1_u64 << 62) as f64;
 
 /// A score as it is stored.
 pub(super) type Score = [u8; SCORE_SIZE];
-/// No score has more characters.
+/// A buffer that is large enough for the text of any score.
 type Text = SmallVec<[u8; 32]>;
 
-/// -0 becomes 0, because the two are equal and must be ordered by their members.
+/// Encodes a score so that byte order is numeric order. -0 becomes 0, because the two are equal and must be ordered by
+/// their members.
 #[inline(always)]
 pub(super) const fn encode(score: f64) -> Score {
     let bits = (score + 0.0).to_bits();
@@ -30,7 +31,7 @@ pub(super) const fn decode(score: Score) -> f64 {
     f64::from_bits(if bits & SIGN == 0 { !bits } else { bits & !SIGN })
 }
 
-/// Shows the shortest text that reads back as the score.
+/// Calls `show` with the shortest text that parses back to `score`.
 #[inline]
 pub(super) fn with_text(score: f64, show: impl FnOnce(&[u8])) {
     let whole = score as i64;
@@ -46,7 +47,7 @@ pub(super) fn write(score: f64, reply: Reply<'_, '_>) {
     with_text(score, |text| reply.double(text));
 }
 
-/// A list of `count` members. With scores it is flat in RESP2, and has pairs in RESP3.
+/// Writes an array of `count` members. With scores, it is flat in RESP2 and consists of pairs in RESP3.
 #[inline]
 pub(super) fn write_members<'m>(
     (count, with_scores): (usize, bool),
@@ -73,7 +74,7 @@ pub(super) fn write_member((member, score): (&[u8], f64), with_score: bool, repl
     }
 }
 
-/// Takes formatted text without an allocation.
+/// A `fmt::Write` target that needs no allocation.
 struct Printed(Text);
 
 impl fmt::Write for Printed {
@@ -83,7 +84,7 @@ impl fmt::Write for Printed {
     }
 }
 
-/// It has an exponent where Redis uses one.
+/// Formats a score, with an exponent where Redis uses one.
 fn text(score: f64) -> Text {
     let mut printed = Printed(Text::new());
     write!(printed, "{score:e}").expect("a vector takes any text");

@@ -1,4 +1,4 @@
-//! Reads a sorted set of either layout. The layouts are drawn in the head of the parent module.
+//! Reads a sorted set of either layout. The parent module's documentation describes the layouts.
 
 use std::ops::Range;
 
@@ -19,14 +19,14 @@ use crate::{
     tx::Tx,
 };
 
-/// The first bytes of the two halves of a large set.
+/// The first byte of the elements in each half of a large set: the members in score order, and the index.
 pub(super) const ORDERED: u8 = 0;
 pub(super) const INDEX: u8 = 1;
-/// Bytes of an entry of the index before its score, and before its member.
+/// The offsets of the score and of the member in an index entry.
 const SCORE_AT: usize = 1 + HASH_SIZE;
 pub(super) const ENTRY_SIZE: usize = SCORE_AT + SCORE_SIZE;
 
-/// An absent set is a small one without members.
+/// A read-only view of a sorted set. A missing key is represented as a small set without members.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SortedSet<'a> {
     pub(super) all: Sequence<'a>,
@@ -37,9 +37,9 @@ pub(crate) struct SortedSet<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Located {
     pub(super) score: Score,
-    /// None if the lookup did not have to find it out.
+    /// The member's rank, or `None` if the lookup did not need to determine it.
     rank: Option<usize>,
-    /// The rank in the sequence of its entry in the index.
+    /// The rank in the sequence of the member's index entry, or `None` in a small set.
     pub(super) entry: Option<usize>,
 }
 
@@ -59,7 +59,7 @@ impl<'a> SortedSet<'a> {
         tx.collection(key, Kind::SortedSet).map(Self::of)
     }
 
-    /// That of a key that this command has looked up already.
+    /// Returns the set of a key that this command has already looked up.
     #[inline]
     pub(crate) fn again(tx: &'a Tx<'_>, key: Key<'_>) -> Self {
         Self::of(tx.peek(key))
@@ -78,7 +78,7 @@ impl<'a> SortedSet<'a> {
         self.all.is_empty()
     }
 
-    /// About how many bytes so many members have.
+    /// Estimates the size in bytes of `count` members.
     #[inline]
     pub(crate) fn size_of(self, count: usize) -> usize {
         if count <= 1 { 0 } else { share_of(self.all, count.saturating_mul(1 + self.tag().len())) }
@@ -94,7 +94,7 @@ impl<'a> SortedSet<'a> {
         room.check(self.all.size(), ranks.map(|rank| self.at(rank).0.len()))
     }
 
-    /// The members with these ranks, as far as they exist, and their scores.
+    /// Iterates over the members with these ranks and their scores. Ranks past the end are ignored.
     #[inline]
     pub(crate) fn range(
         self,
@@ -104,14 +104,14 @@ impl<'a> SortedSet<'a> {
         elements.map(move |element| self.scored(element))
     }
 
-    /// The member and the score of an element that has one of these ranks.
+    /// Splits an element into its member and its score. The element must not be an index entry.
     #[inline(always)]
     pub(super) fn scored(self, element: &[u8]) -> (&[u8], f64) {
         let (at, member) = self.split(element);
         (member, score::decode(at))
     }
 
-    /// The rank must be in the set.
+    /// Returns the member at `rank` and its score. The rank must be in the set.
     #[inline]
     pub(crate) fn at(self, rank: usize) -> (&'a [u8], f64) {
         self.range(rank..rank + 1).next().unwrap_or_default()
@@ -156,7 +156,8 @@ impl<'a> SortedSet<'a> {
         located.rank.unwrap_or_else(|| self.rank_for(located.score, member))
     }
 
-    /// What an entry of the index stands for: the rank if it had to be found, the score and the member.
+    /// Resolves an index entry to its member's rank, score and name. The rank is returned only if the entry omits the
+    /// member, so that it had to be searched for.
     #[inline]
     pub(super) fn resolve(self, entry: &'a [u8]) -> (Option<usize>, Score, &'a [u8]) {
         match split_score(entry, SCORE_AT) {
@@ -168,7 +169,7 @@ impl<'a> SortedSet<'a> {
         }
     }
 
-    /// The rank in the sequence of the entry of a member that exists, and whether the entry leaves the member out.
+    /// Returns the rank in the sequence of an existing member's index entry, and whether that entry omits the member.
     #[inline]
     pub(super) fn entry_of(self, seed: u64, score: Score, member: &[u8]) -> (usize, bool) {
         let start = entry_start(seed, member, score);
@@ -178,7 +179,8 @@ impl<'a> SortedSet<'a> {
         members.position(|own| own == member).map_or((first, true), |at| (first + at, false))
     }
 
-    /// The first member with a score and its rank, or else the rank that it would have.
+    /// Returns the rank and the name of the first member with `score`. If there is none, returns the rank that it would
+    /// have.
     #[inline]
     pub(super) fn first_with(self, score: Score) -> (usize, Option<&'a [u8]>) {
         let mut start = [ORDERED; 1 + SCORE_SIZE];
@@ -199,7 +201,7 @@ impl<'a> SortedSet<'a> {
         self.all.rank_of(&parts.concat())
     }
 
-    /// What an element has before its score.
+    /// Returns the bytes that precede the score in an element, which are none in a small set.
     #[inline(always)]
     pub(super) const fn tag(self) -> &'static [u8] {
         if self.seed.is_some() { &[ORDERED] } else { &[] }
@@ -211,7 +213,7 @@ impl<'a> SortedSet<'a> {
     }
 }
 
-/// An entry of the index without its member.
+/// Returns the fixed-size prefix of an index entry, which is everything but its member.
 #[inline]
 pub(super) fn entry_start(seed: u64, member: &[u8], score: Score) -> [u8; ENTRY_SIZE] {
     let mut start = [INDEX; ENTRY_SIZE];

@@ -1,6 +1,7 @@
-//! Collects changes of a stream by the keys of its elements, in any order, and turns them into one edit by ranks.
+//! Collects changes to a stream by the keys of its elements, in any order, and turns them into one edit by ranks.
 //!
-//! The last change of a key counts. The two elements of a consumer, and those of a pending entry, change together here.
+//! The last change of a key counts. A consumer and a pending entry are each stored as two elements, and this module
+//! changes both together.
 
 use std::collections::BTreeMap;
 
@@ -24,10 +25,10 @@ pub(super) struct Changes(BTreeMap<Bytes, Change>);
 
 #[derive(Debug)]
 enum Change {
-    /// What follows the key.
+    /// Sets the element's value, which is the bytes that follow the key.
     Put(Bytes),
     Remove,
-    /// All elements that begin with the key. No other change may name one of them.
+    /// Removes all elements that start with the key. No other change may name one of them.
     RemoveAll,
 }
 
@@ -36,12 +37,12 @@ impl Changes {
         self.put(&[FACTS], &facts.element()[1..]);
     }
 
-    /// Returns false if it was removed before.
+    /// Removes an entry. Returns false if these changes already remove it.
     pub(super) fn remove_entry(&mut self, id: Id) -> bool {
         self.set(&Writer::new().id(id), Change::Remove)
     }
 
-    /// Returns false if it was put before.
+    /// Stores a group. Returns false if these changes already store it.
     pub(super) fn put_group(&mut self, name: &[u8], group: Group) -> bool {
         self.put(&Group::key(name), &group.value())
     }
@@ -51,13 +52,13 @@ impl Changes {
         self.set(&group.start(), Change::RemoveAll);
     }
 
-    /// Returns false if it was put before.
+    /// Stores a consumer. Returns false if these changes already store it.
     pub(super) fn put_consumer(&mut self, group: Group, name: &[u8], consumer: Consumer) -> bool {
         self.put(&group.part(Part::Names).number(consumer.number), &Writer::new().words([name]));
         self.put(&group.part(Part::Consumers).name(name), &consumer.value())
     }
 
-    /// With its pending entries.
+    /// Removes a consumer and its pending entries.
     pub(super) fn remove_consumer(
         &mut self,
         (stream, group): (Stream<'_>, Group),
@@ -72,7 +73,8 @@ impl Changes {
         }
     }
 
-    /// `old` is what was pending for this id. Returns false if the id was changed before.
+    /// Stores a pending entry. `old` is the previous pending entry with this ID. Returns false if these changes already
+    /// include the ID.
     pub(super) fn put_pending(&mut self, group: Group, old: Option<Pending>, new: Pending) -> bool {
         if old.is_none_or(|old| old.owner != new.owner) {
             if let Some(old) = old {
@@ -83,17 +85,19 @@ impl Changes {
         self.put(&group.part(Part::Pending).id(new.id), &new.value())
     }
 
-    /// Returns false if it was changed before.
+    /// Removes a pending entry. Returns false if these changes already include its ID.
     pub(super) fn remove_pending(&mut self, group: Group, pending: Pending) -> bool {
         self.set(&group.owned_by(pending.owner).id(pending.id), Change::Remove);
         self.set(&group.part(Part::Pending).id(pending.id), Change::Remove)
     }
 
-    /// The steps that make these changes. An element that stays as it is gets none.
+    /// Returns the edit that makes these changes. An unchanged element gets no step.
     pub(super) fn edit(self, stream: Stream<'_>) -> Edit {
-        // `shift` is how far the steps so far have moved the elements behind them. Neighbours go in one step.
+        // `shift` is how far the steps so far have moved the later elements. Adjacent removals are merged into one
+        // step.
         let (mut edit, mut shift, mut removed) = (Edit::new(), 0, 0..0);
-        // Many new elements often go to one place. This is that rank, and the element that is there now.
+        // Many new elements often go to the same position. `gap` caches that rank and the existing element there, to
+        // save lookups.
         let mut gap: Option<(usize, Option<&[u8]>)> = None;
         let is_large = self.0.len() > FEW;
         for (key, change) in self.0 {

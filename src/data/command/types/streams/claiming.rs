@@ -1,6 +1,6 @@
-//! XCLAIM and XAUTOCLAIM, which give pending entries to another consumer.
+//! XCLAIM and XAUTOCLAIM, which transfer pending entries to another consumer.
 //!
-//! Both drop a pending entry whose entry has been deleted, however short a time it has been idle.
+//! Both drop a pending entry whose stream entry has been deleted, regardless of its idle time.
 
 use std::collections::BTreeMap;
 
@@ -23,34 +23,34 @@ use crate::{
 use base::proto::{Args, integer};
 
 const DEFAULT_COUNT: usize = 100;
-/// XAUTOCLAIM looks at so many pending entries for each one that it may claim.
+/// XAUTOCLAIM examines up to this many pending entries for each one that it may claim.
 const TRIES_PER_CLAIM: usize = 10;
-/// Redis refuses a greater COUNT.
+/// The largest COUNT that Redis accepts.
 const COUNT_MAX: usize = i64::MAX as usize / 16;
 const BAD_COUNT: &str = "ERR COUNT must be > 0";
 
-/// What a request asks for each entry.
+/// The options of a claim request, which apply to each entry.
 #[derive(Clone, Copy, Debug, Default)]
 struct Terms {
     wall_ms: u64,
     idle_min_ms: u64,
     delivered_ms: u64,
-    /// If none, it counts one more delivery, unless only ids are asked for.
+    /// RETRYCOUNT: the delivery count to set. Without it the count is incremented, unless the request has JUSTID.
     deliveries: Option<u64>,
     wants_ids: bool,
-    /// An entry that is not pending becomes so.
+    /// FORCE: whether an entry that is not pending becomes pending.
     is_forced: bool,
-    /// The group has delivered at least up to here.
+    /// LASTID: the group's last delivered ID is raised to at least this.
     last_id: Id,
 }
 
-/// What comes of a request. Nothing has been changed until it is [applied](Claims::apply).
+/// The outcome of a claim request. Nothing changes until it is [applied](Claims::apply).
 #[derive(Debug)]
 struct Claims {
     terms: Terms,
     group: Group,
     consumer: Consumer,
-    /// What was pending for an id, and what is to be.
+    /// The old and the new pending entry for each ID.
     changed: BTreeMap<Id, (Option<Pending>, Option<Pending>)>,
     claimed: Vec<Id>,
     dropped: Vec<Id>,
@@ -110,16 +110,17 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 }
 
 impl Terms {
-    /// `error` is for an idle time that is no number.
+    /// Parses the minimum idle time. `error` is returned if it is not a number.
     fn new<'a>(args: Args<'_>, wall_ms: u64, error: &'static str) -> Checked<'a, Self> {
         let idle_min_ms = integer(word(args, 4)).ok_or(Fixed(error))?.max(0) as u64;
         Ok(Self { wall_ms, idle_min_ms, delivered_ms: wall_ms, ..Self::default() })
     }
 
-    /// Those of XCLAIM.
+    /// Parses the options of XCLAIM.
     fn with_options(mut self, options: Args<'_>) -> Checked<'_, Self> {
         let (mut words, wall_ms) = (options.iter(), self.wall_ms);
-        // A time that is not in the past is now, since the client's clock may differ.
+        // A time that is negative or in the future is replaced by the current time, since the client's clock may
+        // differ.
         let past = |ms: i64| u64::try_from(ms).map_or(wall_ms, |ms| ms.min(wall_ms));
         while let Some(option) = words.next() {
             let unknown = CommandError::Word("ERR Unrecognized XCLAIM option '", option, "'");
@@ -152,7 +153,7 @@ impl Claims {
         Self { terms, group, consumer, changed, claimed, dropped }
     }
 
-    /// `stored` is what the stream has pending for this id.
+    /// Decides whether to claim, drop or skip the entry `id`. `stored` is the stream's pending entry with this ID.
     fn consider(&mut self, stream: Stream<'_>, id: Id, stored: Option<Pending>) {
         let Terms { wall_ms, idle_min_ms, delivered_ms, .. } = self.terms;
         // XCLAIM may name an id twice.
@@ -178,7 +179,7 @@ impl Claims {
         self.changed.insert(id, (stored, new));
     }
 
-    /// The names of the group and the consumer are in `args`.
+    /// Applies the claims to the stream. `args` contains the names of the group and the consumer.
     fn apply<'a>(&self, tx: &mut Tx<'_>, key: Key<'_>, args: Args<'a>) -> Done<'a> {
         if !self.terms.wants_ids {
             let stream = Stream::again(tx, key);

@@ -1,6 +1,8 @@
-//! XREADGROUP. It checks all streams and the size of its reply, then changes one after the other, and then answers.
+//! XREADGROUP. It first checks all streams and the size of its reply, then changes the streams one by one, and then
+//! replies.
 //!
-//! Its first run notes that the consumer was seen. A later run, during a wait, changes nothing unless it delivers.
+//! The first run updates the consumer's seen time. A rerun while the client is blocked changes nothing unless it
+//! delivers entries.
 
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -36,7 +38,7 @@ const NO_DOLLAR: &str = "ERR The $ ID is meaningless in the context of XREADGROU
     this consumer by specifying a proper ID, or use the > ID to get new messages. The $ ID would just return an empty \
     result set.";
 
-/// What is asked of each stream.
+/// The parameters of the request, which apply to each stream.
 #[derive(Clone, Copy, Debug)]
 struct Delivery<'a> {
     group: &'a [u8],
@@ -46,15 +48,15 @@ struct Delivery<'a> {
     wall_ms: u64,
 }
 
-/// Each key, and the id behind which pending entries are asked for; none for new entries.
+/// Each key with the ID after which pending entries are requested, or `None` if new entries are requested.
 type Asked<'a> = SmallVec<[(Key<'a>, Option<Id>); 2]>;
 
-/// What one stream answers.
+/// The entries that one stream delivers.
 #[derive(Debug)]
 enum Delivered {
     /// Entries that were pending for the consumer. They may have been deleted.
     Again(Vec<Id>),
-    /// Counted from the first entry, since ranks move when a group changes.
+    /// The positions of new entries, counted from the first entry, because ranks shift when a group changes.
     New(Range<usize>),
 }
 
@@ -92,15 +94,16 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     Ok(())
 }
 
-/// Whether a waiting consumer of this group would get a reply now: new entries, or an error because the stream or the
-/// group is gone.
+/// Whether a blocked consumer of the group `name` would get a reply now: new entries, or an error because the stream or
+/// the group is gone.
 pub(crate) fn wakes_group(held: Option<Collection<'_>>, name: &[u8]) -> bool {
     let Some(held) = held.filter(|held| held.head.kind == Kind::Stream) else { return true };
     let stream = Stream { all: held.elements };
     stream.group(name).is_none_or(|group| stream.top_id() > group.last_id)
 }
 
-/// A consumer is about to be noted in its group, and may be new.
+/// Publishes the `xgroup-createconsumer` keyspace event if the consumer `name` is new to its group. Call this before
+/// the consumer is stored.
 pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&[u8], &[u8])) {
     let is_new = |stream: Stream<'_>| {
         stream.group(group).is_some_and(|group| stream.consumer(group, name).is_none())
@@ -112,7 +115,7 @@ pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&
 
 impl<'a> Delivery<'a> {
     fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, Asked<'a>> {
-        // The changes of each stream may have the name of the group, and that of the consumer twice.
+        // The changes to each stream may contain the group's name once and the consumer's name twice.
         tx.changes_room()
             .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
         let (mut asked, mut room, mut counts) = (SmallVec::new(), tx.reply_room(), BTreeMap::new());
@@ -124,7 +127,7 @@ impl<'a> Delivery<'a> {
             let behind = match id {
                 b"$" => return Err(Fixed(NO_DOLLAR)),
                 b">" => None,
-                // Redis takes the greatest id for `>`.
+                // Redis treats the greatest ID as `>`.
                 id => Some(Id::parse(id)?).filter(|id| *id != Id::MAX),
             };
             let delivered =
@@ -135,8 +138,8 @@ impl<'a> Delivery<'a> {
         Ok(asked)
     }
 
-    /// Takes the room for what one stream answers. A request may name a stream several times, so `delivered` counts the
-    /// new entries that it has delivered from this stream before.
+    /// Subtracts the reply for one stream from `room`. A request may name a stream several times, so `delivered` counts
+    /// the new entries that it has already delivered from this stream.
     fn take_room(
         self,
         (stream, group): (Stream<'_>, Group),
@@ -154,12 +157,12 @@ impl<'a> Delivery<'a> {
         let pending = self.history((stream, group), consumer, behind);
         shapes
             .take_room(pending.map(|pending| stream.entry(pending.id).unwrap_or_default()), room)?;
-        // The entries that this request has delivered are pending by now.
+        // Count the entries that this request has already delivered too, because they are pending by then.
         let first = stream.entries_behind(behind, usize::MAX).start.clamp(new.start, next);
         shapes.take_room(stream.all.range(first..next).take(self.most), room)
     }
 
-    /// The pending entries of the consumer that it asks for.
+    /// Returns the consumer's pending entries after the ID `behind`, up to COUNT.
     fn history<'s>(
         self,
         (stream, group): (Stream<'s>, Group),
@@ -170,7 +173,8 @@ impl<'a> Delivery<'a> {
         stream.pending_in(group, Some(consumer), ids).take(self.most)
     }
 
-    /// A stream without new entries answers nothing, but one without pending entries answers an empty list.
+    /// Returns the edit for one stream and the entries that it delivers. A stream without new entries is left out of
+    /// the reply, but a stream without pending entries gets an empty list.
     fn deliver(self, stream: Stream<'_>, behind: Option<Id>) -> (Edit, Option<Delivered>) {
         let (mut changes, delivered_ms) = (Changes::default(), self.wall_ms);
         let mut group = stream.group(self.group).expect("the request was checked");
@@ -192,7 +196,7 @@ impl<'a> Delivery<'a> {
             let some = stream.entries_behind(group.last_id, self.most);
             (!some.is_empty()).then(|| {
                 let (summary, first) = (stream.summary(), stream.entries().start);
-                // New entries are pending only after XGROUP SETID or XCLAIM FORCE.
+                // New entries can already be pending only after XGROUP SETID or XCLAIM FORCE.
                 let later = group.last_id..=Id::MAX;
                 let may_be_pending = some.len() == 1
                     || stream

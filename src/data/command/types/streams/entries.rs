@@ -1,7 +1,7 @@
-//! Entries, and the shapes that spare them the names of their fields.
+//! Stream entries, and shapes. A shape is a list of field names that entries refer to instead of repeating the names.
 //!
-//! The entries of a stream mostly have the same fields. The first few lists of names that a stream meets become its
-//! shapes, and stay for as long as the stream. An entry that fits none holds its own names.
+//! The entries of a stream mostly have the same fields. The first few lists of names that a stream sees become its
+//! shapes, and last as long as the stream. An entry that matches no shape stores its own names.
 
 use smallvec::SmallVec;
 
@@ -18,34 +18,34 @@ use crate::{
     store::sequence::{Edit, Sequence},
 };
 
-/// XADD compares the names of an entry with each shape.
+/// Maximum number of shapes in a stream. XADD compares the field names of an entry with each of them.
 const SHAPES_MAX: usize = 16;
-/// Bytes of the names of one shape, and one more for each.
+/// Maximum size of a shape: the bytes of its names, plus one for each name.
 const SHAPE_SIZE_MAX: usize = 1024;
 const NO_SHAPE: u8 = 0;
 
-/// The shapes of a stream, from number 1 on: how many names each has, and those.
+/// The shapes of a stream, starting with number 1. Each is the number of its names and a reader of those names.
 #[derive(Clone, Debug)]
 pub(super) struct Shapes<'a>(SmallVec<[(usize, Reader<'a>); 4]>);
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Entry<'a> {
     pub(super) id: Id,
-    /// How many fields it has.
+    /// Number of fields.
     pub(super) len: usize,
-    /// None if they are between the values.
+    /// The field names from the entry's shape, or `None` if the names are interleaved with the values.
     names: Option<Reader<'a>>,
     values: Reader<'a>,
 }
 
 impl<'a> Shapes<'a> {
-    /// `all` begins with the facts of a stream, if it has any elements.
+    /// Reads the shapes from all elements of a stream. The first element, if there is one, is the stream's metadata.
     #[inline]
     pub(super) fn of(all: Sequence<'a>) -> Self {
         Self::read(all.range(1..SHAPES_MAX + 1))
     }
 
-    /// `elements` are those behind the facts.
+    /// Reads the shapes from the elements that follow the stream's metadata.
     #[inline]
     pub(super) fn read(elements: impl Iterator<Item = &'a [u8]>) -> Self {
         let shapes = elements.take_while(|element| element.first() == Some(&SHAPE));
@@ -53,7 +53,7 @@ impl<'a> Shapes<'a> {
         Self(names.map(|mut names| (names.number() as usize, names)).collect())
     }
 
-    /// Adds an entry behind all others. Returns the shape that was inserted for it, if one was.
+    /// Appends an entry to the stream. Returns the shape that was inserted for it, if any.
     #[inline]
     pub(super) fn push<'f>(
         &self,
@@ -90,7 +90,7 @@ impl<'a> Shapes<'a> {
         }
     }
 
-    /// Takes the room that these entries need in a reply.
+    /// Subtracts the size of these entries in a reply from `room`.
     #[inline]
     pub(super) fn take_room(
         &self,
@@ -101,7 +101,7 @@ impl<'a> Shapes<'a> {
         room.take_all(entries.map(|entry| entry.size() + (2 + 2 * entry.len) * (FRAMING_SIZE - 1)))
     }
 
-    /// Answers a list of entries.
+    /// Writes an array of entries.
     #[inline]
     pub(super) fn write(
         &self,
@@ -114,13 +114,13 @@ impl<'a> Shapes<'a> {
 }
 
 impl<'a> Entry<'a> {
-    /// The bytes of its names and values, and about one more for each.
+    /// Returns the size of the entry's names and values, plus about one byte for each.
     #[inline]
     pub(super) fn size(self) -> usize {
         self.values.0.len() + self.names.map_or(0, |names| names.0.len())
     }
 
-    /// Names and values.
+    /// Iterates over the entry's fields as pairs of name and value.
     #[inline(always)]
     pub(super) fn fields(mut self) -> impl Iterator<Item = (&'a [u8], &'a [u8])> {
         (0..self.len).map(move |_| {

@@ -1,4 +1,5 @@
-//! The fields that elements are made of. The first three sort as their values do, and none is the start of another.
+//! The encodings of the fields that stream elements consist of. Numbers, IDs and names sort like their values, and no
+//! encoded value is a prefix of another.
 //!
 //! ```text
 //!   number   below 248 one byte; else 247 + n, and n bytes, the highest first
@@ -7,7 +8,7 @@
 //!   word     its size as a number, and its bytes
 //!   maybe    a number: 0 for none, else one more than the value
 //! ```
-//! An id from today's clock has 8 bytes, which is what the tree compares fastest.
+//! An ID from today's clock takes 8 bytes, which is the size that the tree compares fastest.
 
 use std::ops::Deref;
 
@@ -15,14 +16,14 @@ use smallvec::SmallVec;
 
 use super::id::Id;
 
-/// No id begins with a smaller byte.
+/// The smallest byte with which an encoded ID can start.
 pub(super) const ID_START: u8 = 128;
 const SHORT_MAX: u8 = 247;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Writer(SmallVec<[u8; 128]>);
 
-/// It reads zeros and empty words beyond the end.
+/// Decodes the fields of an element. Past the end it returns zeros and empty strings.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Reader<'a>(pub(super) &'a [u8]);
 
@@ -98,7 +99,7 @@ impl Deref for Writer {
 }
 
 impl<'a> Reader<'a> {
-    /// The fields behind the first `size` bytes.
+    /// Returns a reader of the fields after the first `size` bytes of `element`.
     pub(super) fn behind(element: &'a [u8], size: usize) -> Self {
         Self(element.get(size..).unwrap_or_default())
     }

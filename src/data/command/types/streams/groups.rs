@@ -1,4 +1,4 @@
-//! The subcommands of XGROUP, which make and remove groups and consumers.
+//! The subcommands of XGROUP, which create and remove groups and consumers.
 
 use super::{
     changes::Changes,
@@ -113,7 +113,7 @@ fn existing<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Stream<'t>>
     Some(Stream::to_change(tx, key)?).filter(|stream| stream.exists()).ok_or(Fixed(NO_KEY))
 }
 
-/// ENTRIESREAD, and whether there is MKSTREAM.
+/// Parses the options of CREATE or SETID. Returns ENTRIESREAD, and whether MKSTREAM is given.
 fn options(args: Args<'_>, creates: bool) -> Checked<'_, (Option<u64>, bool)> {
     let (mut entries_read, mut makes_stream, mut at) = (None, false, 5);
     while let Some(option) = args.get(at) {
@@ -131,7 +131,7 @@ fn options(args: Args<'_>, creates: bool) -> Checked<'_, (Option<u64>, bool)> {
     Ok((entries_read, makes_stream))
 }
 
-/// No group has read more entries than were added.
+/// Limits `entries_read` to the number of entries that were ever added to the stream.
 fn capped(entries_read: Option<u64>, stream: Stream<'_>) -> Option<u64> {
     entries_read.map(|read| read.min(stream.summary().added))
 }

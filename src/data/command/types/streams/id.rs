@@ -1,4 +1,4 @@
-//! The id of an entry, and how requests and replies write it.
+//! The ID of a stream entry, and its text form in requests and replies.
 
 use crate::command::{
     error::CommandError::{self, Fixed},
@@ -7,7 +7,7 @@ use crate::command::{
 
 const INVALID: CommandError<'static> =
     Fixed("ERR Invalid stream ID specified as stream command argument");
-/// Redis reads no longer id, whatever its digits are.
+/// The length of the longest ID text that Redis parses, regardless of its digits.
 const TEXT_SIZE_MAX: usize = 127;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,23 +24,24 @@ impl Id {
         self.bits().checked_add(1).map(Self::from_bits)
     }
 
-    /// `ms-seq`, or `ms` alone for its first id.
+    /// Parses `ms-seq`, or `ms` alone, which means sequence number 0.
     pub(super) fn parse<'a>(text: &[u8]) -> Checked<'a, Self> {
         Self::parse_with(text, 0)
     }
 
-    /// The same, or `-` or `+` for the least and the greatest id.
+    /// Like `parse`, but also accepts `-` and `+` for the smallest and the greatest ID.
     pub(super) fn parse_or_limit<'a>(text: &[u8]) -> Checked<'a, Self> {
         Self::parse_or_limit_with(text, 0)
     }
 
-    /// The first id of a range. A `(` in front leaves the named one out.
+    /// Parses the start of a range. A leading `(` excludes the given ID.
     pub(super) fn parse_start<'a>(text: &[u8]) -> Checked<'a, Self> {
         let Some(text) = text.strip_prefix(b"(") else { return Self::parse_or_limit(text) };
         Self::parse(text)?.next().ok_or(Fixed("ERR invalid start ID for the interval"))
     }
 
-    /// The last id of a range. `ms` alone stands for its last id.
+    /// Parses the end of a range. `ms` alone means the greatest sequence number, and a leading `(` excludes the given
+    /// ID.
     pub(super) fn parse_end<'a>(text: &[u8]) -> Checked<'a, Self> {
         let Some(text) = text.strip_prefix(b"(") else {
             return Self::parse_or_limit_with(text, u64::MAX);

@@ -1,6 +1,7 @@
 //! The subcommands of XINFO.
 //!
-//! There is no radix tree. Its two figures are about what Redis would show for so many small entries.
+//! There is no radix tree here. `radix-tree-keys` and `radix-tree-nodes` approximate what Redis would show for the same
+//! number of small entries.
 
 use super::{
     id::Id,
@@ -20,7 +21,7 @@ use crate::{
 };
 use base::proto::Args;
 
-/// The length of each list in XINFO STREAM FULL.
+/// The default maximum length of each list in XINFO STREAM FULL.
 const DEFAULT_COUNT: usize = 10;
 
 pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -105,7 +106,7 @@ fn existing<'a, 't>(tx: &'t mut Tx<'_>, key: Key<'_>) -> Checked<'a, Stream<'t>>
     Some(Stream::read(tx, key)?).filter(|stream| stream.exists()).ok_or(NO_KEY)
 }
 
-/// With FULL, how long each list may be.
+/// Parses the options of XINFO STREAM. Returns the maximum length of each list with FULL, and `None` without it.
 fn full_count(args: Args<'_>) -> Checked<'_, Option<usize>> {
     match args.len() {
         3 => Ok(None),
@@ -129,7 +130,8 @@ fn put_consumers((stream, group): (Stream<'_>, Group), most: usize, reply: Reply
     }
 }
 
-/// Two fields. The list of a group names the consumers.
+/// Writes the two fields `pel-count` and `pending`. Without an `owner`, the list covers the whole group and names the
+/// consumer of each entry.
 fn put_pending(
     (stream, group): (Stream<'_>, Group),
     owner: Option<Consumer>,
@@ -150,7 +152,7 @@ fn put_pending(
     }
 }
 
-/// Three fields.
+/// Writes the three fields that describe a group's progress.
 fn put_progress(summary: Summary, group: Group, reply: Reply<'_, '_>) {
     put_id("last-delivered-id", group.last_id, reply);
     put_number("entries-read", group.entries_read.map(|read| read as i64), reply);

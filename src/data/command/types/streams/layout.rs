@@ -1,4 +1,5 @@
-//! The elements of a stream other than its entries, and the keys by which they are found. The module head draws them.
+//! The elements of a stream other than its entries, and the keys by which they are found. The parent module's
+//! documentation shows their layout.
 
 use super::{
     fields::{Reader, Writer},
@@ -12,28 +13,28 @@ pub(super) const FACTS: u8 = 0;
 pub(super) const SHAPE: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 const OF_GROUP: u8 = 3;
-/// The last byte of a group whose `entries_read` can be trusted. Earlier releases miscounted after XTRIM and XDEL. They
+/// The last byte of a group whose `entries_read` can be trusted. Earlier releases miscount after XTRIM and XDEL. They
 /// ignore this byte, and drop it when they change the group.
 const COUNTED_RIGHT: u8 = 1;
 
-/// What the entries don't tell. Adding an entry changes none of it.
+/// The stream's metadata that cannot be derived from its entries. Adding an entry changes none of it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Facts {
     /// The stream's last id is this one, or that of its last entry if that is greater.
     pub(super) last_id: Id,
     pub(super) max_deleted_id: Id,
-    /// Entries that were added and are gone.
+    /// Number of entries that were added and later deleted or trimmed.
     pub(super) removed: u64,
-    /// The number of the next group.
+    /// The number that the next new group gets.
     pub(super) next_group: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Group {
     pub(super) number: u64,
-    /// The last entry that it has delivered.
+    /// The ID of the last entry that the group has delivered.
     pub(super) last_id: Id,
-    /// How many entries were added up to that one, if that is known.
+    /// Number of entries added to the stream up to `last_id`, if that is known.
     pub(super) entries_read: Option<u64>,
 }
 
@@ -49,9 +50,9 @@ pub(super) enum Part {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Consumer {
     pub(super) number: u64,
-    /// When it last asked for entries.
+    /// When the consumer last asked for entries.
     pub(super) seen_ms: u64,
-    /// When it last got one.
+    /// When the consumer last received an entry.
     pub(super) active_ms: Option<u64>,
 }
 
@@ -59,7 +60,7 @@ pub(super) struct Consumer {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Pending {
     pub(super) id: Id,
-    /// The number of its consumer.
+    /// The number of the consumer that owns the entry.
     pub(super) owner: u64,
     pub(super) delivered_ms: u64,
     pub(super) deliveries: u64,
@@ -89,23 +90,23 @@ impl Group {
         fields.maybe(self.entries_read).byte(COUNTED_RIGHT)
     }
 
-    /// Also returns whether `entries_read` can be trusted.
+    /// Decodes a group, and returns whether its `entries_read` can be trusted.
     pub(super) fn read(mut value: Reader<'_>) -> (Self, bool) {
         let (number, last_id, entries_read) = (value.number(), value.id(), value.maybe());
         (Self { number, last_id, entries_read }, value.byte() == COUNTED_RIGHT)
     }
 
-    /// How all elements begin that belong to it.
+    /// Returns the key prefix of all elements that belong to this group.
     pub(super) fn start(self) -> Writer {
         Writer::new().byte(OF_GROUP).number(self.number)
     }
 
-    /// How those of one kind begin.
+    /// Returns the key prefix of this group's elements of one kind.
     pub(super) fn part(self, part: Part) -> Writer {
         self.start().byte(part as u8)
     }
 
-    /// How the ids begin that are pending for one consumer.
+    /// Returns the key prefix of the IDs that are pending for one consumer.
     pub(super) fn owned_by(self, consumer: u64) -> Writer {
         self.part(Part::Owned).number(consumer)
     }
@@ -130,7 +131,8 @@ impl Pending {
         Self { id, owner: value.number(), delivered_ms: value.number(), deliveries: value.number() }
     }
 
-    /// A new leader's clock may be behind the time of the delivery.
+    /// Returns the time since the delivery. It saturates at 0, because a new leader's clock may be behind the delivery
+    /// time.
     pub(super) const fn idle_ms(self, wall_ms: u64) -> u64 {
         wall_ms.saturating_sub(self.delivered_ms)
     }

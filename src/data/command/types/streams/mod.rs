@@ -1,4 +1,5 @@
-//! Streams. The elements are in the order of their bytes; `fields` says how numbers, ids, names and words are written.
+//! Streams. The elements are in byte order. The module `fields` describes how numbers, IDs, names and words are
+//! encoded.
 //!
 //! ```text
 //!   key                              value
@@ -12,9 +13,10 @@
 //!   id                               shape u8, each value as a word
 //!   id                               0, how many fields, each name and value as a word
 //! ```
-//! The first element is always there, so a stream without entries exists. Shape n has rank n. An id begins with a byte
-//! above 127, so the entries come last, and XADD is one push: the stream's last id and its count of added entries
-//! follow from the first element and the entries.
+//! The first element, the stream's metadata, is always present, so a stream can exist without entries. A shape is a
+//! list of field names that entries share, and shape n has rank n. An ID starts with a byte above 127, so the entries
+//! come last, and XADD is a single push: the stream's last ID and its count of added entries are derived from the first
+//! element and the entries.
 
 mod changes;
 mod entries;
@@ -124,7 +126,8 @@ const XGROUP: &[Spec] = rows! { Stream
         groups::set_id;
 };
 
-/// They work in all databases. Each stands beside the other subcommands of its command.
+/// The HELP subcommands, which work in all databases. They go between `XGROUP` and `XINFO` in the table, so that each
+/// is adjacent to the other subcommands of its command.
 const HELP: &[Spec] = &specs! {
     "xgroup|help" 2 Stream [] "loading stale" "stream"
         "XGROUP HELP" "Print this help"

@@ -1,20 +1,23 @@
-//! Where Redis' nodes of a stream would end. Trimming with `~` removes whole nodes.
+//! Emulates the boundaries of the listpack nodes in which Redis stores a stream, because trimming with `~` removes only
+//! whole nodes.
 //!
-//! There are no nodes here, so they are counted from the first entry. That is where one begins in Redis too, as long as
+//! There are no such nodes here, so they are counted from the first entry. A node starts there in Redis too, as long as
 //! nothing else has removed entries.
 
 use super::{entries::Entry, stream::Stream};
 use base::proto::integer;
 
-/// A node has at most so many entries, and takes no entry whose words would bring it to so many bytes.
+/// A node has at most `NODE_LEN_MAX` entries, and accepts no entry whose names and values would bring it to
+/// `NODE_SIZE_MAX` bytes.
 pub(super) const NODE_LEN_MAX: usize = 100;
 const NODE_SIZE_MAX: usize = 4096;
-/// Of the list itself, two counts of entries, and the end of the names.
+/// The fixed overhead of a node: the listpack itself, two counts of entries, and the terminator of the field names.
 const EMPTY_SIZE: usize = 13;
-/// The entries before the last so many count as full nodes, unseen.
+/// About this many entries at the end of the trimmed range are measured. Earlier ones are assumed to form full nodes,
+/// without being read.
 const WEIGHED_MAX: usize = 100 * NODE_LEN_MAX;
 
-/// How many of the first `most` entries are in nodes that have no others.
+/// Returns how many of the first `most` entries are in nodes that lie entirely within those entries.
 pub(super) fn in_whole_nodes(stream: Stream<'_>, most: usize) -> usize {
     let (shapes, ranks) = (stream.shapes(), stream.entries());
     let mut whole = most.saturating_sub(WEIGHED_MAX) / NODE_LEN_MAX * NODE_LEN_MAX;
@@ -51,8 +54,8 @@ impl<'a> Node<'a> {
         self.len < NODE_LEN_MAX && self.size + words_size < NODE_SIZE_MAX
     }
 
-    /// An entry has flags, its distance from the first, names unless they are those of the first, values, and a count
-    /// of all that.
+    /// Adds the size of an entry as Redis encodes it: flags, the difference between its ID and the first one, its field
+    /// names unless they equal those of the first entry, its values, and a count of all these items.
     fn add(&mut self, entry: Entry<'a>) {
         let (first, len) = (self.first, entry.len as i64);
         let is_alike = entry.len == first.len
@@ -82,7 +85,7 @@ const fn number_size(number: i64) -> usize {
     }
 }
 
-/// It is exact for a word that leaves room in its node.
+/// Returns the size of a string in a listpack. The result is exact for strings that are too short to fill a node.
 fn word_size(word: &[u8]) -> usize {
     match word.len() {
         len @ 0..64 => integer(word).map_or(len + 2, number_size),

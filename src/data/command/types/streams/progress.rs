@@ -1,7 +1,7 @@
-//! How far a group has come, in entries: `entries-read` and `lag`, by the rules of Redis 8.
+//! The progress of a consumer group, counted in entries: `entries-read` and `lag`, by the rules of Redis 8.
 //!
-//! A stream counts the entries that were ever added, but does not number them. So the count up to an id is known only
-//! at the two ends of the stream, or by counting along from there while no entry ahead has been deleted or trimmed.
+//! A stream counts the entries that were ever added, but does not number them. So the count up to an ID is known only
+//! at the two ends of the stream, or by counting on from there as long as no later entry has been deleted or trimmed.
 
 use super::{id::Id, layout::Group};
 
@@ -9,7 +9,7 @@ use super::{id::Id, layout::Group};
 pub(super) struct Summary {
     pub(super) len: u64,
     pub(super) added: u64,
-    /// The id of the first entry; 0-0 without one.
+    /// The ID of the first entry, or 0-0 if there is none.
     pub(super) first_id: Id,
     pub(super) last_id: Id,
     pub(super) max_deleted_id: Id,
@@ -25,7 +25,7 @@ impl Summary {
         Some(self.added.wrapping_sub(read) as i64)
     }
 
-    /// The group after it has delivered its next entry.
+    /// Returns the state of `group` after it has delivered its next entry, `id`.
     pub(super) fn advance(self, group: Group, id: Id) -> Group {
         let counted = self.usable_count(group).map(|read| read.saturating_add(1));
         Group { last_id: id, entries_read: counted.or_else(|| self.added_up_to(id)), ..group }
@@ -37,7 +37,8 @@ impl Summary {
         group.entries_read.filter(|_| group.last_id >= self.first_id && !has_gap)
     }
 
-    /// How many entries were added up to an id, if that is known without a group's count. The stream has entries.
+    /// Returns the number of entries added up to `id`, if that is known without a group's count. The stream must have
+    /// entries.
     fn added_up_to(self, id: Id) -> Option<u64> {
         if id == self.last_id {
             return Some(self.added);

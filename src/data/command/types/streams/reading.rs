@@ -69,7 +69,7 @@ fn show<'a>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
     slice.each(|element, reply| shapes.entry(element).write(reply));
 }
 
-/// While it waits, its memo has the id that each `$` stood for.
+/// XREAD. While the client is blocked, the state saved for the rerun (the memo) holds the ID that each `$` resolved to.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (request, mut room) = (Request::parse(tx, args, false)?, tx.reply_room());
     let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
@@ -78,7 +78,8 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     for (at, id) in request.ids.iter().enumerate() {
         let key = key(tx, request.keys, at)?;
         let stream = match Stream::read(tx, key) {
-            // A key that gets another type does not end the wait. It is an error only when another key has entries.
+            // A key that changes its type does not unblock the client. The error is returned only once another key has
+            // entries.
             Err(error) if resolved.is_some() => {
                 wrong_type = Err(error);
                 Stream::default()
@@ -97,7 +98,7 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         let some = stream.entries_behind(last, request.most);
         needs.extend(request.wait.map(|_| (key.bytes, Need::EntryAfter(last.ms, last.seq))));
         if share_of(stream.all, some.len()) > whole_size_max {
-            // The last entry of a reply in slices is written at once.
+            // Of a large reply that is written in slices, only the last entry is written immediately.
             stream.shapes().take_room(stream.all.range(some.end - 1..some.end), &mut room)?;
             found.push((key, some, false));
         } else if !some.is_empty() {
@@ -127,7 +128,7 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     Ok(())
 }
 
-/// Whether an XREAD that waits for entries after this id would get a reply now.
+/// Whether an XREAD that is blocked on entries after this ID would get a reply now.
 pub(crate) fn wakes_reader(held: Option<Collection<'_>>, after: Id) -> bool {
     held.filter(|held| held.head.kind == Kind::Stream)
         .is_some_and(|held| Stream { all: held.elements }.top_id() > after)

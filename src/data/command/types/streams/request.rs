@@ -1,7 +1,7 @@
-//! The arguments that XREAD and XREADGROUP share, and the frame of their replies.
+//! The arguments that XREAD and XREADGROUP share, and the outer structure of their replies.
 //!
-//! The parser and the search for keys, on which access rules rely, step through the options by one function. So a group
-//! that is called `streams` misleads neither.
+//! The parser and the search for keys, on which ACL checks rely, step through the options with the same function. So a
+//! group named `streams` misleads neither.
 
 use super::words::{name, not_negative};
 use crate::{
@@ -27,11 +27,11 @@ const UNBALANCED_GROUP: &str = "ERR Unbalanced 'xreadgroup' list of streams: for
 pub(super) struct Request<'a> {
     pub(super) keys: Args<'a>,
     pub(super) ids: Args<'a>,
-    /// Entries of each stream.
+    /// COUNT: the maximum number of entries from each stream.
     pub(super) most: usize,
-    /// The timeout, if it may wait.
+    /// BLOCK: the timeout in milliseconds if the request may block. `Some(None)` means no limit.
     pub(super) wait: Option<Option<u64>>,
-    /// The names of a group and of a consumer.
+    /// GROUP: the names of the group and of the consumer.
     pub(super) reader: Option<(&'a [u8], &'a [u8])>,
     pub(super) needs_ack: bool,
 }
@@ -79,12 +79,12 @@ pub(super) fn find_keys(args: Args<'_>) -> Vec<(usize, Access)> {
     places.map(|at| (at, Access::Read)).collect()
 }
 
-/// Begins the reply for so many streams.
+/// Writes the header of a reply that covers this many streams.
 pub(super) fn begin_reply(streams: usize, reply: Reply<'_, '_>) {
     if reply.style() == Style::Resp3 { reply.map(streams) } else { reply.array(streams) }
 }
 
-/// Begins the part for one stream. A list of entries follows.
+/// Writes the header of one stream's part of the reply. An array of entries must follow.
 pub(super) fn begin_stream(key: &[u8], reply: Reply<'_, '_>) {
     if reply.style() != Style::Resp3 {
         reply.array(2);
@@ -92,7 +92,8 @@ pub(super) fn begin_stream(key: &[u8], reply: Reply<'_, '_>) {
     reply.bulk(key);
 }
 
-/// Each option, and where its values begin. It ends at a word that is none, or lacks values.
+/// Iterates over the options, each with the index of its first value. Stops at an argument that is not an option, or at
+/// an option that lacks values.
 fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
     const ALL: [(&str, Keyword, usize); 5] = [
         ("block", Keyword::Block, 1),
@@ -110,7 +111,7 @@ fn options(args: Args<'_>) -> impl Iterator<Item = (Keyword, usize)> {
     })
 }
 
-/// In milliseconds. None is no limit.
+/// Parses a timeout in milliseconds. Returns `None` for 0, which means no limit.
 fn timeout<'a>(tx: &Tx<'_>, text: &[u8]) -> Checked<'a, Option<u64>> {
     let ms = integer(text).ok_or(Fixed("ERR timeout is not an integer or out of range"))?;
     let ms = u64::try_from(ms).map_err(|_| Fixed("ERR timeout is negative"))?;

@@ -1,4 +1,5 @@
-//! Reads a stream. A count is the difference of two ranks, so nothing here goes through more than it returns.
+//! Reads a stream. A count is the difference of two ranks, so no function here iterates over more elements than it
+//! returns.
 
 use std::ops::{Range, RangeInclusive};
 
@@ -17,7 +18,7 @@ use crate::{
 
 pub(super) const ALL_IDS: RangeInclusive<Id> = Id::MIN..=Id::MAX;
 
-/// One that does not exist has no elements, and reads like a new one.
+/// A read-only view of a stream. A missing key has no elements, and reads like a new stream.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stream<'a> {
     pub(super) all: Sequence<'a>,
@@ -25,7 +26,7 @@ pub(super) struct Stream<'a> {
 
 /// The stream and its entries.
 impl<'a> Stream<'a> {
-    /// Looks it up where Redis counts a hit or a miss.
+    /// Looks up the stream for a read, which counts as a keyspace hit or miss, as in Redis.
     #[inline]
     pub(super) fn read<'e>(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'e, Self> {
         let held = tx.read_collection(key, Kind::Stream)?;
@@ -38,7 +39,7 @@ impl<'a> Stream<'a> {
         Ok(Self { all: held.map(|held| held.elements).unwrap_or_default() })
     }
 
-    /// One that the command has looked up before.
+    /// Returns the stream of a key that the command has already looked up.
     #[inline]
     pub(super) fn again(tx: &'a Tx<'_>, key: Key<'_>) -> Self {
         Self { all: tx.peek(key).map(|held| held.elements).unwrap_or_default() }
@@ -48,14 +49,14 @@ impl<'a> Stream<'a> {
         !self.all.is_empty()
     }
 
-    /// Its facts, in which the last id is up to date.
+    /// Returns the stream's metadata, with the last ID brought up to date.
     #[inline]
     pub(super) fn facts(self) -> Facts {
         let facts = Facts::read(self.all.get(0).unwrap_or_default());
         Facts { last_id: facts.last_id.max(self.top_id()), ..facts }
     }
 
-    /// That of the last entry; 0-0 without one.
+    /// Returns the ID of the last entry, or 0-0 if there is none.
     #[inline]
     pub(super) fn top_id(self) -> Id {
         let last = self.all.iter().next_back().filter(|last| last.first() >= Some(&ID_START));
@@ -89,7 +90,7 @@ impl<'a> Stream<'a> {
         start..ids.end().next().map_or(self.all.len(), rank).max(start)
     }
 
-    /// The ranks of at most `most` entries behind an id.
+    /// The ranks of at most `most` entries after `id`.
     pub(super) fn entries_behind(self, id: Id, most: usize) -> Range<usize> {
         let all = id.next().map_or(0..0, |first| self.entries_in(first..=Id::MAX));
         all.start..all.start + all.len().min(most)
@@ -99,7 +100,7 @@ impl<'a> Stream<'a> {
         self.all.find(&Writer::new().id(id)).1
     }
 
-    /// The ranks of the elements that begin with some whole fields.
+    /// Returns the ranks of the elements with the prefix `start`, which must consist of whole fields.
     pub(super) fn ranks(self, start: &[u8]) -> Range<usize> {
         let mut end = start.to_vec();
         while end.pop_if(|last| *last == u8::MAX).is_some() {}
@@ -107,12 +108,12 @@ impl<'a> Stream<'a> {
         self.all.rank_of(start)..self.all.rank_of(&end)
     }
 
-    /// What follows the key in its element.
+    /// Returns a reader of the bytes after `key` in the element with that key.
     fn value(self, key: &[u8]) -> Option<Reader<'a>> {
         self.all.find(key).1.map(|element| Reader::behind(element, key.len()))
     }
 
-    /// What follows `start` in each element that begins with it.
+    /// Returns a reader of the bytes after `start` for each element with that prefix.
     fn values(
         self,
         start: &[u8],
@@ -128,12 +129,13 @@ impl<'a> Stream<'a> {
         self.value(&Group::key(name)).map(|value| self.read_group(value))
     }
 
-    /// In the order of their names.
+    /// Iterates over the groups with their names, in name order.
     pub(super) fn groups(self) -> impl ExactSizeIterator<Item = (Vec<u8>, Group)> + use<'a> {
         self.values(&[GROUP]).map(move |mut fields| (fields.name(), self.read_group(fields)))
     }
 
-    /// A count that an earlier release has stored may be wrong, and would stay so. It is taken from the ranks instead.
+    /// Decodes a group. An `entries_read` stored by an earlier release may be wrong and would stay wrong, so it is
+    /// recomputed from the ranks.
     fn read_group(self, value: Reader<'_>) -> Group {
         let (group, is_trusted) = Group::read(value);
         if is_trusted || self.summary().usable_count(group).is_none() {
@@ -147,7 +149,8 @@ impl<'a> Stream<'a> {
         self.value(&group.part(Part::Consumers).name(name)).map(Consumer::read)
     }
 
-    /// A consumer that asks now. It is a new one if the group has none of that name.
+    /// Returns the consumer `name` with its seen time set to `seen_ms`, or a new consumer if the group has none of that
+    /// name.
     pub(super) fn visitor(self, group: Group, name: &[u8], seen_ms: u64) -> Consumer {
         if let Some(consumer) = self.consumer(group, name) {
             return Consumer { seen_ms, ..consumer };
@@ -156,7 +159,7 @@ impl<'a> Stream<'a> {
         Consumer { number: last.map_or(0, |mut last| last.number() + 1), seen_ms, active_ms: None }
     }
 
-    /// In the order of their names.
+    /// Iterates over the consumers of a group with their names, in name order.
     pub(super) fn consumers(
         self,
         group: Group,

@@ -1,4 +1,4 @@
-//! A stream as plain values, for those who read and write Redis' own formats.
+//! A whole stream as plain owned values, for the code that reads and writes Redis' own formats.
 
 use super::{
     changes::Changes,
@@ -16,7 +16,7 @@ use base::record::KEY_SIZE_MAX;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Whole {
-    /// In the order of their ids.
+    /// The entries, in ID order.
     pub(crate) entries: Vec<WholeEntry>,
     pub(crate) last_id: Id,
     pub(crate) max_deleted_id: Id,
@@ -27,7 +27,7 @@ pub(crate) struct Whole {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WholeEntry {
     pub(crate) id: Id,
-    /// Names and values; at least one.
+    /// Pairs of name and value. There is at least one.
     pub(crate) fields: Vec<(Vec<u8>, Vec<u8>)>,
 }
 
@@ -35,19 +35,19 @@ pub(crate) struct WholeEntry {
 pub(crate) struct WholeGroup {
     pub(crate) name: Vec<u8>,
     pub(crate) last_id: Id,
-    /// None where Redis has -1.
+    /// The group's `entries-read`, or `None` if it is unknown, where Redis has -1.
     pub(crate) entries_read: Option<u64>,
     pub(crate) consumers: Vec<WholeConsumer>,
 }
 
-/// Times are Unix milliseconds.
+/// A consumer. Its times are Unix milliseconds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct WholeConsumer {
     pub(crate) name: Vec<u8>,
     pub(crate) seen_ms: u64,
-    /// None where Redis has -1.
+    /// When the consumer last received an entry, or `None` if it never has, where Redis has -1.
     pub(crate) active_ms: Option<u64>,
-    /// The pending entries of a group are those of its consumers.
+    /// The consumer's pending entries. A group's pending entries are those of all its consumers.
     pub(crate) pending: Vec<WholePending>,
 }
 
@@ -58,7 +58,7 @@ pub(crate) struct WholePending {
     pub(crate) deliveries: u64,
 }
 
-/// Groups and consumers come in the order of their names, pending entries in that of their ids.
+/// Copies a stream into plain values. Groups and consumers are in name order, and pending entries in ID order.
 #[must_use]
 pub(crate) fn whole(collection: Collection<'_>) -> Whole {
     let stream = Stream { all: collection.elements };
@@ -89,17 +89,18 @@ pub(crate) fn whole(collection: Collection<'_>) -> Whole {
     }
 }
 
-/// About how many bytes each entry has, with the names of its fields.
+/// Iterates over the approximate size of each entry in bytes, including its field names.
 pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = usize> {
     let stream = Stream { all: collection.elements };
     let shapes = stream.shapes();
     stream.all.range(stream.entries()).map(move |element| shapes.entry(element).size())
 }
 
-/// The edit that makes this stream of no elements. Only its entries must be in order.
+/// Returns the edit that builds this stream from an empty sequence. Only the entries need to be sorted.
 ///
-/// None if no commands could have made it: entries are out of order, without fields, beyond the last id or more than
-/// were added; a group has a name or a pending id twice; a name is too long.
+/// Returns `None` if no commands could have produced the stream: entries are out of order, have no fields, lie beyond
+/// the last ID or outnumber those added; a group's name, or a consumer's name or a pending ID within a group, occurs
+/// twice; or a name is too long.
 #[must_use]
 pub(crate) fn build(whole: &Whole) -> Option<(Head, Edit)> {
     let Whole { last_id, max_deleted_id, .. } = *whole;
@@ -196,7 +197,7 @@ mod tests {
         };
         let ((head, mut edit), mut tree) = (build(&stream).unwrap(), Tree::default());
         let without_mark = Writer::new().number(0).id(id(5)).maybe(Some(2));
-        // The facts and one shape come before the group.
+        // The metadata and one shape come before the group.
         edit.replace(2, &[&Group::key(b""), &without_mark]);
         edit.steps().iter().for_each(|step| step.apply(&mut tree, &mut Default::default()));
         let read = whole(Collection { head, elements: Sequence::Tree(&tree) });

@@ -21,11 +21,11 @@ use crate::{
 use base::proto::Args;
 
 const DEFAULT_LIMIT: usize = 100 * NODE_LEN_MAX;
-/// It takes time to find the end of a node. So in a long stream XADD looks for it only after so many entries. That is a
-/// prime number, because applications trim with every second or third entry too.
+/// Finding the end of a node for trimming with `~` takes time, so in a long stream XADD looks for it only once in this
+/// many entries. The number is prime, because some applications trim with only every second or third entry.
 const STRIDE: usize = 7;
 const SHORT_LEN_MAX: usize = 2 * NODE_LEN_MAX;
-/// Bytes of all names and values of an entry, as in Redis. Only a script can put a larger entry together.
+/// Maximum total size of an entry's names and values in bytes, as in Redis. Only a script can assemble a larger entry.
 const ENTRY_SIZE_MAX: usize = 1 << 30;
 
 const TWO_RULES: &str =
@@ -46,7 +46,7 @@ const BELOW_TOP: &str = "ERR The ID specified in XSETID is smaller than the targ
 const BELOW_LEN: &str =
     "ERR The entries_added specified in XSETID is smaller than the target stream length";
 
-/// Those of XADD and XTRIM.
+/// The options of XADD and XTRIM.
 #[derive(Clone, Copy, Debug, Default)]
 struct Options {
     keep: Option<Keep>,
@@ -54,7 +54,7 @@ struct Options {
     limit: Option<usize>,
     must_exist: bool,
     id: NewId,
-    /// Where the fields begin.
+    /// The index of the first argument after the options, where the fields of XADD start.
     end: usize,
 }
 
@@ -101,7 +101,7 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
     let trimmed = options.trimmed(stream, Some(id)).filter(|(_, removed)| *removed > 0);
     if let Some((first, removed)) = trimmed {
-        // The facts of a new stream, and a new shape, have moved the entries.
+        // The metadata of a new stream and a new shape each shift the entries by one rank.
         let first = first.max(1) + usize::from(has_new_shape);
         trim((first, removed), Facts { last_id: id, ..facts }, edit);
     }
@@ -187,13 +187,14 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     Ok(())
 }
 
-/// The word at `index` as a number. `error` is for a negative one.
+/// Parses the argument at `index` as an integer. `error` is returned if it is negative.
 fn unsigned<'a>(args: Args<'_>, index: usize, error: &'static str) -> Checked<'a, usize> {
     usize::try_from(number(args, index)?).map_err(|_| Fixed(error))
 }
 
 impl Options {
-    /// With `adds` they end with an id.
+    /// Parses the options of XADD if `adds` is set, and otherwise of XTRIM. The options of XADD end with the new
+    /// entry's ID.
     #[inline]
     fn parse<'a>(args: Args<'_>, adds: bool) -> Checked<'a, Self> {
         let (mut options, mut at) = (Self::default(), 2);
@@ -232,7 +233,8 @@ impl Options {
         }
     }
 
-    /// The rank of the first entry, and how many are to be removed from there once `added` has been added.
+    /// Returns the rank of the first entry and the number of entries to trim from there, once the entry `added` has
+    /// been added. Returns `None` without MAXLEN or MINID.
     #[inline]
     fn trimmed(self, stream: Stream<'_>, added: Option<Id>) -> Option<(usize, usize)> {
         let (keep, entries) = (self.keep?, stream.entries());
