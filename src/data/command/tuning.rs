@@ -1,4 +1,4 @@
-//! Redis parameters that have no effect here: they tune types that do not exist, another kind of replication, or work
+//! Redis parameters that have no effect here: they tune Redis' internal encodings, its kind of replication, or work
 //! that a node schedules by itself.
 //!
 //! Tools read and set them, and some give up if they can't. So a node accepts the values that Redis accepts, and
