@@ -501,7 +501,7 @@ impl Transport for Sockets {
         if matches!(socket.layer, Layer::Tls(_)) {
             return if size <= JOINED_SIZE_MAX { self.send(link, &parts.concat()) } else { 0 };
         }
-        // Errors are ignored here, because the next `send` fails too and handles them.
+        // The error is ignored here, because `send` will fail too and handles it.
         let taken = socket.stream.write_vectored(&parts.map(IoSlice::new)).unwrap_or(0);
         if taken == size {
             // An empty send stops waiting for WRITABLE, without a write.

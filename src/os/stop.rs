@@ -1,7 +1,7 @@
 //! The two ways to stop a reactor: signals, and a [`Stopper`]. Both only set a flag and wake the loop.
 //!
-//! SIGHUP makes a node reload its configuration. Only the demo, which has none, ends with its terminal, unless
-//! it was started with SIGHUP ignored, as by nohup.
+//! SIGHUP makes a node reload its configuration. Only the demo, which has no configuration, exits when its terminal
+//! closes, unless it was started with SIGHUP ignored, as by nohup.
 //!
 //! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`end_on_signals`].
 
@@ -21,13 +21,13 @@ use signal_hook::{
 use signal_hook_mio::v1_0::Signals;
 use tracing::{error, info};
 
-/// Nothing has taken over SIGTERM and SIGINT yet.
+/// True until something takes over SIGTERM and SIGINT.
 static UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
-/// See [`defer_hang_up`].
+/// Whether a SIGHUP has arrived. See [`defer_hang_up`].
 static HUNG_UP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
-/// Makes SIGTERM and SIGINT end the first process of a container, as they end any other. The system drops signals
-/// for process 1 unless it has a handler. The exit code is the one that a shell shows for a killed process.
+/// Makes SIGTERM and SIGINT end the first process of a container, as they end any other process. The system drops
+/// signals for process 1 unless it has a handler. The exit code is the one that a shell shows for a killed process.
 pub fn end_on_signals() -> io::Result<()> {
     if std::process::id() == 1 {
         for signal in [SIGTERM, SIGINT] {
@@ -37,12 +37,13 @@ pub fn end_on_signals() -> io::Result<()> {
     Ok(())
 }
 
-/// The caller catches SIGTERM and SIGINT from now on, to stop in order.
+/// Declares that the caller handles SIGTERM and SIGINT from now on, to shut down gracefully.
 pub fn on_signals_caught() {
     UNCAUGHT.store(false, Ordering::SeqCst);
 }
 
-/// Keeps a SIGHUP until the reactor catches signals. The files that it is about may have been read before it came.
+/// Defers a SIGHUP until the reactor catches signals. It must not be dropped, because the files that it asks to reload
+/// may have been read before it arrived.
 pub fn defer_hang_up() -> io::Result<()> {
     flag::register(SIGHUP, Arc::clone(&HUNG_UP)).map(drop)
 }
@@ -90,7 +91,7 @@ impl fmt::Debug for Stopper {
 /// every signal.
 pub(super) struct StopSignals(Signals);
 
-/// Which signals have come.
+/// Which signals have been received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Signalled {
     /// SIGTERM or SIGINT.
@@ -100,7 +101,7 @@ pub(super) struct Signalled {
 }
 
 impl StopSignals {
-    /// `reloads`: SIGHUP does not stop the node, but makes it read files again.
+    /// Starts catching signals. If `reloads` is set, SIGHUP reloads the node's files instead of stopping it.
     pub(super) fn catch(registry: &Registry, token: Token, reloads: bool) -> io::Result<Self> {
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
         on_signals_caught();
@@ -114,7 +115,7 @@ impl StopSignals {
         Ok(Self(signals))
     }
 
-    /// The signals since the last call.
+    /// Returns the signals received since the last call.
     pub(super) fn take(&mut self) -> Signalled {
         let mut signalled = Signalled::default();
         for signal in self.0.pending() {
@@ -131,7 +132,7 @@ fn ignores_hang_up() -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| is_ignored(&status, SIGHUP))
 }
 
-/// Reads the set of ignored signals: a hexadecimal number whose lowest bit is signal 1.
+/// Whether `signal` is in the `SigIgn` mask of `status`: a hexadecimal number whose lowest bit is signal 1.
 fn is_ignored(status: &str, signal: i32) -> bool {
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|set| u64::from_str_radix(set.trim(), 16).ok());

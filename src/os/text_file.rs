@@ -1,7 +1,7 @@
-//! Small text files that people write: passwords, secrets, certificates.
+//! Reads small hand-written text files: passwords, secrets, certificates.
 //!
-//! They are read as editors save them: UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF.
-//! Files without a secret may also have CR alone.
+//! The formats that editors save are accepted: UTF-8 or UTF-16, with or without a byte-order mark, with LF or CRLF.
+//! Files that hold no secret may also use CR alone.
 
 use std::{
     char, fmt,
@@ -13,16 +13,17 @@ use std::{
 
 use rustix::fs::{StatVfsMountFlags, fstatvfs};
 
-/// Bytes of a file: a bundle of all public certificate authorities is a quarter of this.
+/// Maximum file size in bytes. A bundle of all public certificate authorities is a quarter of this.
 const SIZE_MAX: u64 = 1024 * 1024;
-/// The bits of a mode that let every user read a file, and change it.
+/// The mode bits that let every user read a file, and write it.
 const ALL_READ: u32 = 0o004;
 const ALL_WRITE: u32 = 0o002;
 
-/// Reads a file, with a newline after each line.
+/// Reads a text file. Every line of the result ends with a newline.
 ///
 /// # Errors
-/// If it can't be read, or is no text.
+///
+/// If the file can't be read, or is not text.
 pub fn read(path: &Path) -> Result<String, FileError> {
     File::open(path)
         .map_err(Problem::Io)
@@ -33,11 +34,13 @@ pub fn read(path: &Path) -> Result<String, FileError> {
 
 /// Reads a file that holds a secret.
 ///
-/// Kubernetes and Docker mount secrets read-only, with mode 644 or 444. Nobody in the container can change that,
-/// so such a file is read with a warning.
+/// Kubernetes and Docker mount secrets read-only, with mode 644 or 444. Nobody in the container can change that, so
+/// such a file is read with a warning.
 ///
 /// # Errors
-/// Also if every user of the machine may change it, or may read it on a mount that is not read-only.
+///
+/// If the file can't be read or is not text, if every user of the machine may write it, or if every user may read it
+/// and its mount is not read-only.
 pub fn read_private(path: &Path) -> Result<String, FileError> {
     let read = || {
         let file = File::open(path)?;

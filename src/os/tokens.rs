@@ -1,11 +1,11 @@
-//! The mio tokens of a reactor. Those of sockets count up from zero, these count down from the top.
+//! The reserved mio tokens of a reactor. Socket tokens count up from zero, and these count down from `usize::MAX`.
 
 use mio::Token;
 
 pub(super) const WAKER: Token = Token(usize::MAX);
 pub(super) const SIGNALS: Token = Token(usize::MAX - 1);
 pub(super) const LISTENERS: Token = Token(usize::MAX - 2);
-/// So many tokens at the top are not those of sockets.
+/// Number of tokens at the top of the range that are not used for sockets.
 pub(super) const RESERVED: usize = 45;
-/// A reactor has so many listeners at most.
+/// Maximum number of listeners of a reactor.
 pub(super) const LISTENERS_MAX: usize = RESERVED - 2;

@@ -1,7 +1,7 @@
-//! The file of writes that a node has given up after a long absence.
+//! The file in which a node saves the writes that it discards after a long absence.
 //!
-//! It has commands in RESP, so that an operator can read them and send them again. The node only appends
-//! to it, and never reads or removes it.
+//! The file contains commands in RESP, so that an operator can read them and send them again. The node only appends to
+//! it, and never reads or removes it.
 
 use std::{
     fs::{File, OpenOptions},
@@ -15,7 +15,8 @@ use log::DiskError;
 #[derive(Debug)]
 pub(super) struct UnmergedFile {
     directory: PathBuf,
-    /// The file that this process has made. One that an earlier process left may end in half a command.
+    /// The file that this process created. A file left by an earlier process is not reused, because it may end in a
+    /// partial command.
     path: Option<PathBuf>,
 }
 
@@ -38,7 +39,7 @@ impl UnmergedFile {
         })
     }
 
-    /// Makes a new file if there is none, or if the operator has taken it away.
+    /// Opens the file for appending. Creates a new one if there is none yet, or if the operator has removed it.
     fn open(&mut self) -> io::Result<File> {
         if let Some(Ok(file)) = self.path.as_ref().map(|p| OpenOptions::new().append(true).open(p))
         {

@@ -1,4 +1,4 @@
-//! Links with TLS, and those that may have it: the first byte of an accepted link tells.
+//! Links that use TLS, and the detection of TLS from the first byte of an accepted link.
 
 use std::io::Write as _;
 use std::net::Shutdown;
@@ -13,14 +13,15 @@ use crate::{
 use base::record::NodeId;
 use node::{LinkId, wire::PEER_BYTE};
 
-/// The most that is read at a time during a handshake. What comes after it must fit into a buffer.
+/// Maximum size of one read during a handshake. Data that follows the handshake in the same read must fit into a
+/// buffer.
 const HANDSHAKE_READ: usize = 4096;
-/// Reads at a time while a member answers a dial.
+/// Maximum number of reads per event during the handshake of a dialed link.
 const READS_MAX: usize = 16;
-/// For clients that speak plain text where they may not. netcat and Redis' clients show it.
+/// The error for clients that connect without TLS when it is required. netcat and Redis clients display it.
 const ONLY_TLS: &[u8] =
     b"-ERR this node speaks TLS only; connect with TLS, for example: redis-cli --tls\r\n";
-/// Why a node of another shard refuses a certificate of `--tls-cert`.
+/// The reason reported when a node of another shard refuses this node's `--tls-cert` certificate.
 const NO_GUEST: &str = "it refuses this node's certificate; it needs the same --tls-ca and, until it is a shard, \
     --tls-shard-hosts with the hosts of shard 0";
 
@@ -31,7 +32,7 @@ impl Sockets {
         match self.first_byte(link) {
             None => return self.read_plain(link),
             Some(TLS_BYTE) => return self.begin_tls(link),
-            // Plain links of members are up to the node, which needs a proof.
+            // A member's unencrypted link is passed to the node, which refuses it for lack of a proof.
             Some(PEER_BYTE) if self.encryption.is_some() => {
                 let from = self.far_end(link);
                 self.warn(format!(
@@ -77,7 +78,7 @@ impl Sockets {
         }
     }
 
-    /// Reads once. Bytes are in `Encryption::plain`.
+    /// Reads once and decrypts. The plaintext is left in `Encryption::plain`, not in the result.
     fn decrypt(&mut self, link: LinkId) -> Read<'static> {
         let Some(encryption) = &mut self.encryption else { return Read::Nothing };
         let socket = &mut self.slab[key(link)];
@@ -87,7 +88,7 @@ impl Sockets {
             return Read::Nothing;
         }
         let size = if was_open { self.scratch.len() } else { HANDSHAKE_READ };
-        // What came with the end of the handshake is the first that counts.
+        // Deliver any data that arrived with the end of the handshake before reading more.
         let got = if has_rest { Got::Nothing } else { socket.read(&mut self.scratch[..size]) };
         let (count, ended) = match got {
             Got::Bytes(count) => (count, false),
@@ -128,7 +129,7 @@ impl Sockets {
         }
     }
 
-    /// A dialed link is connected: begins its handshake.
+    /// Starts the handshake of a dialed link that has just connected.
     pub(super) fn begin_handshake(&mut self, link: LinkId, peer: NodeId, event: &Event) -> Change {
         let Some(encryption) = &self.encryption else { return Change::None };
         match Link::dial(&encryption.tls, self.routes.address(peer)) {
@@ -144,7 +145,7 @@ impl Sockets {
         }
     }
 
-    /// Goes on with the handshake of a dialed link.
+    /// Continues the handshake of a dialed link.
     pub(super) fn on_handshake_event(
         &mut self,
         link: LinkId,
@@ -171,13 +172,13 @@ impl Sockets {
         self.on_dial_failed(peer)
     }
 
-    /// Reads the files for TLS again, if there are any.
+    /// Reloads the TLS files, if TLS is enabled, and fails the links that the new files would refuse.
     pub(crate) fn reload(&mut self) {
         let Some(encryption) = &mut self.encryption else { return };
         encryption.reload();
         for (key, socket) in &mut self.slab {
             let Layer::Tls(tls) = &socket.layer else { continue };
-            // The node dials again.
+            // If the node dialed this link, it will dial again.
             if socket.state == State::Open && tls.is_outdated(&encryption.tls) {
                 socket.state = State::Dead;
                 self.dead.extend(link_of(Token(key)));
@@ -186,7 +187,7 @@ impl Sockets {
         self.share_tls();
     }
 
-    /// Looks at the certificates of connected clients now and then: a connection can outlast its certificate.
+    /// Periodically checks the certificates of connected clients, because a connection can outlive its certificate.
     pub(super) fn maybe_warn_of_expiry(&mut self) {
         let Some(encryption) = &mut self.encryption else { return };
         if !encryption.take_expiry_check(self.now) {
@@ -199,7 +200,7 @@ impl Sockets {
         }
     }
 
-    /// Marks links as failed that have not finished their handshake in time.
+    /// Marks links as failed if their handshake has timed out.
     pub(super) fn end_late_handshakes(&mut self) {
         let Some(encryption) = &mut self.encryption else { return };
         encryption.handshakes.begin_turn();
@@ -212,14 +213,14 @@ impl Sockets {
         }
     }
 
-    /// Tells the other side and the log why a link has failed.
+    /// Logs why a link has failed, sends any pending TLS alert to the other side, and closes the link.
     fn fail(&mut self, link: LinkId, Failed(cause): &Failed) -> Read<'static> {
         let socket = &self.slab[key(link)];
         let route = if let Layer::Tls(tls) = &socket.layer { tls.route } else { None };
         let line = match (&socket.state, &socket.layer, route) {
             (_, Layer::Tls(tls), Some(route)) => {
                 let has_secret = self.encryption.as_ref().is_some_and(|all| all.tls.has_secret);
-                // In TLS 1.3 the other side judges this node's certificate after the handshake has ended here.
+                // In TLS 1.3 the other side checks this node's certificate after the handshake has ended here.
                 let cause = if tls.is_open() && !has_secret { NO_GUEST } else { cause };
                 self.refusals.insert(route, cause.to_owned());
                 format!(
@@ -238,10 +239,10 @@ impl Sockets {
         self.refuse(link, &[])
     }
 
-    /// Sends a last word and closes a link that the node knows nothing of any more after this.
+    /// Sends `word` as a final message, and starts a lingering close. The node sees the link as gone.
     fn refuse(&mut self, link: LinkId, word: &[u8]) -> Read<'static> {
         let stream = &mut self.slab[key(link)].stream;
-        // The first bytes of a socket always fit.
+        // The first bytes written to a socket always fit into its buffer.
         if stream.write_all(word).and_then(|()| stream.shutdown(Shutdown::Write)).is_err() {
             return self.lose(link);
         }

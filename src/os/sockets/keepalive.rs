@@ -1,4 +1,4 @@
-//! What the sockets give to the keepalive thread: the connections to dial, and those that other nodes have dialed.
+//! What the sockets pass to the keepalive thread: the connections to dial, and those that other nodes have dialed.
 
 use std::sync::Arc;
 
@@ -12,20 +12,22 @@ use base::record::NodeId;
 use node::LinkId;
 
 impl Sockets {
-    /// Without this call no keepalive connection is dialed, and those of other nodes are closed.
+    /// Connects the sockets to the keepalive thread. Until this is called, no keepalive connection is dialed, and those
+    /// from other nodes are closed.
     pub(crate) fn set_keepalive(&mut self, orders: Orders) {
         self.keepalive = Some(orders);
         self.share_tls();
     }
 
-    /// Gives the thread the files for TLS as they were last read.
+    /// Gives the keepalive thread the most recently loaded TLS settings.
     pub(super) fn share_tls(&self) {
         if let Some((orders, encryption)) = self.keepalive.as_ref().zip(self.encryption.as_ref()) {
             orders.give(Order::SetTls(NodeTls::of(&encryption.tls)));
         }
     }
 
-    /// Lets the thread keep a connection to the other end of a dialed link, until the link's socket is dropped.
+    /// Tells the keepalive thread to keep a connection to the other end of a dialed link, until the link's socket is
+    /// dropped.
     pub(super) fn order_dial(&mut self, link: LinkId, route: NodeId) {
         let Some((orders, socket)) = self.keepalive.as_ref().zip(self.slab.get_mut(key(link)))
         else {
@@ -41,7 +43,7 @@ impl Sockets {
         }
     }
 
-    /// Passes the socket of a freed link on to the thread, if it is meant for it.
+    /// Passes the socket of a freed link to the keepalive thread, if it is an accepted keepalive connection.
     pub(super) fn maybe_pass_on(&self, socket: Socket) {
         let (Some(orders), Keepalive::Accepted) = (&self.keepalive, socket.keepalive) else {
             return;

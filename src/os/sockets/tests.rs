@@ -1,4 +1,4 @@
-//! Sockets on loopback.
+//! Tests `Sockets` with real connections on loopback.
 
 use std::{
     io::{Read as _, Write as _},
@@ -71,7 +71,7 @@ fn bytes_then_the_end_then_never_again() {
 
     far.write_all(b"pong").expect("it leaves");
     far.shutdown(Shutdown::Write).expect("it can");
-    // Both may come in one event; the short read must not hide the end.
+    // The bytes and the end of the stream may come in one event. The short read must not hide the end.
     let mut read = Vec::new();
     loop {
         assert_eq!(bench.wait(), Change::None);
@@ -210,7 +210,7 @@ fn a_handshake_that_stops_is_closed_in_time() {
     assert_eq!(far.read(&mut [0]).unwrap_or(0), 0);
 }
 
-/// A link can end in the turn in which its next bytes come.
+/// A link can time out in the same turn in which its next bytes arrive.
 #[test]
 fn a_link_that_has_ended_in_this_turn_is_not_read() {
     let (mut bench, listener) = Bench::new();

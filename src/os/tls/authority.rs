@@ -1,7 +1,8 @@
-//! Certificate authorities that follow from a cluster's secret.
+//! The certificate authorities that are derived from a cluster's secret.
 //!
-//! Every node computes the same ones, byte for byte: keys by HKDF, signatures without randomness (RFC 6979). One
-//! signs the certificates of nodes, the other those of clients, so no client can pass for a node.
+//! Every node computes the same ones, byte for byte: the keys come from HKDF, and the signatures are deterministic (RFC
+//! 6979). One authority signs the certificates of nodes and the other those of clients, so no client can impersonate a
+//! node.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -22,7 +23,7 @@ use super::{
     secret::Secret,
 };
 
-/// How far another machine's clock may be behind when it gets a new certificate.
+/// How far a new certificate is backdated, in case another machine's clock is behind.
 const CLOCK_BEHIND: Duration = Duration::from_hours(7 * 24);
 
 /// Whose certificates an authority signs.
@@ -42,9 +43,9 @@ pub(super) struct Authority {
 /// How long a certificate is valid.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Validity {
-    /// Whatever the clocks show.
+    /// From 1970 to 2100, so that wrong clocks do not matter.
     Always,
-    /// From now on.
+    /// For this many days from now.
     Days(u32),
 }
 
@@ -68,12 +69,13 @@ impl Authority {
         &self.certificate
     }
 
-    /// A certificate for another authority. With it, whoever believes only this one believes the other one too.
+    /// Cross-signs another authority. With the returned certificate, anyone who trusts only this authority trusts the
+    /// other one too.
     pub(super) fn endorse(&self, other: &Self) -> Result<Certificate, rcgen::Error> {
         self.sign(other.params.clone(), &other.key)
     }
 
-    /// A certificate of a node that others reach by these host names and IP addresses.
+    /// Signs a certificate for a node that others reach by these host names and IP addresses.
     pub(super) fn certify_node(
         &self,
         names: &[String],
@@ -135,12 +137,12 @@ fn certificate(name: &str, validity: Validity) -> CertificateParams {
     params
 }
 
-/// A new key for a certificate.
+/// Generates a key for a certificate.
 pub(super) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)
 }
 
-/// The key of an authority. The signatures of `ring` have randomness in them, these have none.
+/// The key of an authority. Unlike those of `ring`, its signatures are deterministic.
 struct Key {
     key: SigningKey,
     public: Vec<u8>,
@@ -187,14 +189,14 @@ fn hex(byte: &u8) -> String {
     format!("{byte:02x}")
 }
 
-/// What clients must believe to trust the nodes of a cluster with these secrets, in PEM.
+/// Returns the CA certificates, in PEM, that clients need to trust the nodes of a cluster with these secrets.
 pub fn authorities(secrets: &[Secret]) -> Result<String, TlsError> {
     let pem = |secret| Ok(Authority::of(secret, Role::Nodes)?.certificate().pem());
     let all: Result<Vec<String>, rcgen::Error> = secrets.iter().map(pem).collect();
     Ok(all.map_err(Problem::Signing)?.concat())
 }
 
-/// A certificate for a user, and its key, both in PEM.
+/// Creates a certificate for a user. Returns it and its key, both in PEM.
 pub fn client_certificate(
     secret: &Secret,
     user: &str,
@@ -212,7 +214,7 @@ pub fn client_certificate(
 mod tests {
     use super::*;
 
-    /// Nodes of different versions must agree, too.
+    /// The hash is pinned, because nodes of different versions must agree too.
     #[test]
     fn every_node_computes_the_same_authorities() {
         let secret = |n| Secret::of([n; 32]);

@@ -1,10 +1,10 @@
-//! Why TLS with another machine has failed, in words for the operator of this node.
+//! Explains to the operator of this node why TLS with another machine has failed.
 
 use rustls::{AlertDescription, CertificateError, Error, ExtendedKeyPurpose};
 
 use super::x509::date;
 
-/// What rustls has no variant of its own for: the error's name in its library webpki, and the flaw in words.
+/// Certificate errors for which rustls has no variant: the error's name in the webpki library, and an explanation.
 const OTHER_FLAWS: [(&str, &str); 11] = [
     (
         "CaUsedAsEndEntity",
@@ -29,12 +29,12 @@ const OTHER_FLAWS: [(&str, &str); 11] = [
     ("UnsupportedCriticalExtension", "has an unknown extension that is marked critical"),
 ];
 
-/// What the advice depends on.
+/// The facts about a link that determine which advice to give.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Side {
-    /// Certificates follow from the cluster's secret.
+    /// Whether certificates are derived from the cluster's secret.
     pub(super) by_secret: bool,
-    /// The other side is a node.
+    /// Whether the other side is a node.
     pub(super) is_node: bool,
 }
 
@@ -43,7 +43,7 @@ impl Side {
     pub(super) const OWN: Self = Self { by_secret: false, is_node: true };
 }
 
-/// Why a link has failed.
+/// Returns the explanation for a link that failed with `error`.
 pub(super) fn of(error: &Error, Side { by_secret, is_node }: Side) -> String {
     match error {
         Error::InvalidCertificate(
@@ -116,13 +116,13 @@ pub fn flaw(problem: &CertificateError) -> String {
     text.to_owned()
 }
 
-/// The host in a name as the library writes it: `DnsName("a")` or `IpAddress(127.0.0.1)`.
+/// Extracts the host from a name as the library formats it: `DnsName("a")` or `IpAddress(127.0.0.1)`.
 fn plain(name: &str) -> &str {
     let inner = name.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
     inner.unwrap_or(name).trim_matches('"')
 }
 
-/// What the other side has refused.
+/// Explains an alert that the other side has sent.
 const fn of_alert(alert: AlertDescription, by_secret: bool, is_node: bool) -> &'static str {
     match alert {
         AlertDescription::UnknownCA

@@ -1,4 +1,4 @@
-//! Why the files of TLS can't be used.
+//! Why the TLS files can't be used.
 
 use std::{
     fmt,
@@ -9,24 +9,24 @@ use rustls::server::VerifierBuilderError;
 
 use crate::text_file::FileError;
 
-/// Begins a written secret, so that people and scanners know what it is.
+/// The prefix of a secret in text form, so that people and secret scanners can recognize it.
 pub(super) const MARK: &str = "quorate-";
 
-/// Why a node can't have TLS.
+/// Why a node can't set up TLS.
 #[derive(Debug)]
 pub struct TlsError {
-    /// The file that has the problem, unless the text names it.
+    /// The file that has the problem, unless the message already names it.
     path: Option<PathBuf>,
     problem: Problem,
 }
 
 #[derive(Debug)]
 pub(super) enum Problem {
-    /// What is damaged.
+    /// A PEM block is damaged. The text says which kind: a certificate or a key.
     BadPem(&'static str),
     EncryptedKey,
     File(FileError),
-    /// One of the certificates of a file, counted from 1.
+    /// A certificate in the file is unusable. `number` counts from 1.
     Flawed {
         number: usize,
         flaw: String,
@@ -36,7 +36,7 @@ pub(super) enum Problem {
         key: PathBuf,
         certificate: PathBuf,
     },
-    /// With the label of what the file has instead.
+    /// The file has no certificate. `found` is the label of the PEM block that it has instead.
     NoCertificate {
         found: Option<String>,
     },
@@ -44,7 +44,7 @@ pub(super) enum Problem {
         found: Option<String>,
     },
     NoSecret,
-    /// The key belongs to a later certificate of the file.
+    /// The key belongs to a certificate that is not the first in the file.
     NotFirst {
         number: usize,
         key: PathBuf,
@@ -171,7 +171,7 @@ fn instead(found: Option<&str>) -> String {
     found.map(|label| format!(", but BEGIN {label}")).unwrap_or_default()
 }
 
-/// Why a line is no secret.
+/// Why a line is not a valid secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Misspelled {
     /// A digit is wrong.

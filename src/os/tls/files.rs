@@ -1,4 +1,4 @@
-//! Certificates and keys in PEM, as operators and their authorities hand them out.
+//! Reads certificates and keys in PEM, as operators and their certificate authorities provide them.
 //!
 //! Each error names the file that must be changed.
 
@@ -19,10 +19,10 @@ use super::{
 };
 use crate::text_file::{self, FileError};
 
-/// Authorities between a certificate and its root; rustls takes no more.
+/// Maximum number of intermediates between a certificate and its root. rustls accepts no more.
 const INTERMEDIATES_MAX: usize = 6;
 
-/// Reads at least one certificate.
+/// Reads all certificates in a file. Fails if there is none.
 pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let text = text_file::read(path).map_err(|error| unreadable(error, path))?;
     let all: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
@@ -38,7 +38,7 @@ pub(super) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 pub struct Authorities(pub(super) Vec<CertificateDer<'static>>);
 
 impl Authorities {
-    /// Reads them, and returns them also in the form in which they are trusted.
+    /// Reads the file. Returns its certificates, and the same ones as a store of trusted roots.
     pub fn read(path: &Path) -> Result<(Self, RootCertStore), TlsError> {
         let (all, mut roots) = (certificates(path)?, RootCertStore::empty());
         for (at, certificate) in all.iter().enumerate() {
@@ -47,15 +47,15 @@ impl Authorities {
         Ok((Self(all), roots))
     }
 
-    /// Adds to a chain the intermediates that it lacks, so that those who know only the root can check it. Each
-    /// certificate then follows the one that it has signed; those that have signed none come last.
+    /// Adds missing intermediates to a chain, so that those who know only the root can verify it. Each certificate then
+    /// follows the one that it signed, and those that signed none come last.
     fn complete(&self, chain: &mut Vec<CertificateDer<'static>>, provider: &CryptoProvider) {
         for at in 0..INTERMEDIATES_MAX {
             let Some(last) = chain.get(at).and_then(X509::parse) else { return };
             let issuers = chain[at + 1..].iter().chain(&self.0);
             let issuers = issuers.filter_map(|der| Some((der, X509::parse(der)?)));
             let issuers = issuers.filter(|(_, issuer)| last.is_signed_by(issuer, provider));
-            // After a renewal a file may have the old one too.
+            // After a renewal a file may also contain the old certificate, so take the one that expires last.
             let Some((der, issuer)) = issuers.max_by_key(|(_, issuer)| issuer.end_s()) else {
                 return;
             };
@@ -110,7 +110,7 @@ fn key(path: &Path, provider: &CryptoProvider) -> Result<Arc<dyn SigningKey>, Tl
             Ok(key) => return Ok(key),
             Err(_) => Problem::UnsupportedKey,
         },
-        // The second is the header of OpenSSL's older format.
+        // `Proc-Type` is the header of OpenSSL's older format.
         Err(_) if has("ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED") => {
             Problem::EncryptedKey
         }
@@ -134,7 +134,7 @@ fn flawed(at: usize, error: &Error) -> Problem {
     Problem::Flawed { number: at + 1, flaw }
 }
 
-/// What the first block in PEM is, such as `CERTIFICATE REQUEST`.
+/// Returns the label of the first PEM block, such as `CERTIFICATE REQUEST`.
 fn first_label(text: &str) -> Option<String> {
     const LEN_MAX: usize = 40;
     let (label, _) = text.split_once("-----BEGIN ")?.1.split_once("-----")?;

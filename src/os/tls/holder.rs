@@ -1,4 +1,4 @@
-//! Whom a client's certificate is for, and the warnings before it expires.
+//! The user that a client certificate names, and the warnings before it expires.
 
 use std::collections::BTreeMap;
 
@@ -7,36 +7,36 @@ use rustls::pki_types::CertificateDer;
 use super::x509::{X509, date};
 use node::expiry_warning;
 
-/// Stands for the user of a certificate without a common name. The names of users have no spaces, so the client
-/// must log in, like one whose user does not exist.
+/// The placeholder user for a certificate without a common name. User names cannot contain spaces, so the client must
+/// authenticate, like one whose user does not exist.
 const NAMELESS: &str = "(no common name)";
-/// A certificate is warned of again after this.
+/// The interval between repeated warnings about one certificate, in seconds.
 const WARN_EVERY_S: u64 = 24 * 60 * 60;
-/// Certificates that are warned of in that time.
+/// Maximum number of certificates that are warned about within `WARN_EVERY_S`.
 const WARNED_MAX: usize = 100;
 
-/// The client that has shown a certificate.
+/// A client that has presented a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Holder {
     pub(super) user: Box<str>,
-    /// When the first certificate of its chain expires, in Unix seconds.
+    /// The earliest expiry of any certificate in the client's chain, in Unix seconds.
     end_s: Option<u64>,
 }
 
 impl Holder {
-    /// Reads a chain that was verified at `now_s`. None if it is empty.
+    /// Reads a chain that was verified at `now_s`. Returns `None` if it is empty.
     #[must_use]
     pub fn of(chain: &[CertificateDer<'_>], now_s: u64) -> Option<Self> {
         let (own, intermediates) = chain.split_first()?;
         let own = X509::parse(own);
         let user = own.as_ref().and_then(X509::common_name);
-        // Intermediates that have expired were not needed.
+        // Expired intermediates are ignored, because the verification can't have used them.
         let ends = X509::all(intermediates).map(|one| one.end_s()).filter(|end_s| *end_s > now_s);
         let end_s = ends.chain(own.map(|own| own.end_s())).min();
         Some(Self { user: user.as_deref().unwrap_or(NAMELESS).into(), end_s })
     }
 
-    /// A sentence for the log, if the certificate expires soon.
+    /// Returns a warning for the log if the certificate expires soon.
     #[must_use]
     pub fn warning(&self, now_s: u64) -> Option<String> {
         let (user, end_s) = (&self.user, self.end_s?);
@@ -48,12 +48,12 @@ impl Holder {
     }
 }
 
-/// The certificates of clients that were warned of in the last day, and when.
+/// The client certificates that were warned about in the last day, and when.
 #[derive(Debug, Default)]
 pub struct ExpiryWarnings(BTreeMap<Holder, u64>);
 
 impl ExpiryWarnings {
-    /// The warning for a certificate that is in use, if one is due.
+    /// Returns the warning for a certificate that is in use, if one is due.
     pub fn on_used(&mut self, holder: &Holder, now_s: u64) -> Option<String> {
         let warning = holder.warning(now_s)?;
         self.0.retain(|_, warned_s| warned_s.abs_diff(now_s) < WARN_EVERY_S);

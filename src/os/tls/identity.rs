@@ -1,4 +1,5 @@
-//! What a node shows to others: a certificate that names it, and the way from there to what others believe.
+//! What a node presents to others: a certificate that names it, and the chain from there to an authority that they
+//! trust.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -18,35 +19,36 @@ use super::{
 };
 use base::members::{MemberAddress, Members};
 
-/// Certificates kept for names that clients use. Another one replaces the oldest.
+/// Maximum number of cached certificates for other names that clients use. A new one replaces the oldest.
 const NAMES_MAX: usize = 64;
 
 /// The names by which every node is reached on its own machine.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
-/// Who this node is.
+/// The source of this node's certificates.
 pub(super) enum Identity {
-    /// It signs certificates for whatever name a client uses.
+    /// The node uses the cluster's secret to sign a certificate for whatever name a client uses.
     Cluster(Box<Signer>),
     Own(Arc<CertifiedKey>),
 }
 
-/// Signs the certificates of one node by its cluster's secret.
+/// Signs the certificates of one node with the authority derived from the cluster's secret.
 pub(super) struct Signer {
     authority: Authority,
-    /// Certificates of `authority`, signed by those of the other secrets: whoever knows only one of them believes
-    /// this node all the same.
+    /// Certificates of `authority`, cross-signed by the authorities of the other secrets, so that anyone who knows only
+    /// one of those still trusts this node.
     endorsements: Vec<CertificateDer<'static>>,
     pair: KeyPair,
     key: Arc<dyn SigningKey>,
-    /// Names of this node that are in each certificate.
+    /// The names of this node that every certificate includes.
     names: Vec<String>,
     usual: Arc<CertifiedKey>,
     others: VecDeque<(String, Arc<CertifiedKey>)>,
 }
 
 impl Identity {
-    /// The certificate for links between nodes, and for clients that use a usual name.
+    /// Returns the default certificate, for links between nodes and for clients that use one of the node's standard
+    /// names.
     pub(super) const fn usual(&self) -> &Arc<CertifiedKey> {
         match self {
             Self::Cluster(signer) => &signer.usual,
@@ -125,7 +127,7 @@ fn certify(
     Ok(Arc::new(CertifiedKey::new(chain, key.clone())))
 }
 
-/// The authorities of all secrets.
+/// Returns a trust store with the authority for `role` of each secret.
 pub(super) fn roots(secrets: &[Secret], role: Role) -> Result<RootCertStore, Problem> {
     let mut roots = RootCertStore::empty();
     for secret in secrets {

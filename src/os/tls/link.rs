@@ -1,4 +1,4 @@
-//! The encryption of one link. Bytes go in and out; the driver moves them.
+//! The TLS state of one link. It only transforms bytes; the driver does the I/O.
 
 use std::{
     io::{self, Read as _, Write},
@@ -22,48 +22,49 @@ use super::{
 use base::{members::MemberAddress, record::NodeId};
 use node::Proof;
 
-/// The first byte of TLS: a handshake record. No request begins with it.
+/// The first byte of a TLS connection: a handshake record. No request starts with it.
 pub const TLS_BYTE: u8 = 0x16;
-/// What tells the other side that there is no TLS here: a fatal alert, handshake_failure.
+/// A fatal handshake_failure alert, which tells the other side that this node has no TLS.
 pub const NO_TLS: [u8; 7] = [0x15, 3, 1, 0, 2, 2, 40];
 
-/// Plain bytes that are encrypted before the other side has taken earlier ones.
+/// Maximum number of plaintext bytes that are encrypted before the socket has accepted them.
 const AHEAD_MAX: usize = 32 * 1024;
 
 /// One encrypted link.
 pub struct Link {
     state: State,
-    /// The handshake is over, and the driver knows it.
+    /// Whether the handshake is complete and the driver has been told.
     is_open: bool,
-    /// The other side is a node, or should be one.
+    /// Whether the other side is a node, or is expected to be one.
     is_node: bool,
-    /// The last call of [`Link::receive`] has ended the handshake, and may have brought more than that.
+    /// Whether the last call of [`Link::receive`] completed the handshake, and so may have left plaintext undelivered.
     has_rest: bool,
-    /// Plain bytes that are encrypted, but not sent in full.
+    /// Number of plaintext bytes that are encrypted, but not yet reported as sent.
     ahead: usize,
     ended: bool,
-    /// Each reading of the files makes a new verifier, so this tells whether they were read again.
+    /// The verifier in effect when the handshake began. Each reload creates a new one, so this shows whether the files
+    /// were reloaded since.
     begun_with: Weak<NodeVerifier>,
     holder: Option<Holder>,
-    /// If this node has dialed it to another shard.
+    /// The route, if this node dialed the link to another shard.
     pub(crate) route: Option<NodeId>,
 }
 
 enum State {
-    /// Accepted; the other side's first message has not come in full.
+    /// The link is accepted, and the ClientHello has not fully arrived.
     New(Acceptor, IpAddr),
     Begun(Connection),
     Refused(AcceptedAlert),
 }
 
 impl Link {
-    /// The encryption of an accepted link to the address `local`.
+    /// Creates the TLS state for a link that was accepted at the address `local`.
     #[must_use]
     pub fn accept(local: IpAddr) -> Self {
         Self::new(State::New(Acceptor::default(), local))
     }
 
-    /// The encryption of a link to a member.
+    /// Creates the TLS state for a link dialed to a member.
     pub fn dial(tls: &Tls, member: &MemberAddress) -> Result<Self, Failed> {
         let link = Self::new(State::Begun(NodeTls::of(tls).dial(member)?));
         Ok(Self { is_node: true, begun_with: Arc::downgrade(&tls.node_verifier), ..link })
@@ -83,11 +84,12 @@ impl Link {
         }
     }
 
-    /// Takes bytes of the other side. What they say goes to `plain`, but nothing does in the call in which the
-    /// handshake ends, so that the driver can tell who is there first.
+    /// Processes bytes from the other side, and appends the plaintext to `plain`. The call that completes the handshake
+    /// appends nothing, so that the driver can first report who is connected.
     ///
     /// # Errors
-    /// If this is no TLS, or the other side may not connect. [`Link::send`] may still have something to say.
+    ///
+    /// If the bytes are not TLS, or the other side may not connect. [`Link::send`] may still have an alert to send.
     pub fn receive(
         &mut self,
         tls: &mut Tls,
@@ -142,7 +144,7 @@ impl Link {
             }
             State::Begun(connection) => {
                 if !bytes.is_empty() && connection.read_tls(bytes).map_err(failed)? == 0 {
-                    // Nothing counts after the end.
+                    // Ignore any bytes after the end of the TLS stream.
                     *bytes = &[];
                 }
                 let state = connection.process_new_packets()?;
@@ -158,7 +160,7 @@ impl Link {
         Ok(())
     }
 
-    /// Chooses how to answer a client or a node by its first message.
+    /// Chooses the configuration for a client or a node, based on its ClientHello.
     fn begin(&mut self, tls: &mut Tls, accepted: Accepted, local: IpAddr) -> Result<(), Error> {
         let hello = accepted.client_hello();
         self.is_node = is_node(&hello);
@@ -183,25 +185,25 @@ impl Link {
         Err(error)
     }
 
-    /// Whether the handshake is over.
+    /// Whether the handshake is complete.
     #[must_use]
     pub const fn is_open(&self) -> bool {
         self.is_open
     }
 
-    /// Whether [`Link::receive`] must be called again before there are more bytes.
+    /// Whether [`Link::receive`] must be called again even without new bytes.
     #[must_use]
     pub const fn has_rest(&self) -> bool {
         self.has_rest
     }
 
-    /// Whether the other side is a node, or pretends to be one.
+    /// Whether the other side is a node, or claims to be one.
     #[must_use]
     pub const fn is_node(&self) -> bool {
         self.is_node
     }
 
-    /// Whether the other side has ended its direction.
+    /// Whether the other side has closed its direction of the TLS stream.
     #[must_use]
     pub const fn has_ended(&self) -> bool {
         self.ended
@@ -216,21 +218,21 @@ impl Link {
         self.holder.as_ref().map(|holder| Proof::User(holder.user.clone()))
     }
 
-    /// The client of an open link, if it has shown a certificate.
+    /// Returns the client of an open link, if it has presented a certificate.
     #[must_use]
     pub const fn holder(&self) -> Option<&Holder> {
         self.holder.as_ref()
     }
 
-    /// Whether the other side would be refused now. A secret that was removed must not live on in links. One whose
-    /// handshake is under way is checked at the end of that.
+    /// Whether the current TLS files would refuse the other side. Links must not outlive a secret that was removed. A
+    /// link that is still in its handshake is checked when that completes.
     #[must_use]
     pub fn is_outdated(&self, tls: &Tls) -> bool {
         self.is_open && self.check_again(tls).is_err()
     }
 
-    /// Encrypts `plain` and sends it as far as `socket` takes it. Returns how many bytes of `plain` have left in
-    /// full; the others must be the next to be offered, in one piece or several.
+    /// Encrypts `plain` and sends as much as `socket` accepts. Returns how many bytes of `plain` were completely sent.
+    /// The remaining bytes must be offered next, in one call or several.
     pub fn send(&mut self, plain: &[u8], socket: &mut dyn Write) -> io::Result<usize> {
         let mut taken = 0;
         loop {
@@ -248,7 +250,7 @@ impl Link {
         }
     }
 
-    /// Sends what is encrypted. False if `socket` does not take all of it now.
+    /// Sends the data that is already encrypted. Returns false if `socket` does not accept all of it now.
     pub fn flush(&mut self, socket: &mut dyn Write) -> io::Result<bool> {
         loop {
             let outcome = match &mut self.state {
@@ -270,7 +272,7 @@ impl Link {
         }
     }
 
-    /// The encryption of an open link with another node, for a new owner of its socket.
+    /// Returns the rustls connection of an open link with another node, for a new owner of its socket.
     pub(crate) fn into_node_connection(self) -> Option<Connection> {
         match self.state {
             State::Begun(connection) if self.is_open && self.is_node => Some(connection),
@@ -278,7 +280,7 @@ impl Link {
         }
     }
 
-    /// Ends this side's direction, so that the other side can tell an end from an attack.
+    /// Queues a close_notify, so that the other side can tell a normal end from a truncation attack.
     pub fn end(&mut self) {
         if let State::Begun(connection) = &mut self.state {
             connection.send_close_notify();

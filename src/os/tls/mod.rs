@@ -1,12 +1,12 @@
-//! TLS: who this node is, whom it believes, and the encryption of single links.
+//! TLS: this node's identity, whom it trusts, and the encryption of individual links.
 //!
-//! It reads its files and does no other I/O: the driver ([`crate`]) moves the bytes.
+//! This module reads its files and does no other I/O: the driver ([`crate`]) moves the bytes.
 //!
-//! Two kinds of links share a port. Those between members name the protocol `quorate-peer` in their first
-//! message (ALPN), and both sides show the certificate of a node. Clients name none, and show a certificate only
-//! if they are asked for one.
+//! Two kinds of links share a port. Links between members name the protocol `quorate-peer` in their first message
+//! (ALPN), and both sides present a node certificate. Clients name no protocol, and present a certificate only if they
+//! are asked for one.
 //!
-//! The certificates follow from the cluster's [`Secret`], or are the operator's own.
+//! The certificates are either derived from the cluster's [`Secret`], or provided by the operator.
 
 mod authority;
 mod cause;

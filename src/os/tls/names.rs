@@ -1,8 +1,7 @@
-//! Further names for the certificate that a node makes for itself.
+//! Additional names for the certificate that a node creates for itself.
 //!
-//! A client that sends the name it has dialed (SNI) gets a certificate for that name. Other clients get the
-//! address that the connection has reached, which is not the one they know if an alias, a load balancer or NAT is
-//! in between.
+//! A client that sends the name it dialed (SNI) gets a certificate for that name. Other clients get one for the local
+//! address of the connection. That is not the address they know if an alias, a load balancer or NAT is in between.
 
 use std::{net::IpAddr, str::FromStr};
 
@@ -13,7 +12,8 @@ use rustls::pki_types::DnsName;
 pub struct HostName(String);
 
 impl HostName {
-    /// With the longest names, so many keep a certificate below the 64 KiB that clients take.
+    /// Maximum number of names. Even with the longest names, this keeps a certificate below the 64 KiB that clients
+    /// accept.
     pub const COUNT_MAX: usize = 100;
 
     #[must_use]

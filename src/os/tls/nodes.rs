@@ -14,7 +14,7 @@ use base::members::MemberAddress;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failed(pub String);
 
-/// Dials other nodes and judges their certificates, by one reading of the files for TLS.
+/// Dials other nodes and verifies their certificates, using the TLS files as they were loaded at one time.
 #[derive(Clone, Debug)]
 pub(crate) struct NodeTls {
     dials: Arc<ClientConfig>,
@@ -26,14 +26,14 @@ impl NodeTls {
         Self { dials: Arc::clone(&tls.dials), verifier: Arc::clone(&tls.node_verifier) }
     }
 
-    /// Begins the encryption of a connection to a node.
+    /// Starts a TLS connection to a node.
     pub(crate) fn dial(&self, node: &MemberAddress) -> Result<Connection, Failed> {
         let name = name_of(node).ok_or_else(|| Failed("no certificate can name it".to_owned()))?;
         let connection = ClientConnection::new(Arc::clone(&self.dials), name);
         connection.map(Connection::from).map_err(|error| Failed(error.to_string()))
     }
 
-    /// Whether the other side has shown a certificate whose authority is still known.
+    /// Whether the other side has presented a certificate whose authority is still trusted.
     pub(crate) fn accepts(&self, connection: &Connection) -> bool {
         self.verifier.check_issuer(connection.peer_certificates().unwrap_or_default()).is_ok()
     }

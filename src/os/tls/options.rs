@@ -1,30 +1,30 @@
-//! What an operator chooses about TLS.
+//! The TLS options that an operator sets.
 
 use std::path::PathBuf;
 
 use super::names::HostName;
 
-/// The files and choices of a node with TLS.
+/// The files and options of a node with TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsOptions {
     pub files: TlsFiles,
-    /// Refuse clients that speak plain text.
+    /// Whether to refuse clients that do not use TLS.
     pub only: bool,
     pub ask_clients: AskClients,
-    /// Further names for the certificate that follows from a secret.
+    /// Additional names for the certificate that is derived from a secret.
     pub names: Vec<HostName>,
-    /// With certificates of one's own: the hosts of the cluster that this one is to become a shard of.
+    /// With the operator's own certificates: the hosts of the cluster that this one is to join as a shard.
     pub shard_hosts: Vec<HostName>,
 }
 
 /// Where a node's certificates come from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TlsFiles {
-    /// From the cluster's secret in this file.
+    /// The certificates are derived from the cluster's secret in this file.
     Secret(PathBuf),
-    /// They are the operator's own, in PEM.
+    /// The certificates are the operator's own, in PEM.
     Own {
-        /// The node's certificate, then those between it and its authority.
+        /// The node's certificate, followed by any intermediates.
         certificate: PathBuf,
         key: PathBuf,
         /// The authorities that sign the certificates of nodes and clients.
@@ -32,14 +32,14 @@ pub enum TlsFiles {
     },
 }
 
-/// Whether clients are asked for a certificate. Its common name is their user.
+/// Whether clients are asked for a certificate. Its common name is their user name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum AskClients {
     #[default]
     No,
-    /// They may have one.
+    /// Clients may present a certificate.
     Optional,
-    /// They must have one, so none may speak plain text.
+    /// Clients must present a certificate, so they cannot connect without TLS.
     Required,
 }
 
@@ -50,13 +50,13 @@ impl TlsOptions {
         self.ask_clients != AskClients::No
     }
 
-    /// Whether a client must do so.
+    /// Whether a client must present a certificate.
     #[must_use]
     pub fn needs_certificate(&self) -> bool {
         self.ask_clients == AskClients::Required
     }
 
-    /// Whether clients that speak plain text are refused.
+    /// Whether clients that do not use TLS are refused.
     #[must_use]
     pub fn refuses_plain(&self) -> bool {
         self.only || self.needs_certificate()

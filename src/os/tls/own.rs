@@ -1,4 +1,5 @@
-//! The operator's own certificates for a node: what other nodes would say to them, and when they expire.
+//! Checks the certificates that the operator provides for a node: whether other nodes would accept them, and when they
+//! expire.
 
 use std::path::Path;
 
@@ -36,8 +37,8 @@ impl<'a> Own<'a> {
         Ok(Self { certified, roots, authorities, certificate_path, authorities_path })
     }
 
-    /// Checks the certificate as other nodes will. A node without peers only warns: its clients may know another
-    /// name of it, or another authority.
+    /// Checks the certificate as other nodes will. A node without peers only warns, because its clients may know it by
+    /// another name, or trust another authority.
     pub(super) fn check(&self, verifier: &NodeVerifier, members: &Members) -> Result<(), TlsError> {
         let Some((certificate, intermediates)) = self.certified.cert.split_first() else {
             return Ok(());
@@ -55,7 +56,7 @@ impl<'a> Own<'a> {
         Ok(())
     }
 
-    /// The cause, if it lies with an authority and not with the node's certificate.
+    /// Returns an explanation if `error` is caused by an authority and not by the node's own certificate.
     fn cause_in_chain(&self, error: &Error) -> Option<String> {
         let Error::InvalidCertificate(problem) = error else { return None };
         let chain: Vec<X509> = X509::all(&self.certified.cert).collect();
@@ -89,7 +90,8 @@ impl<'a> Own<'a> {
         }
     }
 
-    /// When the first certificate of each file expires. Names the authorities that do so soon in the log.
+    /// Returns the earliest expiry in the certificate file and in the authorities file. Logs a warning for each
+    /// authority that expires soon.
     pub(super) fn ends(&self, now_s: u64) -> CertificateEnds {
         let (chain, authorities) = (&self.certified.cert, &self.authorities.0);
         let all: Vec<X509> = X509::all(chain).chain(X509::all(authorities)).collect();

@@ -1,7 +1,7 @@
-//! The secret of a cluster: 256 random bits, and how they are written down.
+//! The secret of a cluster: 256 random bits, and their text form.
 //!
-//! Everything else follows from it, so a node needs no other file. While it is being changed, a file has two
-//! secrets, one in each line: the node presents itself with the first, and believes both.
+//! All certificates are derived from the secret, so a node needs no other file. During a rotation the file has two
+//! secrets, one per line: the node identifies itself with the first, and trusts both.
 
 use std::{fmt, path::Path};
 
@@ -13,11 +13,12 @@ use ring::{
 use super::error::{MARK, Misspelled, Problem, TlsError};
 use crate::text_file;
 
-/// Bytes of a secret: nobody can guess so many.
+/// The size of a secret in bytes: too large to guess.
 const SIZE: usize = 32;
-/// Bytes behind it that show a misspelling.
+/// The size of the checksum that follows the secret, to detect typos.
 const CHECK_SIZE: usize = 4;
-/// Secrets in a file: the old and the new one. A third one shows that an earlier change is not finished.
+/// Maximum number of secrets in a file: the old and the new one. A third would mean that an earlier rotation is
+/// unfinished.
 const SECRETS_MAX: usize = 2;
 
 /// A cluster's secret.
@@ -25,14 +26,14 @@ const SECRETS_MAX: usize = 2;
 pub struct Secret([u8; SIZE]);
 
 impl Secret {
-    /// A new one; None if the system has no randomness.
+    /// Generates a secret. Returns `None` if the system has no randomness.
     pub fn random() -> Option<Self> {
         let mut bytes = [0; SIZE];
         SystemRandom::new().fill(&mut bytes).ok()?;
         Some(Self(bytes))
     }
 
-    /// Reads the secrets in a file. There is at least one.
+    /// Reads the secrets in a file. Fails if there is none.
     pub fn read(path: &Path) -> Result<Vec<Self>, TlsError> {
         let text = text_file::read_private(path)?;
         Self::parse_all(&text).map_err(|problem| problem.of(path))
@@ -73,7 +74,7 @@ impl Secret {
         }
     }
 
-    /// The secret as [`Secret::read`] takes it.
+    /// Returns the secret in the text form that [`Secret::read`] accepts.
     pub fn text(&self) -> String {
         let bytes = self.0.iter().copied().chain(self.check());
         let digits: String = bytes.map(|byte| format!("{byte:02x}")).collect();
@@ -95,7 +96,7 @@ impl Secret {
     }
 }
 
-/// Shows nothing.
+/// Hides the secret's value.
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Secret(..)")

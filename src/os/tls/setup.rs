@@ -1,4 +1,4 @@
-//! The TLS of one node: its configurations, made from its files.
+//! The rustls configurations of one node, built from its TLS files.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::{
 use base::members::{MemberAddress, Members};
 use node::CertificateEnds;
 
-/// The protocol of links between nodes, as their first message names it (ALPN).
+/// The ALPN protocol name of links between nodes.
 pub(super) const PEER_PROTOCOL: &[u8] = b"quorate-peer";
 
 /// The cryptography that all links use.
@@ -34,12 +34,12 @@ pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
 
-/// Who a node is, and whom it believes.
+/// A node's TLS identity, and whom it trusts.
 pub struct Tls {
     identity: Identity,
-    /// For clients; each gets a copy with the certificate for the name that it uses.
+    /// The configuration for clients. Each gets a clone with the certificate for the name that it uses.
     clients: ServerConfig,
-    /// For nodes that connect to this one.
+    /// The configuration for nodes that connect to this one.
     nodes: Arc<ServerConfig>,
     pub(super) dials: Arc<ClientConfig>,
     pub(super) node_verifier: Arc<NodeVerifier>,
@@ -50,10 +50,11 @@ pub struct Tls {
 }
 
 impl Tls {
-    /// Reads the files of a node.
+    /// Reads the TLS files of a node.
     ///
     /// # Errors
-    /// If they can't be used, or others would refuse what they say.
+    ///
+    /// If the files can't be used, or other nodes would refuse the certificate.
     pub fn read(options: &TlsOptions, members: &Members) -> Result<Self, TlsError> {
         let (provider, mut ends) = (provider(), CertificateEnds::default());
         let (identity, node_verifier, client_roots) = match &options.files {
@@ -99,12 +100,12 @@ impl Tls {
         Ok(tls)
     }
 
-    /// From now on these are the nodes that may connect.
+    /// Sets the members that may connect from now on.
     pub fn set_members(&self, members: &Members) {
         self.node_verifier.set_members(members);
     }
 
-    /// From now on these members of shards may connect too, beside the hosts that the operator has named.
+    /// Sets the members of other shards that may also connect, in addition to the hosts that the operator has named.
     pub(crate) fn set_guests(&self, options: &TlsOptions, members: &[MemberAddress]) {
         let named = options
             .shard_hosts
@@ -113,27 +114,27 @@ impl Tls {
         self.node_verifier.set_guests(members.iter().flat_map(names_of).chain(named).collect());
     }
 
-    /// Whether clients that speak plain text are refused.
+    /// Whether clients that do not use TLS are refused.
     #[must_use]
     pub const fn refuses_plain(&self) -> bool {
         self.refuses_plain
     }
 
-    /// Whether a client that has shown this chain, if any, would be let in now.
+    /// Checks whether a client that presented this chain would still be accepted. An empty chain passes.
     pub(super) fn check_client(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let Some((own, intermediates)) = chain.split_first() else { return Ok(()) };
         self.client_verifier.verify_client_cert(own, intermediates, UnixTime::now()).map(drop)
     }
 
-    /// For a node that connects to this one.
+    /// Returns the configuration for a node that connects to this one.
     pub(super) fn for_node(&self) -> Arc<ServerConfig> {
         self.nodes.clone()
     }
 
-    /// For a client that has reached this node by `name`.
+    /// Returns the configuration for a client that has reached this node by `name`.
     pub(super) fn for_client(&mut self, name: &str) -> Arc<ServerConfig> {
         let mut config = self.clients.clone();
-        // Another certificate is better than none: not all clients look at the name.
+        // If signing fails, the default certificate is better than none, because not all clients check the name.
         if let Ok(certified) = self.identity.named(name) {
             config.cert_resolver = Arc::new(SingleCertAndKey::from(certified));
         }
@@ -150,13 +151,13 @@ fn clients_config(
     let builder = builder.with_protocol_versions(&[&TLS13, &TLS12]).map_err(Problem::Tls)?;
     let resolver = Arc::new(SingleCertAndKey::from(own.clone()));
     let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(resolver);
-    // One is enough for a client that connects again.
+    // One session ticket is enough for a client that reconnects.
     config.send_tls13_tickets = 1;
     Ok(config)
 }
 
-/// Links between nodes last, so there is nothing to gain from resuming sessions. And a secret that was removed
-/// must not live on in them.
+/// Builds the configuration for accepting nodes. Session resumption is off: links between nodes are long-lived, so it
+/// gains nothing, and a session must not outlive a secret that was removed.
 fn nodes_config(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<NodeVerifier>,

@@ -1,4 +1,4 @@
-//! Handshakes in memory: who believes whom.
+//! Tests who trusts whom, using in-memory handshakes.
 
 use std::{fs, path::Path};
 
@@ -48,7 +48,8 @@ fn node(port: u16, secrets: &[u8], ask_clients: AskClients) -> Tls {
     Tls::read(&options, &members(port)).expect("valid")
 }
 
-/// Carries bytes both ways until nobody has more to say. What each side has read, or why it has failed.
+/// Exchanges bytes in both directions until neither side has more to send. Returns what each side has read, or why it
+/// failed.
 fn talk(
     (here, dialer): (&mut Tls, &mut Link),
     (there, acceptor): (&mut Tls, &mut Link),
@@ -69,7 +70,7 @@ fn talk(
     read
 }
 
-/// Connects one node to another. What each of them says to a failure.
+/// Connects one node to another. Returns the failure cause that each side reports, if any.
 fn connect(here: &mut Tls, there: &mut Tls) -> [Option<String>; 2] {
     let to = members(1);
     let mut dialer = Link::dial(here, to.address(to.me())).expect("it has a name");
@@ -124,7 +125,7 @@ fn what_a_full_socket_has_left_may_be_offered_in_shorter_pieces() {
 #[test]
 fn nodes_believe_each_other_by_their_secrets() {
     let no = AskClients::No;
-    // While a secret is changed node by node, in either order.
+    // The combinations that occur while a secret is rotated node by node, in either order.
     for (here, there) in [
         (&[1][..], &[1][..]),
         (&[1], &[1, 2]),
@@ -143,7 +144,8 @@ fn nodes_believe_each_other_by_their_secrets() {
     }
 }
 
-/// Connects a client, perhaps with a certificate, that pretends to be a node if it names that protocol.
+/// Connects a client, with the certificate and key in `own` if given. It poses as a node if `protocol` is the ALPN name
+/// for nodes.
 fn client(
     there: &mut Tls,
     authorities: &str,
@@ -232,7 +234,7 @@ impl Office {
         Self(CertifiedIssuer::self_signed(params, key).expect("it signs"))
     }
 
-    /// A certificate and its key.
+    /// Returns a certificate that is valid until the year `until`, and its key.
     fn sign(&self, names: &[&str], until: i32, usage: ExtendedKeyUsagePurpose) -> [String; 2] {
         let names: Vec<String> = names.iter().map(|name| (*name).to_owned()).collect();
         let mut params = CertificateParams::new(names).expect("valid");
@@ -286,7 +288,7 @@ fn own_certificates_must_name_a_member() {
         assert!(
             refused.contains("other nodes would refuse this node: ") && refused.contains(cause)
         );
-        // The others do not rely on that.
+        // Other nodes do not rely on that self-check, and refuse the certificate too.
         let [certificate, key] = bad;
         let bad = Some(&(certificate, key));
         let refused = client(&mut there, &ca, bad, "localhost", Some(b"quorate-peer"));

@@ -21,7 +21,7 @@ use rustls::{
 
 use base::members::{MemberAddress, Members};
 
-/// The methods by which a verifier of rustls checks the signatures of a handshake. It needs a field `provider`.
+/// Implements the methods with which a rustls verifier checks handshake signatures. The type needs a field `provider`.
 #[macro_export]
 macro_rules! verify_signatures {
     () => {
@@ -44,22 +44,22 @@ macro_rules! verify_signatures {
     )+};
 }
 
-/// Whom a node believes to be another one.
+/// Verifies that a certificate belongs to another node.
 ///
-/// Both sides must show the certificate of a server, so that of a client is worth nothing here.
+/// Both sides must present a server certificate, so a client certificate is never accepted here.
 #[derive(Debug)]
 pub(super) struct NodeVerifier {
     provider: Arc<CryptoProvider>,
     authorities: RootCertStore,
-    /// The hosts of all members, one of which a certificate must name. None if the authorities sign for nodes of
-    /// this cluster only.
+    /// The hosts of all members, one of which a certificate must name. `None` if the authorities sign only for nodes of
+    /// this cluster.
     hosts: Option<Mutex<Vec<ServerName<'static>>>>,
-    /// Those of other shards, which count too.
+    /// The hosts of other shards, which are accepted too.
     guests: Mutex<Vec<ServerName<'static>>>,
 }
 
 impl NodeVerifier {
-    /// Believes authorities that exist for this cluster.
+    /// Creates a verifier for authorities that belong to this cluster alone, so host names are not checked.
     pub(super) const fn of_cluster(
         provider: Arc<CryptoProvider>,
         authorities: RootCertStore,
@@ -67,7 +67,7 @@ impl NodeVerifier {
         Self { provider, authorities, hosts: None, guests: Mutex::new(Vec::new()) }
     }
 
-    /// Believes authorities that sign for others, too.
+    /// Creates a verifier for authorities that also sign for others, so a certificate must name a member's host.
     pub(super) fn of_members(
         provider: Arc<CryptoProvider>,
         authorities: RootCertStore,
@@ -89,13 +89,13 @@ impl NodeVerifier {
         }
     }
 
-    /// The members come last, so that an error names one of them.
+    /// Returns all accepted hosts. The members come last, so that an error names one of them.
     fn hosts(&self) -> Vec<ServerName<'static>> {
         let lists = self.hosts.iter().flat_map(|hosts| [&self.guests, hosts]);
         lists.filter_map(|list| Some(list.lock().ok()?.clone())).flatten().collect()
     }
 
-    /// Fails if the authority behind a certificate that was believed before is not known any more.
+    /// Fails if the authority of a previously accepted certificate is not trusted any more.
     pub(super) fn check_issuer(&self, chain: &[CertificateDer<'_>]) -> Result<(), Error> {
         let (certificate, intermediates) =
             chain.split_first().ok_or(Error::NoCertificatesPresented)?;
@@ -107,7 +107,7 @@ impl NodeVerifier {
         }
     }
 
-    /// Whether a certificate is one of a node that may have any of these names.
+    /// Checks that a certificate belongs to a node with any of these names.
     pub(super) fn check(
         &self,
         certificate: &CertificateDer<'_>,
@@ -138,7 +138,7 @@ impl NodeVerifier {
     }
 }
 
-/// What the certificate of a member may name.
+/// Returns the names that the certificate of a member may contain.
 pub(super) fn names_of(member: &MemberAddress) -> Vec<ServerName<'static>> {
     let local = || ServerName::try_from("localhost").ok();
     match member {

@@ -1,4 +1,4 @@
-//! What a certificate says: whom it is for, when it ends, and who has signed it.
+//! Reads the fields of a certificate: its subject, its validity and its issuer.
 //!
 //! Nothing here decides whether a certificate is trusted; rustls does that.
 
@@ -11,7 +11,7 @@ use x509_cert::{
     name::Name,
 };
 
-/// The most characters of a name that go into a message.
+/// Maximum number of characters of a name that are shown in a message.
 const SHOWN_LEN_MAX: usize = 200;
 
 /// A parsed certificate.
@@ -22,7 +22,7 @@ impl X509 {
         Certificate::from_der(der).ok().map(Self)
     }
 
-    /// Those of a list that can be parsed.
+    /// Parses a list of certificates, skipping those that are malformed.
     pub(super) fn all(ders: &[CertificateDer<'_>]) -> impl Iterator<Item = Self> {
         ders.iter().filter_map(Self::parse)
     }
@@ -32,22 +32,22 @@ impl X509 {
         Some(String::from(name)).filter(|name| !name.is_empty())
     }
 
-    /// Whom it is for, in quotes.
+    /// Returns the subject's name, in quotes.
     pub(super) fn subject(&self) -> String {
         shown(self.0.tbs_certificate().subject())
     }
 
-    /// Who has signed it, in quotes.
+    /// Returns the issuer's name, in quotes.
     pub(super) fn issuer(&self) -> String {
         shown(self.0.tbs_certificate().issuer())
     }
 
-    /// When it becomes valid, in Unix seconds.
+    /// When the certificate becomes valid, in Unix seconds.
     pub(super) fn begin_s(&self) -> u64 {
         self.0.tbs_certificate().validity().not_before.to_unix_duration().as_secs()
     }
 
-    /// When it expires, in Unix seconds.
+    /// When the certificate expires, in Unix seconds.
     pub(super) fn end_s(&self) -> u64 {
         self.0.tbs_certificate().validity().not_after.to_unix_duration().as_secs()
     }
@@ -63,7 +63,8 @@ impl X509 {
         self.0.tbs_certificate().issuer() == issuer.0.tbs_certificate().subject()
     }
 
-    /// Two authorities can have one name, so this checks the signature too.
+    /// Whether `issuer` signed this certificate. Two authorities can have the same name, so this checks the signature
+    /// too.
     pub(super) fn is_signed_by(&self, issuer: &Self, provider: &CryptoProvider) -> bool {
         let key = issuer.0.tbs_certificate().subject_public_key_info();
         let (key, signature) = (key.subject_public_key.raw_bytes(), self.0.signature().raw_bytes());
