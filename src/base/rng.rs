@@ -13,8 +13,8 @@ pub struct Rng {
     drawn: u64,
 }
 
-/// The library's generator can't be copied, so the copy draws the same numbers again. Only the
-/// exhaustive search copies nodes, and those have drawn few.
+/// The library's generator can't be cloned, so the clone starts from the seed and draws the same numbers again. Only
+/// the exhaustive search clones nodes, and those have drawn few numbers.
 impl Clone for Rng {
     fn clone(&self) -> Self {
         let mut copy = Self::new(self.seed);
@@ -25,7 +25,7 @@ impl Clone for Rng {
     }
 }
 
-/// It is no part of the state, as correctness does not depend on it.
+/// Hashes nothing: the generator does not count as state, because correctness does not depend on it.
 impl Hash for Rng {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -35,8 +35,7 @@ impl Rng {
         Self { generator: StdRng::seed_from_u64(seed), seed, drawn: 0 }
     }
 
-    /// A number below `bound`, or 0 if that is 0. For the small bounds of timers the bias is below
-    /// 2^-32.
+    /// Returns a number below `bound`, or 0 if `bound` is 0. For the small bounds of timers the bias is below 2^-32.
     pub fn below(&mut self, bound: u64) -> u64 {
         let product = u128::from(self.bits()) * u128::from(bound);
         (product >> 64) as u64

@@ -4,7 +4,7 @@
 //! has a hash tag, that alone counts: the text between the first `{` and the first `}` after it,
 //! unless that is empty.
 
-/// Slots of a production cluster. Simulations use fewer, with more keys in each.
+/// Number of slots of a production cluster. Simulations use fewer, with more keys in each.
 pub const SLOTS: u32 = 16_384;
 
 /// The most slots of a cluster: as many as the checksum has values.
@@ -13,7 +13,7 @@ pub const SLOTS_MAX: u32 = 1 << 16;
 pub const SLOT_SET_SIZE_MAX: usize = SLOTS_MAX as usize / 8;
 
 const POLYNOMIAL: u16 = 0x1021;
-/// By `n` and byte: the checksum of that byte followed by `n` zeros.
+/// `TABLES[n][byte]` is the checksum of that byte followed by `n` zero bytes.
 static TABLES: [[u16; 256]; 8] = tables();
 
 /// A slot's number, below the cluster's number of slots.
@@ -21,15 +21,15 @@ static TABLES: [[u16; 256]; 8] = tables();
 pub struct Slot(pub u32);
 
 impl Slot {
-    /// The slot of `key`, of `slots`. There must be at least one.
+    /// Returns the slot of `key` in a cluster with `slots` slots, which must be at least 1.
     #[inline]
     pub fn of(key: &[u8], slots: u32) -> Self {
         let checksum = u32::from(checksum(hash_tag(key)));
-        // A division takes as long as the checksum.
+        // Avoid the division if possible: it takes as long as the checksum.
         Self(if slots.is_power_of_two() { checksum & (slots - 1) } else { checksum % slots })
     }
 
-    /// The slot of all keys that begin with these bytes. None unless these have a whole hash tag.
+    /// Returns the slot of all keys that begin with `prefix`, or `None` unless the prefix contains a whole hash tag.
     #[must_use]
     pub fn of_tag(prefix: &[u8], slots: u32) -> Option<Self> {
         (hash_tag(prefix).len() < prefix.len()).then(|| Self::of(prefix, slots))
@@ -40,7 +40,8 @@ impl Slot {
     }
 }
 
-/// The checksum of a few bytes is the XOR of those of each in its place, so no byte waits for the one before it.
+/// Computes CRC-16/XMODEM eight bytes at a time. The checksum of a block is the XOR of one table entry per byte, so the
+/// lookups don't depend on each other.
 #[inline]
 fn checksum(bytes: &[u8]) -> u16 {
     let sum = |bytes: &[u8]| {
@@ -68,7 +69,8 @@ const fn tables() -> [[u16; 256]; 8] {
     tables
 }
 
-/// Braces become zeros, and only a zero gains its highest bit when one is subtracted.
+/// Whether any of the bytes is `{`. The XOR turns braces into zeros, and only a zero byte gains its highest bit when
+/// one is subtracted.
 const fn has_brace(bytes: [u8; 8]) -> bool {
     const ONES: u64 = u64::from_le_bytes([1; 8]);
     let word = u64::from_le_bytes(bytes) ^ u64::from_le_bytes([b'{'; 8]);
@@ -77,7 +79,7 @@ const fn has_brace(bytes: [u8; 8]) -> bool {
 
 #[inline]
 fn hash_tag(key: &[u8]) -> &[u8] {
-    // Calling memchr takes longer than looking at two words.
+    // For a short key, checking two 8-byte words is faster than calling memchr.
     if let (..=16, Some(first), Some(last)) = (key.len(), key.first_chunk(), key.last_chunk())
         && !(has_brace(*first) | has_brace(*last))
     {

@@ -20,7 +20,7 @@ impl Instant {
         self.0
     }
 
-    /// The instant `span` earlier, or the beginning of time.
+    /// Returns the instant `span` earlier, saturating at zero.
     #[must_use]
     pub const fn before(self, span: Millis) -> Self {
         Self(self.0.saturating_sub(span.0.saturating_mul(1000)))
@@ -58,7 +58,7 @@ impl Earliest {
         self.add(at.unwrap_or(Instant::FAR));
     }
 
-    /// Adds a timer that is due, if `so`.
+    /// Adds a timer that is due immediately, if `so` is true.
     #[inline]
     pub fn now_if(&mut self, so: bool) {
         self.add(if so { Instant::ZERO } else { Instant::FAR });
@@ -83,7 +83,7 @@ pub struct Millis(pub u64);
 /// The time by both clocks, read once a turn.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Now {
-    /// Never goes back within an incarnation.
+    /// The monotonic clock, which never goes back within an incarnation.
     pub mono: Instant,
     /// Milliseconds since the Unix epoch.
     pub wall_ms: u64,
@@ -117,7 +117,7 @@ impl Deadline {
         self.0.is_some()
     }
 
-    /// Reads the clock, which costs about as much as looking up a key.
+    /// Whether the deadline has passed. This reads the clock, which costs about as much as looking up a key.
     #[must_use]
     pub fn has_passed(self) -> bool {
         self.0.is_some_and(|(clock, at)| clock() > at)

@@ -1,17 +1,18 @@
-//! Appends frames to the log, and begins a new segment when one is full.
+//! Appends frames to the log, and begins a new segment when one is full. Each frame carries a *mark*: the highest frame
+//! known to be synced when it was written.
 //!
 //! ```text
 //!   append a   append b   sync   append c   rotate: sync, create log-<d>, append d   sync
 //!   mark 0     mark 0            mark b                                   mark c
 //! ```
 //!
-//! A segment is created only when everything before it is synced. A frame counts as synced only
-//! when the name of its segment is synced too. After a failure nothing more is written, because
-//! nobody knows what the disk has: the process ends, and the next start finds out.
+//! A segment is created only when everything before it is synced. A frame counts as synced only when the directory
+//! entry of its segment is synced too. After a failure nothing more is written, because the state of the disk is
+//! unknown: the process exits, and the next start finds out what was written.
 //!
-//! A sync is several times as fast if the file has not grown, for then the file system has no journal
-//! to write. So small frames may be followed by padding: zeros, which later frames overwrite. A start
-//! cuts them off like a torn write. Finished segments have none.
+//! A sync is several times as fast if the file has not grown, because the file system then has no journal to write. So
+//! small frames may be followed by padding: zeros, which later frames overwrite. At startup the padding is truncated
+//! like a torn write. Finished segments have none.
 
 use super::{
     disk::{Disk, DiskError},
@@ -23,13 +24,13 @@ use base::probe::{Mutant, planted};
 /// A segment of this size is full, and the next frame begins a new one. Segments that a checkpoint
 /// covers are removed as a whole. Writes wait for several syncs when one begins, so that must be rare.
 pub const SEGMENT_SIZE: u64 = 256 * 1024 * 1024;
-/// Padding doubles the bytes written. It pays if it has room for at least so many frames.
+/// Padding doubles the bytes written, so it is only used if it has room for at least this many frames.
 const PADDED_FRAMES_MIN: u64 = 4;
 
-/// How far the log of an incarnation was.
+/// How far an incarnation has written and synced its log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Extent {
-    /// That of another data directory says nothing about this one.
+    /// The data directory of the log. An extent of another directory says nothing about this one.
     pub directory_id: u64,
     pub incarnation: u64,
     /// The last frame that was written.
@@ -45,10 +46,10 @@ pub struct Appender<D: Disk> {
     directory_id: u64,
     incarnation: u64,
     current: Option<Segment<D::File>>,
-    /// At most `last`.
+    /// The last frame that is synced. At most `last`.
     synced: Seq,
     last: Seq,
-    /// The log ends with the mark of a clean shutdown.
+    /// Whether the log ends with a clean-shutdown frame.
     clean: bool,
     written: u64,
     segment_size: u64,
@@ -62,15 +63,15 @@ struct Segment<F> {
     file: F,
     first: Seq,
     seed: u64,
-    /// Where its frames end, and where its last padding does.
+    /// The offset at which the segment's frames end. `padded` is where its last padding ends.
     size: u64,
     padded: u64,
-    /// Its name is synced.
+    /// Whether the segment's directory entry is synced.
     named: bool,
 }
 
 impl<D: Disk> Appender<D> {
-    /// `last` is the last frame of the log so far, which is synced to its end.
+    /// Continues a log whose last frame is `last`. That log must be completely synced.
     pub(super) const fn new(
         owner: Owner,
         (directory_id, incarnation): (u64, u64),
@@ -95,7 +96,7 @@ impl<D: Disk> Appender<D> {
         self.segment_size = bytes;
     }
 
-    /// Segments that are larger than this grow by so many bytes at a time.
+    /// Sets the padding: segments that are larger than `bytes` grow by that many bytes at a time.
     pub const fn set_padding(&mut self, bytes: u64) {
         self.padding = bytes;
     }
@@ -112,8 +113,8 @@ impl<D: Disk> Appender<D> {
         })
     }
 
-    /// Writes one frame to a segment that is not full. False if the disk has no room: then the same
-    /// payload must be the next, which overwrites what there is of it.
+    /// Writes one frame to a segment that is not full. Returns false if the disk is full. The next append must then be
+    /// the same payload, which overwrites the partly written frame.
     pub fn append_if_room(&mut self, disk: &mut D, payload: &[u8]) -> Result<bool, DiskError> {
         assert!(!self.is_full(), "a sync that has failed must not be repeated");
         self.guarded(|this| match this.write(disk, payload, false, false) {
@@ -122,25 +123,25 @@ impl<D: Disk> Appender<D> {
         })
     }
 
-    /// Syncs all frames. Later ones carry the new mark.
+    /// Syncs all frames. Later frames record in their mark that these are synced.
     pub fn sync(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.guarded(|this| this.sync_all(disk))
     }
 
-    /// The file of the last frame, if syncing it alone syncs the log up to that frame. The caller may
-    /// do that while more is appended, and then calls [`Appender::on_synced`]. Nothing else may sync
-    /// in between: only one of two syncs would hear of a failure.
+    /// Returns the current segment's file and the last frame, if syncing that file alone syncs the log up to that
+    /// frame. The caller may sync it while more is appended, and then calls [`Appender::on_synced`]. Nothing else may
+    /// sync in between, because the system would report a failure to only one of the two syncs.
     pub fn unsynced_file(&self) -> Option<(&D::File, Seq)> {
         let segment = self.current.as_ref().filter(|segment| segment.named)?;
         self.failed.is_none().then_some((&segment.file, self.last))
     }
 
-    /// The result of a sync that began when `last` was the last frame.
+    /// Records the result of a sync that began when `last` was the last frame.
     pub fn on_synced(&mut self, last: Seq, result: Result<(), DiskError>) -> Result<(), DiskError> {
         self.guarded(|this| result.map(|()| this.synced = last))
     }
 
-    /// Syncs everything, and ends the log with the mark of a clean shutdown.
+    /// Syncs everything, and ends the log with a clean-shutdown frame.
     pub fn close(&mut self, disk: &mut D) -> Result<(), DiskError> {
         self.guarded(|this| {
             if this.clean {

@@ -11,20 +11,20 @@
 //!          8  payload            whole entries as in the log, in LZ4's block format
 //!             checksum  u64      xxh3 of the block, seeded with that of the block or header before it
 //! ```
-//! Integers are little-endian. The chain of checksums finds blocks that are missing, swapped or of
-//! another backup.
+//! Integers are little-endian. The chain of checksums detects blocks that are missing, swapped or from another backup.
+//! The versions of the format are:
 //!
 //! 1. A checkpoint without an owner, which [`crate::verify()`] reads.
-//! 2. These blocks. Database 0 is in records, like the others.
-//! 3. The strong databases may be an image instead, in entries [`Entry::Strong`].
-//! 4. The image may have collections, and a block has room for the largest element of one.
-//! 5. The header says that it is only a part of a cluster. A whole one is still written in format 4.
+//! 2. The blocks above. Database 0 is stored as records, like the others.
+//! 3. The strong databases may be stored as a snapshot instead, in [`Entry::Strong`] entries.
+//! 4. The snapshot may contain collections, and a block has room for the largest element of one.
+//! 5. The header says that the backup covers only a part of a cluster. A full backup is still written in format 4.
 //! 6. Format 4 with values in pieces.
 //! 7. Format 5 with values in pieces.
 //!
-//! A writer learns only on its way whether a backup has pieces. So it writes format 4 or 5, and the number is
-//! [raised](format_with_pieces) afterwards where the output allows that. The checksums always cover the lower number.
-//! A backup that went through a pipe keeps that number, and earlier releases refuse it at its first piece.
+//! A writer finds out only while writing whether a backup has pieces. So it writes format 4 or 5, and the number is
+//! [raised](format_with_pieces) afterwards if the output allows that. The checksums always cover the lower number. A
+//! backup that went through a pipe keeps the lower number, and earlier releases reject it at its first piece.
 
 use std::{
     fmt::Display,
@@ -43,23 +43,24 @@ use base::record::{
 pub const MAGIC: &[u8] = b"quorabak";
 const FORMAT: u16 = 4;
 const FORMAT_OF_PART: u16 = 5;
-/// What pieces add to the number of either format.
+/// Added to format 4 or 5 if the backup has pieces.
 const RAISE_FOR_PIECES: u16 = 2;
-/// Where the header has the number of the format.
+/// The offset of the format number in the header.
 pub const FORMAT_OFFSET: u64 = MAGIC.len() as u64;
-/// Far more than the layout of the largest cluster takes.
+/// The limit on the header's `part` field: far more than the shard state of the largest cluster takes.
 const PART_SIZE_MAX: usize = 16 * 1024 * 1024;
 const FORMAT_WITHOUT_IMAGE: u16 = 2;
 const DAMAGED: &str = "damaged: not the bytes that were written";
 const HEADER_SIZE: usize = 18;
 const HEAD_SIZE: usize = 8;
 const CHECKSUM_SIZE: usize = 8;
-/// A block ends with the entry that takes it to this size. LZ4 looks no further back.
+/// A block ends with the entry that takes it to this size. LZ4 finds no matches further back than this.
 const BLOCK_SIZE: usize = 64 * 1024;
-/// An element that is not cut into pieces may have two strings of 16 MiB, and a little more.
+/// The largest entry. An element that is not split into pieces may have two strings of 16 MiB, and a little more.
 const ENTRY_SIZE_MAX: usize = 2 * RECORD_SIZE_MAX + 4 * 1024 * 1024;
 
-/// The bytes to write at [`FORMAT_OFFSET`] of a backup that has pieces. `is_part`: it is of a part of its cluster.
+/// Returns the bytes to write at [`FORMAT_OFFSET`] of a backup that has pieces. `is_part` says whether the backup
+/// covers only a part of its cluster.
 #[must_use]
 pub const fn format_with_pieces(is_part: bool) -> [u8; 2] {
     (RAISE_FOR_PIECES + if is_part { FORMAT_OF_PART } else { FORMAT }).to_le_bytes()
@@ -114,7 +115,7 @@ impl<W: Write> Writer<W> {
         Self { entry_size_max, ..self }
     }
 
-    /// Fails for an entry that its block has no room for. One within the limit for entries always fits.
+    /// Adds an entry. Fails if the current block has no room for it; an entry within `entry_size_max` always fits.
     pub fn push(&mut self, entry: Entry<'_>) -> io::Result<()> {
         let start = self.entries.len();
         entry.encode(&mut self.entries);
@@ -139,7 +140,7 @@ impl<W: Write> Writer<W> {
     }
 
     fn end_block(&mut self) -> io::Result<()> {
-        // Taken, so that the memory of one large value is not kept.
+        // Take the buffer, so that the memory of one large value is freed afterwards.
         let entries = std::mem::take(&mut self.entries);
         self.write_block(entries.len(), &compress(&entries))
     }
@@ -155,7 +156,7 @@ impl<W: Write> Writer<W> {
     }
 }
 
-/// Its errors about the content have the kind [`ErrorKind::InvalidData`], and name the byte.
+/// Reads a backup. Errors about the content have the kind [`ErrorKind::InvalidData`], and name the byte offset.
 #[derive(Debug)]
 pub struct Reader<R> {
     input: R,
@@ -163,7 +164,8 @@ pub struct Reader<R> {
     pub offset: u64,
     pub format: u16,
     pub begun_ms: u64,
-    /// Which part of its cluster the backup has, unless it has all. The first block shows whether this is intact.
+    /// Which part of its cluster the backup covers, or `None` for a full backup. This field is verified only by the
+    /// checksum of the first block.
     pub part: Option<Vec<u8>>,
     checksum: u64,
     block: Vec<u8>,
@@ -216,7 +218,7 @@ impl<R: Read> Reader<R> {
         Ok(self.block.get(start..).unwrap_or_default().to_vec())
     }
 
-    /// The entries of the next block. None says that the backup was complete and intact.
+    /// Returns the entries of the next block, or `None` at the end of a complete and intact backup.
     pub fn next_block(&mut self) -> io::Result<Option<Vec<Entry<'_>>>> {
         let at = self.offset;
         let damaged = || invalid(at, DAMAGED);
@@ -259,7 +261,7 @@ impl<R: Read> Reader<R> {
         Ok(Some(entries))
     }
 
-    /// Gives back the memory that a block with a large entry has taken.
+    /// Frees the buffers if a block with a large entry has made them grow.
     pub fn free_large_block(&mut self) {
         if self.entries.capacity() > 4 * BLOCK_SIZE {
             (self.block, self.entries) = (Vec::new(), Vec::new());

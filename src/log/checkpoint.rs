@@ -1,16 +1,15 @@
-//! Checkpoints: everything before a frame of the log in one file, so that older segments can be
-//! removed.
+//! Checkpoints: the whole state before some frame of the log, in one file, so that older segments can be removed.
 //!
 //! ```text
 //!   begin(start)   checkpoint.tmp       header | frame 1 | frame 2 | ...
 //!   finish                              ... | last frame: 2 frames, n entries;  sync
-//!                  checkpoint-<start>   renamed;  names synced
-//!                  older checkpoints, and segments before start, removed;  names synced
+//!                  checkpoint-<start>   renamed;  directory synced
+//!                  older checkpoints, and segments before start, removed;  directory synced
 //! ```
 //!
-//! The file is written while the log goes on. So an entry in it may be newer than its start, and
-//! the log from the start on is replayed after it. A crash leaves the old state or the new one, and
-//! perhaps files that are no longer needed, which the next start removes.
+//! The file is written while the log keeps growing. So an entry in it may be newer than its start, and the log from the
+//! start on is replayed after it. A crash leaves the old state or the new one, and perhaps obsolete files, which the
+//! next startup removes.
 
 use super::{
     disk::{Disk, DiskError},
@@ -19,7 +18,7 @@ use super::{
     header::{HEADER_SIZE, Header, Kind, Owner, UNFINISHED},
 };
 
-/// Entries are gathered into frames of this size, so that heads cost little.
+/// Entries are gathered into frames of this size, so that frame headers cost little.
 const FRAME_SIZE: usize = 64 * 1024;
 
 #[derive(Debug)]
@@ -34,7 +33,7 @@ pub struct CheckpointWriter<D: Disk> {
     gathered: Vec<u8>,
 }
 
-/// A complete checkpoint.
+/// The size of a completed checkpoint, in bytes and in entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Saved {
     pub bytes: u64,
@@ -68,10 +67,11 @@ impl<D: Disk> CheckpointWriter<D> {
         Ok(())
     }
 
-    /// Adds whole entries.
+    /// Adds a sequence of encoded entries.
     ///
     /// # Panics
-    /// If `payload` does not consist of entries, or does not fit into a frame behind the entries that were gathered.
+    /// If `payload` does not consist of whole entries, or does not fit into a frame after the entries that are already
+    /// gathered.
     pub fn write(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
         assert!(
             payload.len() <= PAYLOAD_SIZE_MAX - FRAME_SIZE,
@@ -153,8 +153,8 @@ fn count(mut payload: &[u8]) -> Result<u64, EntryError> {
     Ok(entries)
 }
 
-/// Removes what a complete checkpoint from `start` on makes unnecessary: older checkpoints, and
-/// segments that have only frames before it, as the name of the next segment tells.
+/// Removes the files that a complete checkpoint at `start` makes obsolete: older checkpoints, and segments that have
+/// only frames before `start`, as the name of the next segment shows.
 pub(super) fn sweep<D: Disk>(disk: &mut D, start: Seq) -> Result<(), DiskError> {
     let names = disk.names()?;
     let of = |wanted| {

@@ -10,16 +10,16 @@ use super::{
 /// A position between two frames. The default is the start of the oldest segment, whichever that is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Cursor {
-    /// The first frame of the segment, which is its name.
+    /// The number of the segment's first frame, from which its file name is derived.
     segment: Seq,
     offset: u64,
     next: Seq,
 }
 
-/// The entries of some frames in a row.
+/// The entries of some consecutive frames, and the position after them.
 #[derive(Clone, Debug, Default)]
 pub struct Chunk {
-    /// Empty at the end of the log.
+    /// The encoded entries. Empty at the end of the log.
     pub entries: Vec<u8>,
     pub end: Cursor,
 }
@@ -30,8 +30,8 @@ impl Cursor {
     }
 }
 
-/// Reads frames until they have at least `size` bytes, or the log ends. If the segment of the cursor has been removed,
-/// it begins with the oldest one that is left.
+/// Reads frames until their entries have at least `size` bytes, or the log ends. If the cursor's segment has been
+/// removed, reading starts at the oldest segment that is left.
 ///
 /// # Errors
 /// If a file can't be read, or a segment other than the last one is damaged.
@@ -55,7 +55,8 @@ pub fn read_chunk<D: Disk>(disk: &mut D, from: Cursor, size: usize) -> Result<Ch
     Ok(chunk)
 }
 
-/// A segment ends with its file, with padding, or with a frame that is still being written.
+/// Adds frames of one segment to `chunk`, until it has `size` bytes. Reading also stops at the end of the file, at
+/// padding, or at a frame that is still being written.
 fn read_segment<D: Disk>(disk: &mut D, chunk: &mut Chunk, size: usize) -> Result<(), DiskError> {
     let Cursor { segment, offset, next } = chunk.end;
     let Some(header) = Header::read(disk, Kind::Segment, segment)? else { return Ok(()) };

@@ -1,8 +1,8 @@
 //! The files of a data directory, as the log uses them.
 //!
-//! [`Disk`] is implemented for a directory of the operating system, and by a disk in memory for
-//! tests and simulations. It promises what POSIX does: data survives a power failure once its file
-//! is synced, and a created, renamed or removed name once [`Disk::sync_names`] has returned.
+//! [`Disk`] is implemented for a directory of the operating system, and by a disk in memory for tests and simulations.
+//! It gives the guarantees of POSIX: data survives a power failure once its file is synced, and the creation, renaming
+//! or removal of a file once [`Disk::sync_names`] has returned.
 
 use std::fmt;
 
@@ -25,10 +25,10 @@ pub trait Disk {
     fn read(&mut self, file: &Self::File, offset: u64, into: &mut [u8])
     -> Result<usize, DiskError>;
 
-    /// After an error any part of `bytes` may have been written.
+    /// Writes `bytes` at `offset`. After an error any part of them may have been written.
     fn write(&mut self, file: &Self::File, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
-    /// One [`Disk::write`] of bytes that are in several places.
+    /// Like one [`Disk::write`] of the concatenation of `parts`.
     fn write_parts<const N: usize>(
         &mut self,
         file: &Self::File,
@@ -40,22 +40,22 @@ pub trait Disk {
 
     fn truncate(&mut self, file: &Self::File, size: u64) -> Result<(), DiskError>;
 
-    /// After an error, what was written since the last sync may be lost, even if it can still be
-    /// read and a later sync succeeds.
+    /// Syncs the file. After an error, what was written since the last sync may be lost, even if it can still be read
+    /// and a later sync succeeds.
     fn sync(&mut self, file: &Self::File) -> Result<(), DiskError>;
 
-    /// Replaces any file that is called `to`.
+    /// Renames a file, replacing any file that is called `to`.
     fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError>;
 
     fn remove(&mut self, name: &str) -> Result<(), DiskError>;
 
-    /// Syncs the directory, which has the names of the files.
+    /// Syncs the directory, which makes created, renamed and removed names durable.
     fn sync_names(&mut self) -> Result<(), DiskError>;
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DiskError {
-    /// What failed, as in "can't sync".
+    /// The operation that failed, as the verb in a message such as "can't sync".
     pub action: &'static str,
     pub file: String,
     pub reason: String,

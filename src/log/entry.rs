@@ -1,4 +1,4 @@
-//! Entries: what the log and checkpoints consist of.
+//! The entries that the log and checkpoints consist of.
 //!
 //! ```text
 //!  0  size  u32  bytes of the body
@@ -12,19 +12,19 @@
 //!                7 formed     directory ids, u64 each
 //!                8 known      member u16, incarnation u64
 //!                9 watermark  hybrid logical clock u64, incarnations, u64 each
-//!               10 map        ballot u64, map
-//!               11 strong     a part of the log or the image of the strong databases
+//!               10 map        ballot u64, configuration
+//!               11 strong     a part of the Raft log or of a snapshot of the strong databases
 //!                8 protocol   32768 + member u16, version u64
 //!                5 cluster    17 zeros, 1 u8, identity u64
 //!                5 peer log   17 zeros, 2 u8, member u16, incarnation u64, frame u64
-//!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared one, coordinators, u64 each
+//!                5 horizon    1 u8, 16 zeros, own, awaited, needed and prepared horizon, coordinators, u64 each
 //! ```
-//! Integers are little-endian; slots are a bit each, from the lowest bit of the first byte. Format 1
-//! has only the first three kinds.
+//! Integers are little-endian; slots are a bit each, from the lowest bit of the first byte. Format 1 has only the first
+//! three kinds.
 //!
-//! Entries are replayed in the order in which they were written: a record, its tombstone and the
-//! tombstone's removal in another order would bring the record back. Decoding does not check that a
-//! slot exists; whoever replays an entry does.
+//! Entries must be replayed in the order in which they were written: replaying a record, its tombstone and the
+//! tombstone's removal in another order would bring the record back. Decoding does not check that a slot exists; the
+//! code that replays an entry does.
 
 use std::fmt;
 
@@ -51,21 +51,23 @@ const WATERMARK: u8 = 9;
 const MAP: u8 = 10;
 const STRONG: u8 = 11;
 
-/// Releases of protocol 9 skip what is known of so high an id. So they can still open the log after an
-/// upgrade, until something new is used.
+/// `Entry::Protocol` is encoded as a `KNOWN` entry with this bit set in the member id. Releases of protocol 9 skip
+/// entries with so high an id, so they can still open the log after an upgrade, until a new feature is used.
 const PROTOCOL_OF: u16 = 1 << 15;
-/// Releases of protocols 9 and 10 read these notes as the removal of a version that no record has. So
-/// they can open the log after an upgrade too.
+/// The subtypes for `Entry::Cluster` and `Entry::PeerLog`, which are encoded as `DROP` entries. Releases of protocols 9
+/// and 10 read them as the removal of a version that no record has, so they too can open the log after an upgrade.
 const CLUSTER_NOTE: u8 = 1;
 const PEER_LOG_NOTE: u8 = 2;
-/// A horizon is such a removal in this database, for releases of protocol 11 refuse notes that they don't know.
+/// `Entry::Horizon` is encoded as a `DROP` of no version in this database rather than as another subtype, because
+/// releases of protocol 11 reject unknown subtypes.
 const HORIZON_DB: Db = Db::QUORUM;
-/// The longest list with a u64 for each member.
+/// Maximum bytes of a list with a u64 for each member id.
 const MEMBERS_SIZE_MAX: usize = IDS_MAX * 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Entry<'a> {
-    /// This node assigned no version above this clock reading before it wrote a higher bound.
+    /// An upper bound on this node's versions: it assigns none above this clock reading until it has written a higher
+    /// bound.
     Bound {
         hlc: u64,
     },
@@ -77,77 +79,78 @@ pub enum Entry<'a> {
     Copied {
         /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
-        /// False if the slots are no longer copied.
+        /// True to flag the slots as copied, false to clear the flag.
         set: bool,
     },
-    /// A record was removed, if it has exactly this version: `data::store::Store::remove`.
+    /// Removes a record if it has exactly this version, as `data::store::Store::remove` does.
     Drop {
         db: Db,
         /// At most [`KEY_SIZE_MAX`] bytes.
         key: &'a [u8],
         version: Version,
     },
-    /// The GC watermark: these incarnations assigned nothing at or below it that a member has not
-    /// applied. Without incarnations this replica may lack some of that. The last such entry
-    /// counts.
+    /// The GC watermark: every member has applied all versions up to `hlc` that these incarnations have assigned. If
+    /// `incarnations` is empty, this replica may lack some of those versions. The last such entry counts.
     Watermark {
         hlc: u64,
-        /// A u64 for each id; at most [`IDS_MAX`].
+        /// A u64 for each member id; at most [`IDS_MAX`].
         incarnations: &'a [u8],
     },
-    /// All records of a database up to this version are dead.
+    /// All records of a database up to this version are deleted.
     Flush {
         db: Db,
         version: Version,
     },
-    /// The cluster has formed with these data directories.
+    /// The cluster was bootstrapped with these data directories.
     Formed {
-        /// A u64 for each id; at most [`IDS_MAX`].
+        /// A u64 for each member id; at most [`IDS_MAX`].
         directory_ids: &'a [u8],
     },
-    /// Tombstones up to `hlc` are removed though members were away. Only a cluster that has done so,
-    /// or tried to, has such entries. The last one counts.
+    /// The horizon: tombstones up to `hlc` are removed although some members were unreachable. Only a cluster that has
+    /// done so, or tried to, has such entries. The last one counts.
     Horizon {
         hlc: u64,
-        /// A higher one that this replica must catch up with, or 0.
+        /// A higher horizon that this replica must catch up with, or 0.
         awaited: u64,
-        /// The one that enough members must have before this replica takes part in database 1, or 0.
+        /// The horizon that enough members must have before this replica takes part in database 1, or 0.
         needed: u64,
-        /// The highest horizon of the rounds whose outcome is not known, or 0.
+        /// The highest horizon proposed in the rounds whose outcome is not known, or 0.
         prepared: u64,
-        /// Of these rounds, a bit each.
+        /// The coordinators of the rounds whose outcome is not known, one bit each.
         coordinators: u64,
     },
-    /// Earlier incarnations of a member are over, and may have lost what they acknowledged.
+    /// The earlier incarnations of a member have ended, and may have lost what they acknowledged.
     Known {
         member: NodeId,
-        /// The first one that counts.
+        /// The first incarnation whose acknowledgements count.
         incarnation: u64,
     },
-    /// A committed [`Map`]. A release before Raft also logs one that it has only accepted, with its ballot.
+    /// A committed configuration ([`Map`]). A release before Raft also logs one that it has only accepted, with its
+    /// ballot.
     Map {
         ballot: Ballot,
         map: &'a [u8],
     },
-    /// A member has told that the log of this incarnation of it went up to this frame.
+    /// A member has reported that its log reached frame `last` in this incarnation.
     PeerLog {
         member: NodeId,
         incarnation: u64,
         last: u64,
     },
-    /// The newest protocol that a member spoke when it was last met.
+    /// The newest protocol version that a member supported at the last contact.
     Protocol {
         member: NodeId,
         version: u64,
     },
-    /// Of a release before Raft: it has promised these slots to a ballot. Its versions are below the highest one.
+    /// Written by a release before Raft: the node has promised these slots to a ballot. The versions of that release
+    /// are below the highest ballot.
     Promise {
         ballot: Ballot,
         /// A bit for each slot, in at most [`SLOT_SET_SIZE_MAX`] bytes.
         slots: &'a [u8],
     },
     Record(Record<'a>),
-    /// A part of the log or the image of the strong databases. The crate `node` knows its format.
+    /// A part of the Raft log or of a snapshot of the strong databases. The crate `node` defines its format.
     Strong(&'a [u8]),
 }
 
@@ -210,7 +213,7 @@ impl<'a> Entry<'a> {
         }
     }
 
-    /// Takes the first entry off `bytes`. Returns none if they are empty.
+    /// Decodes the first entry, and advances `bytes` past it. Returns `None` if `bytes` is empty.
     pub fn split_first(bytes: &mut &'a [u8]) -> Result<Option<Self>, EntryError> {
         if bytes.is_empty() {
             return Ok(None);
@@ -227,13 +230,14 @@ impl<'a> Entry<'a> {
         Ok(Some(entry))
     }
 
-    /// Whether a backup may have the entry. Of the strong databases it has only an image.
+    /// Whether a backup may contain this kind of entry. A backup has only a snapshot of the strong databases, not their
+    /// Raft log.
     pub const fn may_be_in_backup(&self) -> bool {
         matches!(self, Self::Strong(_)) || !self.is_of_replica()
     }
 
-    /// Whether the entry of a log is about this replica or its cluster, so that a backup can't take it
-    /// as it is.
+    /// Whether this log entry is specific to this replica or its cluster, so that it can't be copied into a backup as
+    /// it is.
     pub const fn is_of_replica(&self) -> bool {
         !matches!(
             self,

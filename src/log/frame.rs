@@ -1,17 +1,16 @@
 //! Frames: one batch of entries each, with a checksum.
 //!
 //! ```text
-//!  0  checksum  u64  xxh3 of all that follows, seeded with the header's checksum
+//!  0  checksum  u64  xxh3 of all that follows, seeded with the checksum of the file's header
 //!  8  size      u32  bytes of the payload
 //! 12  seq       u64  one more than that of the frame before it
 //! 20  mark      u64  log: the highest seq known to be synced when this frame was written
 //!                    checkpoint: 0; all bits set in the last frame
 //! 28  payload
 //! ```
-//! Integers are little-endian. Because of the seed, a frame of another file does not pass. A log
-//! frame without payload whose mark is its own seq ends a clean shutdown: no frame before it can be
-//! missing. The payload of a checkpoint's last frame is the number of frames and of entries before
-//! it, u64 each.
+//! Integers are little-endian. Because of the seed, a frame from another file fails the checksum. A log frame without
+//! payload whose mark is its own seq records a clean shutdown: no frame before it can be missing. The payload of a
+//! checkpoint's last frame is the number of frames and of entries before it, u64 each.
 use std::fmt;
 
 use xxhash_rust::xxh3::{Xxh3, xxh3_64_with_seed};
@@ -47,7 +46,7 @@ impl fmt::Display for Seq {
     }
 }
 
-/// What is before a payload.
+/// The header of a frame, which precedes its payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FrameHead {
     pub(super) checksum: u64,
@@ -74,13 +73,13 @@ impl FrameHead {
         xxh3_64_with_seed(checked, seed) == self.checksum
     }
 
-    /// Whether this frame ends a clean shutdown.
+    /// Whether this is the frame that records a clean shutdown.
     pub(super) fn is_clean_end(&self) -> bool {
         self.size == 0 && self.mark == self.seq
     }
 }
 
-/// What is before `payload` in a frame.
+/// Returns the encoded frame header for `payload`.
 pub(super) fn encode_head(seed: u64, seq: Seq, mark: Seq, payload: &[u8]) -> Vec<u8> {
     assert!(payload.len() <= PAYLOAD_SIZE_MAX, "batches have a limit");
     let mut head = Vec::with_capacity(FRAME_HEAD_SIZE);

@@ -1,9 +1,9 @@
 //! Reads the frames of one file in order.
 //!
-//! A reader stops at the first frame that is damaged or has another number than expected. From
-//! there it can search for the next intact one. Bytes that look like heads of large frames could
-//! make that search quadratic, so there is a limit to the bytes that it checksums. Bitmaps and
-//! arrays of small numbers stay below it: their heads are of empty frames, or have no plausible mark.
+//! A reader stops at the first frame that is damaged or has an unexpected number. From there it can search for the next
+//! intact frame. Bytes that look like headers of large frames could make that search quadratic, so the bytes that it
+//! checksums are limited. Bitmaps and arrays of small numbers stay below that limit: they look like headers of empty
+//! frames, or have no plausible mark.
 
 use super::{
     disk::{Disk, DiskError},
@@ -13,7 +13,7 @@ use super::{
 
 /// Bytes read at once: enough to make system calls cheap compared with the checksum.
 const CHUNK: usize = 256 * 1024;
-/// A search may checksum this many bytes, and twice the size of the file.
+/// A search may checksum this many bytes plus twice the size of the file.
 const BUDGET_MIN: u64 = 1024 * 1024;
 
 /// A position in a file of frames.
@@ -26,7 +26,7 @@ pub(super) struct FrameReader<F> {
     seed: u64,
     /// Where the next frame begins.
     at: u64,
-    /// The number that it must have.
+    /// The number that the next frame must have.
     next: Seq,
     /// The bytes of the file from `base` on, as far as they are in memory.
     window: Vec<u8>,
@@ -38,11 +38,11 @@ pub(super) struct FrameReader<F> {
 /// What [`FrameReader::step`] found.
 #[derive(Debug)]
 pub(super) enum Step {
-    /// Damage. The reader stays before it.
+    /// The next frame is damaged or has the wrong number. The reader stays before it.
     Bad,
     /// The file ends after a whole frame.
     End,
-    /// A frame. The reader is after it.
+    /// An intact frame. The reader has moved past it.
     Frame(FrameHead),
 }
 
@@ -52,12 +52,12 @@ pub(super) enum Search {
     Found,
     /// There is no frame in the rest of the file.
     Nothing,
-    /// The search was given up, for too much looks like a frame.
+    /// The search was abandoned, because too many bytes look like frames.
     TooMuch,
 }
 
 impl<F> FrameReader<F> {
-    /// Begins at `at`, where frame `next` should be.
+    /// Creates a reader at offset `at`, where frame `next` should be.
     pub(super) const fn new(kind: Kind, file: F, size: u64, at: u64, next: Seq) -> Self {
         let window = Vec::new();
         Self { kind, file, size, seed: 0, at, next, window, base: 0, frame: (0, 0) }
@@ -94,7 +94,7 @@ impl<F> FrameReader<F> {
         self.frame.0
     }
 
-    /// The last frame that was read, with its head.
+    /// Returns the last frame that was read, including its header.
     pub(super) fn frame(&self) -> &[u8] {
         let (at, size) = self.frame;
         let start = at.saturating_sub(self.base) as usize;
@@ -105,7 +105,7 @@ impl<F> FrameReader<F> {
         self.frame().get(FRAME_HEAD_SIZE..).unwrap_or_default()
     }
 
-    /// The bytes from `at` on, fewer at the end of the file.
+    /// Returns `len` bytes from offset `at` on, or fewer at the end of the file.
     pub(super) fn bytes<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -150,7 +150,8 @@ impl<F> FrameReader<F> {
         }
     }
 
-    /// Reads a bad frame anew, and tells whether it is intact now: a running node overwrites padding.
+    /// Reads a bad frame from the disk again, and returns whether it is intact now. A running node may have overwritten
+    /// padding with it meanwhile.
     pub(super) fn has_appeared<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -162,13 +163,14 @@ impl<F> FrameReader<F> {
         Ok(matches!(step, Step::Frame(_)))
     }
 
-    /// An intact frame that was written to the wrong place of its own file has another number.
+    /// Whether the frame has the expected number. An intact frame that was written to the wrong place in its own file
+    /// has another one.
     fn is_next(&self, head: &FrameHead) -> bool {
         head.seq == self.next
     }
 
-    /// Returns the head of an intact frame with a later number than expected, if there is one here:
-    /// it was written to the wrong place.
+    /// Returns the header of the frame at the current position, if it is intact but has a later number than expected.
+    /// Such a frame was written to the wrong place.
     pub(super) fn misdirected<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -182,8 +184,8 @@ impl<F> FrameReader<F> {
         Ok(head.filter(|_| intact))
     }
 
-    /// Moves to the next intact frame, from a position where the next frame is damaged. It may pass
-    /// over frames whose mark is below `mark`.
+    /// Moves to the next intact frame, from a position where the next frame is damaged. The search may skip frames
+    /// whose mark is below `mark`.
     pub(super) fn search<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -191,8 +193,8 @@ impl<F> FrameReader<F> {
     ) -> Result<Search, DiskError> {
         let mut budget = self.size.saturating_mul(2).saturating_add(BUDGET_MIN);
         let (start, from) = (self.at, self.next);
-        // If only the payload is damaged, the length in the head leads to the next frame. So bytes
-        // in a client's value that look like a frame are not found.
+        // If only the payload is damaged, the length in the header leads to the next frame. Trying that first avoids
+        // matching bytes in a client's value that look like a frame.
         if let Some(head) = self.head(disk, start)? {
             let behind = start.saturating_add(head.frame_size() as u64);
             if let Some(found) = self.try_at(disk, behind, (from, Seq(0)), &mut budget)? {
@@ -209,9 +211,8 @@ impl<F> FrameReader<F> {
         Ok(Search::Nothing)
     }
 
-    /// The same, to go on reading from there. An intact frame may have been written to the wrong
-    /// place, with frames of lower numbers after it. It is skipped if its successor does not
-    /// follow.
+    /// Like `search`, but finds a frame from which reading can continue. An intact frame may have been written to the
+    /// wrong place, with frames of lower numbers after it. Such a frame is skipped if its successor does not follow it.
     pub(super) fn search_on<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -243,7 +244,8 @@ impl<F> FrameReader<F> {
         Ok(leads_on)
     }
 
-    /// Whether there is an intact frame at `at` with at least this number and mark.
+    /// Checks for an intact frame at `at` with at least this number and mark, and moves there if there is one. Returns
+    /// `None` if the search must continue.
     fn try_at<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
@@ -251,7 +253,7 @@ impl<F> FrameReader<F> {
         (from, mark): (Seq, Seq),
         budget: &mut u64,
     ) -> Result<Option<Search>, DiskError> {
-        // A larger gap can't be: the frames in it would not fit into the file.
+        // A larger gap in the numbers is impossible: the missing frames would not fit into the file.
         let room = self.size / FRAME_HEAD_SIZE as u64;
         let Some(head) = self.head(disk, at)? else { return Ok(None) };
         if head.seq < from || head.mark < mark || head.seq.0.saturating_sub(from.0) > room {
@@ -268,7 +270,7 @@ impl<F> FrameReader<F> {
         Ok(Some(Search::Found))
     }
 
-    /// The head at `at`, if its frame fits into the file.
+    /// Returns the frame header at `at`, if its mark is plausible and its frame fits into the file.
     fn head<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,

@@ -44,7 +44,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// Of a backup. It belongs to the first node that opens it.
+    /// The owner of a backup. The first node that opens it becomes its owner.
     pub const NOBODY: Self = Self { cluster: 0, node: NodeId(0), slots: 0 };
 }
 
@@ -73,7 +73,7 @@ impl Kind {
         format!("{}{:016x}", self.prefix(), first.0)
     }
 
-    /// The kind of a file and its first frame, if it has a name of ours.
+    /// Parses a file name into the kind of file and its first frame. Returns `None` for any other name.
     pub fn of(name: &str) -> Option<(Self, Seq)> {
         [Self::Checkpoint, Self::Segment].into_iter().find_map(|kind| {
             let digits = name.strip_prefix(kind.prefix())?;
@@ -108,7 +108,7 @@ impl Header {
         out
     }
 
-    /// The header of a file. None if it is damaged.
+    /// Reads the header of a file. Returns `None` if it is damaged.
     pub(super) fn read<D: Disk>(
         disk: &mut D,
         kind: Kind,
@@ -119,7 +119,7 @@ impl Header {
         Ok(Self::decode(kind, bytes.get(..size).unwrap_or_default()))
     }
 
-    /// None if the header is damaged.
+    /// Decodes a header. Returns `None` if it is damaged.
     pub(super) fn decode(kind: Kind, bytes: &[u8]) -> Option<Self> {
         let (checked, rest) = bytes.split_first_chunk::<CHECKED>()?;
         if stored_seed(rest)? != xxh3_64(checked) {
@@ -143,8 +143,8 @@ fn stored_seed(bytes: &[u8]) -> Option<u64> {
     bytes.first_chunk().map(|bytes| u64::from_le_bytes(*bytes))
 }
 
-/// The seeds that the frames of a file with a damaged header may have: the checksum in that header,
-/// which may be intact, and those of all headers that it may have had.
+/// Returns the candidate seeds for the frames of a file with a damaged header: the checksums of all headers that the
+/// file may have had, and the stored checksum, which may be intact.
 pub(super) fn seeds(kind: Kind, owner: Owner, first: Seq, bytes: &[u8]) -> Vec<u64> {
     let owners = [owner, Owner::NOBODY].into_iter();
     let headers = owners.flat_map(|owner| {

@@ -1,39 +1,40 @@
 //! The last incarnations of a data directory, and how far the log of each went.
 //!
-//! A peer remembers one incarnation of a node and a frame of it. If the directory has not heard of
-//! that incarnation, or lacks that frame, it is older than the node's data once were: its log was
-//! cut, or it is a snapshot or a copy.
+//! A peer remembers one incarnation of a node, and a frame that its log had reached. If the directory has no record of
+//! that incarnation, or lacks that frame, it is older than the node's data once was: its log was truncated, or it is a
+//! disk snapshot or a copy.
 
 use std::fmt;
 
 use super::frame::Seq;
 
-/// Incarnations that are kept. Peers remember the last one that reached them, so this many starts in a
-/// row may fail to reach any.
+/// Number of incarnations that are kept. Peers remember the last one that reached them, so this many starts in a row
+/// may fail to reach any peer.
 const INCARNATIONS_MAX: usize = 64;
-/// The end of an incarnation that runs.
+/// Stands for the last frame of an incarnation that is still running.
 const OPEN: Seq = Seq(u64::MAX);
 
-/// Each incarnation with its last frame, the oldest first. What came before the first one is settled.
+/// Each incarnation with its last frame, the oldest first. Incarnations before the first one are not checked.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct History(Vec<(u64, Seq)>);
 
 /// How a directory falls short of what a peer remembers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shortfall {
-    /// The log of that incarnation ends at this frame here.
+    /// In this directory, the log of that incarnation ends earlier, at this frame.
     Frames(Seq),
     /// That incarnation did not run on this directory.
     Incarnation,
 }
 
 impl History {
-    /// Whether there was an incarnation before the one that runs.
+    /// Whether there was an incarnation before the running one.
     pub fn has_past(&self) -> bool {
         self.0.iter().any(|(_, last)| *last != OPEN)
     }
 
-    /// A peer remembers that the log of an incarnation went up to `frame`.
+    /// Returns what this directory lacks, if anything, given that a peer remembers that the log of `incarnation`
+    /// reached `frame`.
     pub fn shortfall(&self, incarnation: u64, frame: Seq) -> Option<Shortfall> {
         let (oldest, _) = self.0.first()?;
         match self.0.iter().find(|(known, _)| *known == incarnation) {
@@ -42,8 +43,8 @@ impl History {
         }
     }
 
-    /// The node goes on under a higher number, as peers know of one above its own. For a new directory
-    /// all lower ones are of the directory before.
+    /// Continues under a higher incarnation number, because peers know of one above the node's own. If this directory
+    /// is new, all lower numbers belong to the node's previous directory.
     pub fn renumber(&mut self, incarnation: u64) {
         if !self.has_past() {
             self.0.clear();
@@ -51,13 +52,13 @@ impl History {
         self.push(incarnation, OPEN);
     }
 
-    /// An incarnation begins with a log that ends at `end`.
+    /// Records the start of an incarnation, with a log that ends at `end`.
     pub(super) fn begin(&mut self, incarnation: u64, end: Seq) {
         self.0.iter_mut().for_each(|(_, last)| *last = end.min(*last));
         self.push(incarnation, OPEN);
     }
 
-    /// The node has recovered whatever earlier incarnations had.
+    /// Forgets the earlier incarnations, after the node has recovered whatever they had.
     pub(super) fn settle(&mut self) {
         self.0.drain(..self.0.len().saturating_sub(1));
     }
@@ -66,7 +67,8 @@ impl History {
         self.0.last().map_or(0, |(incarnation, _)| *incarnation)
     }
 
-    /// Of a release that kept only its last incarnation, and one that had not asked its peers.
+    /// Builds the history from the identity file of an earlier release. That kept only the last incarnation, and in
+    /// `unheard` one that had not been checked with the peers.
     pub(super) fn of_earlier_release(unheard: Option<(u64, Seq)>, incarnation: u64) -> Self {
         Self(unheard.into_iter().chain([(incarnation, OPEN)]).collect())
     }

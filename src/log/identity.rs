@@ -1,5 +1,4 @@
-//! The file `identity`: which node a data directory belongs to, and what its last incarnation knew
-//! about its log.
+//! The file `identity`: which node a data directory belongs to, and what its last incarnation knew about its log.
 //!
 //! ```text
 //! quorate identity 2
@@ -18,22 +17,22 @@
 //! checksum 83f7c1a2b4d5e6f7
 //! ```
 //!
-//! - `birth` is the directory id: the first incarnation of the directory. One that was deleted and
-//!   created again has another id. Format 1 does not have the line; there it is `incarnation`.
-//! - `lost` is `yes` from a repair until the node has recovered. It is `tail` if at most what was
-//!   written after the last sync is lost, or if an operator wants a disaster recovery start.
-//! - `begun` is the first frame of the incarnation. The mark of a clean shutdown counts only if the
-//!   last incarnation wrote it.
-//! - `fsync` and `boot` say whether acknowledged writes were synced, and in which boot of the
-//!   machine the incarnation began, or `unknown`. Files without them are of `fsync always`.
-//! - `ended` is there after a clean shutdown: the last frame before its mark.
-//! - `history` has the last incarnations, each with its last frame if another one has followed.
-//!   Earlier releases pass over it, and may have `unheard` with one such incarnation instead.
-//! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows
-//!   with the map in Base64. The log may have a later one.
-//! - The format is 4, with or without a map, once the log has records of Raft, 5 once it has had a collection,
-//!   and 6 once the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB.
-//!   A line `shards yes` after the history then says what format 6 says.
+//! - `birth` is the directory id: the first incarnation of the directory. A directory that was deleted and created
+//!   again has another id. Format 1 does not have the line; there the id is `incarnation`.
+//! - `lost` is `yes` from a repair until the node has recovered. It is `tail` if at most what was written after the
+//!   last sync is lost, or if an operator wants a disaster recovery start.
+//! - `begun` is the first frame of the incarnation. A clean-shutdown frame counts only if the last incarnation wrote
+//!   it.
+//! - `fsync` says whether acknowledged writes were synced. `boot` is the machine's boot id when the incarnation began,
+//!   or `unknown`. Files without these lines mean `fsync always`.
+//! - `ended` is present after a clean shutdown: the last frame before the clean-shutdown frame.
+//! - `history` lists the last incarnations, each with its last frame if another incarnation has followed. Earlier
+//!   releases ignore the line, and may write `unheard` with one such incarnation instead.
+//! - `members` are the founders. Once the members have changed, the format is 3, and a line `map` follows with the
+//!   configuration in Base64. The log may have a later configuration.
+//! - The format is 4, with or without `map`, once the log has Raft records, 5 once it has had a collection, and 6 once
+//!   the cluster was given a shard. It is 7 once the log has had an entry in pieces or a value above 16 MiB. In format
+//!   7 a line `shards yes` after the history says that the cluster was given a shard.
 //! - `checksum` is the xxh3 of the lines before it.
 //!
 //! The file is replaced as a whole: written under another name, synced and renamed.
@@ -55,24 +54,25 @@ use xxhash_rust::xxh3::xxh3_64;
 
 pub(super) const IDENTITY: &str = "identity";
 pub(super) const UNFINISHED_IDENTITY: &str = "identity.tmp";
-/// A valid file is far smaller.
+/// The largest file that is read. A valid file is far smaller.
 const SIZE_MAX: u64 = 64 * 1024;
 /// The first format that has a directory id.
 const WITH_DIRECTORY_ID: u16 = 2;
-/// The format of a directory that releases of protocol 9 can't read.
+/// The format with a `map` line, which releases of protocol 9 can't read.
 const WITH_MAP: u16 = 3;
 
-/// What a directory has that earlier releases can't read, by the format of its identity.
+/// The newest feature in a directory that earlier releases can't read. It determines the format number of the identity
+/// file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Format {
     Raft,
-    /// Keys of other types than strings.
+    /// Keys of types other than string.
     Collections,
-    /// What a shard knows about shards.
+    /// The state of a shard.
     Shards,
     /// Entries or values in pieces, or values above 16 MiB.
     Pieces {
-        /// The directory also has what [`Format::Shards`] stands for.
+        /// Whether the directory also has shard state, as in [`Format::Shards`].
         has_shards: bool,
     },
 }
@@ -95,7 +95,7 @@ impl Format {
         matches!(self, Self::Shards | Self::Pieces { has_shards: true })
     }
 
-    /// The format of a directory that has the content of both formats.
+    /// Returns the format of a directory that has the features of both formats.
     #[must_use]
     pub fn with(self, other: Self) -> Self {
         match self.max(other) {
@@ -120,20 +120,20 @@ pub struct Home {
     pub slots: u32,
     /// The names of all members, in the order of their ids.
     pub members: Vec<String>,
-    /// None as long as releases of protocol 9 can use the directory.
+    /// The configuration. `None` as long as releases of protocol 9 can use the directory.
     pub map: Option<Map>,
 }
 
-/// How an incarnation runs, as far as the next one needs it to tell what is lost.
+/// The circumstances of an incarnation that the next one needs in order to tell what may be lost.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RunInfo {
-    /// It acknowledges writes before they are synced (`--fsync everysec`).
+    /// Whether the incarnation acknowledges writes before they are synced (`--fsync everysec`).
     pub everysec: bool,
     /// The machine's boot id, empty if unknown.
     pub boot: String,
-    /// An operator wants a disaster recovery start. The node does not vote before that.
+    /// Whether an operator wants a disaster recovery start. The node does not vote until that has happened.
     pub disaster: bool,
-    /// How far the log of the last incarnation was, if the machine remembers.
+    /// How far the log of the last incarnation went, if the machine still has that in memory that outlives the process.
     pub seen: Option<Extent>,
 }
 
@@ -149,23 +149,23 @@ impl Home {
         }
     }
 
-    /// Whose a directory is, if it says so.
+    /// Reads which node a directory belongs to. Returns `None` if its identity file is missing or unreadable.
     pub fn read<D: Disk>(disk: &mut D) -> Option<Self> {
         Some(Identity::load(disk).ok()?.ok()?.home)
     }
 
-    /// Whether a directory says so in a format that this release does not know.
+    /// Whether a directory's identity file has a format that this release does not know.
     pub fn has_unknown_format<D: Disk>(disk: &mut D) -> bool {
         matches!(Identity::load(disk), Ok(Err(Fault::Format { .. })))
     }
 
-    /// The last map that it has.
+    /// Returns the last configuration that was recorded, or else the initial one of the founders.
     pub fn last_map(&self) -> Option<Map> {
         let founders = self.members.iter().map(|name| MemberAddress::parse(name).ok());
         self.map.clone().or_else(|| founders.collect::<Option<_>>().map(Map::first))
     }
 
-    /// How many other nodes the cluster has. This one may be removed from it.
+    /// Returns how many other nodes the cluster has. This node itself may have been removed from it.
     pub fn others(&self) -> usize {
         self.members.iter().filter(|name| *name != self.name()).count()
     }
@@ -178,20 +178,20 @@ impl Home {
         }
     }
 
-    /// The owner in the headers of files.
+    /// Returns the owner as it is written in the headers of segments and checkpoints.
     pub const fn owner(&self) -> Owner {
         Owner { cluster: self.cluster, node: self.node, slots: self.slots }
     }
 }
 
-/// What a directory may lack of what its node has acknowledged.
+/// How much of its node's acknowledged data a directory may have lost.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Loss {
     #[default]
     None,
-    /// What was written after the last sync of an incarnation.
+    /// At most what was written after the last sync of an incarnation.
     Tail,
-    /// Anything.
+    /// Any amount of data.
     More,
 }
 
@@ -210,7 +210,7 @@ impl Loss {
     }
 }
 
-/// Records a map that the log has, for the next start.
+/// Copies a configuration from the log into the identity file, for the next start.
 pub fn save_map<D: Disk>(disk: &mut D, map: Map) -> Result<(), DiskError> {
     Identity::change(disk, |identity| Identity {
         home: Home { members: map.names(), map: Some(map), ..identity.home },
@@ -226,7 +226,8 @@ pub fn recovered<D: Disk>(disk: &mut D) -> Result<(), DiskError> {
     })
 }
 
-/// Records what the log has, so that earlier releases refuse the directory by its format.
+/// Raises the format in the identity file to cover a feature that the log uses, so that earlier releases refuse the
+/// directory.
 pub fn upgraded<D: Disk>(disk: &mut D, format: Format) -> Result<(), DiskError> {
     let raised = |identity: &Identity| Some(identity.format.map_or(format, |old| old.with(format)));
     if Identity::load(disk)?.is_ok_and(|identity| identity.format == raised(&identity)) {
@@ -235,7 +236,7 @@ pub fn upgraded<D: Disk>(disk: &mut D, format: Format) -> Result<(), DiskError> 
     Identity::change(disk, |identity| Identity { format: raised(&identity), ..identity })
 }
 
-/// Records that the node goes on under a higher number: see [`History::renumber`].
+/// Records that the node continues under a higher incarnation number: see [`History::renumber`].
 pub fn renumbered<D: Disk>(disk: &mut D, incarnation: u64) -> Result<(), DiskError> {
     Identity::change(disk, |mut identity| {
         identity.history.renumber(incarnation);
@@ -251,7 +252,7 @@ pub(super) struct Identity {
     pub(super) loss: Loss,
     pub(super) begun: Seq,
     pub(super) run_info: RunInfo,
-    /// After a clean shutdown: the last frame before its mark.
+    /// After a clean shutdown: the last frame before the clean-shutdown frame.
     pub(super) ended: Option<Seq>,
     pub(super) history: History,
     pub(super) format: Option<Format>,
@@ -300,7 +301,7 @@ impl Identity {
         disk.sync_names()
     }
 
-    /// Why `home` must not use the directory, if so.
+    /// Returns why the node `home` must not use this directory, or `None` if it may.
     pub(super) fn refusal(&self, home: &Home) -> Option<Fault> {
         let name = |of: &Home| format!("{} ({})", of.node, of.name());
         let own = &self.home;
@@ -405,7 +406,7 @@ impl Identity {
     }
 }
 
-/// The text before the checksum, if the checksum is right.
+/// Returns the text before the checksum line, if the checksum is right.
 fn checked(text: &str) -> Option<&str> {
     let end = text.rfind("checksum ")?;
     let (text, line) = text.split_at_checked(end)?;

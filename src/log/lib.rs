@@ -1,8 +1,8 @@
-//! The log and its checkpoints: what a replica must not forget, in files.
+//! The log and its checkpoints: the durable state of a replica, in files.
 //!
-//! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups
-//! ([`archive`]). It knows no command and no peer. It works on a [`Disk`] that is handed in, so the same
-//! code runs on a real directory and on a simulated one.
+//! This crate owns frames, segments, checkpoints, the identity of a directory, and the format of backups ([`archive`]).
+//! It knows nothing of commands or peers. It works on a [`Disk`] that is passed in, so the same code runs on a real
+//! directory and on a simulated one.
 //!
 //! ```text
 //!   identity                         whose directory it is, and in which incarnation
@@ -12,20 +12,18 @@
 //!   checkpoint.tmp, identity.tmp     unfinished; removed by the next start
 //! ```
 //!
-//! A batch of entries is one frame. Frames are numbered in one sequence across segments and
-//! incarnations. Each has a *mark*: the highest frame known to be synced when it was written. A
-//! segment is begun only when the one before it is synced, so its name is a mark too, and only the
-//! last segment can have a torn end. This tells damage from a power failure: a bad frame at or
-//! below a mark was intact once, so it is damage. A bad frame above all marks was perhaps never
-//! synced, and the log is cut there. An incarnation never writes into a segment of an earlier one.
+//! A batch of entries is one frame. Frames are numbered in one sequence across segments and incarnations. Each has a
+//! *mark*: the highest frame known to be synced when it was written. A segment is begun only when the one before it is
+//! synced, so its name is a mark too, and only the last segment can have a torn end. The marks distinguish damage from
+//! a power failure: a bad frame at or below a mark was intact once, so it is damage. A bad frame above all marks was
+//! perhaps never synced, and the log is truncated there. An incarnation never writes into a segment of an earlier one.
 //!
-//! A checkpoint is written while the log goes on, and is exact only together with the log from its
-//! start on. It gets its final name after it is synced, and only then are older files removed.
-//! [`open`] replays the newest checkpoint and the log after it. It refuses damage. With
-//! [`Mode::Repair`] it keeps what is intact, and the node counts as having lost data until
-//! [`recovered`].
+//! A checkpoint is written while the log keeps growing, and is exact only together with the log from its start on. It
+//! gets its final name after it is synced, and only then are older files removed. [`open`] replays the newest
+//! checkpoint and the log after it, and fails if they are damaged. With [`Mode::Repair`] it keeps what is intact, and
+//! the node counts as having lost data until [`recovered`].
 //!
-//! Checksums find accidents, not forgery. Whoever opens a directory must lock it.
+//! Checksums detect accidents, not forgery. Whoever opens a directory must lock it.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -42,7 +40,7 @@ mod history;
 mod identity;
 mod loss;
 mod recover;
-// The tests in `sim/disk` change a file in the middle of a scan.
+// Public because the tests in `sim/disk` change a file in the middle of a scan.
 pub mod scan;
 mod verify;
 

@@ -1,12 +1,12 @@
-//! Opens a data directory: replays its files, and returns a log that goes on.
+//! Opens a data directory: replays its files, and returns an appender that continues the log.
 //!
 //! ```text
 //!   identity   of this node: begin an incarnation   of another node: refuse
 //!   scan       checkpoint, then log, in order       damage: refuse, or repair
-//!   end        cut off the torn end; write what no mark covers again, and sync it
+//!   end        truncate the torn end; rewrite the frames not known to be synced, and sync them
 //! ```
 //!
-//! A start can be interrupted at any point, and the next one begins anew.
+//! Opening can be interrupted at any point, and the next attempt starts over.
 
 use std::fmt;
 
@@ -26,18 +26,18 @@ use super::{
 /// What to do on damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// Refuse.
+    /// Refuse to open a damaged directory.
     Normal,
-    /// Set damaged files aside and go on with what is intact.
+    /// Set damaged files aside and continue with what is intact.
     Repair {
-        /// They are renamed to `<name>.damaged-<suffix>`.
+        /// Damaged files are renamed to `<name>.damaged-<suffix>`.
         suffix: String,
     },
 }
 
 #[derive(Debug)]
 pub struct Opened<D: Disk> {
-    /// Above all earlier ones.
+    /// The new incarnation, which is higher than all earlier ones.
     pub incarnation: u64,
     /// The first incarnation of the directory, or this one if that is unknown.
     pub directory_id: u64,
@@ -47,21 +47,21 @@ pub struct Opened<D: Disk> {
     pub report: Report,
 }
 
-/// What a start found.
+/// What `open` found in the directory.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// There was no data and no identity.
+    /// Whether the directory had no data and no identity file.
     pub fresh: bool,
-    /// The checkpoint is still the one that a restore wrote.
+    /// Whether the checkpoint is still the one that a restore wrote.
     pub restored: bool,
-    /// What the node may have lost of what it acknowledged, in this start or an earlier one since
+    /// How much acknowledged data the node may have lost, as found in this start or an earlier one since
     /// [`super::recovered`].
     pub loss: Loss,
-    /// What is missing at the end of the last incarnation's log. A repair can't find that.
+    /// How much is missing at the end of the last incarnation's log. A repair can't find that data.
     pub lacks: Loss,
-    /// With the incarnation that begins.
+    /// The directory's incarnations, including the new one.
     pub history: History,
-    /// The last incarnation ended with a clean shutdown.
+    /// Whether the last incarnation ended with a clean shutdown.
     pub clean: bool,
     /// Where the checkpoint starts, if there is one.
     pub checkpoint: Option<Seq>,
@@ -71,10 +71,10 @@ pub struct Report {
     pub bytes: u64,
     /// The torn end of the log, which was cut off.
     pub cut: Option<Cut>,
-    /// Bytes written again because no mark covers them.
+    /// Bytes that were written again because they were not known to be synced.
     pub rewritten: u64,
     pub salvaged: Option<Salvaged>,
-    /// What the directory has had, by its identity.
+    /// The newest feature that the directory has used, according to its identity file.
     pub format: Option<Format>,
 }
 
@@ -88,13 +88,13 @@ impl Report {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Salvaged {
     pub findings: Vec<Finding>,
-    /// Findings beyond the limit of that list.
+    /// Number of further findings that did not fit into `findings`.
     pub findings_more: u64,
     /// The damaged files, by their new names.
     pub aside: Vec<String>,
-    /// Intact entries.
+    /// Number of intact entries that were kept.
     pub records: u64,
-    /// Bytes of the checkpoint that has them.
+    /// Bytes of the new checkpoint that holds the intact entries.
     pub bytes: u64,
 }
 
@@ -153,11 +153,11 @@ impl From<DiskError> for OpenError {
     }
 }
 
-/// Opens a directory, and calls `replay` with each entry in order. If this fails, what was replayed
-/// means nothing.
+/// Opens a directory, and calls `replay` with each entry in order. If opening fails, the caller must discard what was
+/// replayed.
 ///
-/// `run_info` is what this incarnation is to record about itself. The directory has lost data if
-/// the last incarnation may have acknowledged more than there is.
+/// `run_info` is what this incarnation is to record about itself. The directory counts as having lost data if the last
+/// incarnation may have acknowledged more than the directory contains.
 pub fn open<D: Disk>(
     disk: &mut D,
     (home, run_info): (&Home, &RunInfo),
@@ -229,13 +229,13 @@ pub fn open<D: Disk>(
     Ok(Opened { incarnation, directory_id, appender, next: scan.next, report })
 }
 
-/// To which node the directory belongs.
+/// Which node the directory belongs to.
 enum Found {
-    /// Damage hides it.
+    /// The owner is unknown, because the identity file is damaged or missing.
     Broken(Finding),
     Fresh,
     Mine(Identity),
-    /// A backup, which becomes this node's.
+    /// The directory holds a restored backup, which this node adopts.
     Restored,
 }
 
@@ -315,12 +315,12 @@ fn identify<D: Disk>(disk: &mut D, home: &Home, names: &[String]) -> Result<Foun
     if restored { Ok(Found::Restored) } else { refuse(Fault::NoIdentity) }
 }
 
-/// Cuts off the torn end, and makes durable what was replayed.
+/// Truncates the torn end, and makes what was replayed durable. Returns the number of bytes rewritten.
 fn make_durable<D: Disk>(disk: &mut D, owner: Owner, scan: &Scan) -> Result<u64, DiskError> {
     let Some(last) = scan.last else { return Ok(0) };
     let name = Kind::Segment.name(last);
     if scan.end <= last {
-        // It has no frame. Its name is free for the next one.
+        // The last segment has no frame. Remove it, so that the next segment can use its name.
         disk.remove(&name)?;
         return Ok(0);
     }
@@ -335,12 +335,11 @@ fn make_durable<D: Disk>(disk: &mut D, owner: Owner, scan: &Scan) -> Result<u64,
     rewrite(disk, owner, last, file, scan.mark)
 }
 
-/// Writes all frames above the mark again, in place, and syncs them.
+/// Writes all frames above `mark`, the highest frame known to be synced, again in place, and syncs them.
 ///
-/// If a sync of the last incarnation failed, the system may show data from its cache that the disk
-/// does not have. A sync now would succeed without writing it, because the failure was reported
-/// once and the pages count as clean. This incarnation will acknowledge what it has replayed, so
-/// that must be durable.
+/// If a sync of the last incarnation failed, the system may return data from its cache that the disk does not have. A
+/// sync now would succeed without writing that data, because the failure was reported once and the pages count as
+/// clean. This incarnation will acknowledge what it has replayed, so that must be durable.
 fn rewrite<D: Disk>(
     disk: &mut D,
     owner: Owner,
@@ -350,7 +349,7 @@ fn rewrite<D: Disk>(
 ) -> Result<u64, DiskError> {
     let size = disk.size(&file)?;
     let mut reader = FrameReader::new(Kind::Segment, file, size, 0, first);
-    // An older version may have written it, with another header and so under another seed.
+    // An older release may have written the segment, with another header and so under another seed.
     let header = Header::decode(Kind::Segment, reader.bytes(disk, 0, HEADER_SIZE)?);
     let header = header.unwrap_or_else(|| Header::new(Kind::Segment, owner, first));
     reader.set_seed(header.seed());
@@ -370,11 +369,10 @@ fn rewrite<D: Disk>(
     Ok(rewritten)
 }
 
-/// Copies everything intact into a new checkpoint, and sets damaged files aside. Does nothing
-/// without damage.
+/// Copies everything intact into a new checkpoint, and sets damaged files aside. Does nothing if there is no damage.
 ///
-/// First of all it records durably that data was lost. An interrupted repair leaves damage, or a
-/// checkpoint that has everything. A second repair completes it.
+/// The repair first records durably that data was lost. If it is interrupted, it leaves either the damage or a
+/// checkpoint that has everything, and a second repair completes it.
 fn repair<D: Disk>(
     disk: &mut D,
     found: &Found,
@@ -419,13 +417,13 @@ fn repair<D: Disk>(
     Ok(Some(Salvaged { findings, findings_more, aside, records, bytes }))
 }
 
-/// Writes the new checkpoint. Returns its entries, its bytes and its start.
+/// Writes the new checkpoint. Returns its number of entries, its size in bytes and its start.
 fn salvage<D: Disk>(
     disk: &mut D,
     owner: Owner,
     files: &mut Files<D::File>,
 ) -> Result<(u64, u64, Seq), DiskError> {
-    // The header has the start, which is known only at the end. So everything is read twice.
+    // The header contains the start, which is known only after a scan. So everything is read twice.
     let nothing = &mut |_: &mut D, _: Entry<'_>| Ok(());
     let next = Scan::run(disk, owner, files, nothing, &mut |_| {})?.next;
     // A damaged checkpoint must not be overwritten.
@@ -445,7 +443,7 @@ fn set_aside<D: Disk>(
     let names = disk.names()?;
     let mut aside = Vec::new();
     for finding in findings {
-        // Where something is only missing, the file itself is intact.
+        // If something else is only missing, the file that the finding names is intact.
         let damaged = !matches!(finding.fault, Fault::Gap { .. } | Fault::NoIdentity);
         let name = &finding.file;
         let to = format!("{name}.damaged-{suffix}");

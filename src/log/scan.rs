@@ -1,15 +1,15 @@
-//! Reads checkpoint and log once, passes on each entry, and reports what is wrong.
+//! Reads the checkpoint and the log once, passes on each entry, and reports what is wrong.
 //!
-//! Starts, repairs and `verify` use this. Only here is decided whether a bad frame is damage or the
-//! torn end of the log:
+//! Startup, repairs and `verify` use this module. It alone decides whether a bad frame is damage or the torn end of the
+//! log. It uses each frame's *mark*, the highest frame known to be synced when that frame was written:
 //!
 //! ```text
 //!   frame  1   2   3   4   x   6   7      bad frame 5 in the last segment
-//!   mark   0   0   2   2       2   4   -> no mark reaches 5: the log is cut before it
+//!   mark   0   0   2   2       2   4   -> no mark reaches 5: the log is truncated before it
 //!   mark   0   0   2   2       2   5   -> frame 7 says that 5 was synced: damage
 //! ```
 //!
-//! In any other segment each bad frame is damage, because the next segment's name is a mark.
+//! In any other segment each bad frame is damage, because a segment is synced before the next one is created.
 
 use std::fmt;
 
@@ -22,7 +22,8 @@ use super::{
 };
 use base::probe::{Mutant, planted};
 
-/// Further findings are only counted: a file of random bytes has as many as it has bytes.
+/// The maximum number of findings that are kept. Further ones are only counted, because a file of random bytes can have
+/// as many findings as bytes.
 const FINDINGS_MAX: usize = 100;
 /// Progress is reported each time this many bytes were read.
 const PROGRESS_STEP: u64 = 1024 * 1024;
@@ -31,7 +32,7 @@ const PROGRESS_STEP: u64 = 1024 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub file: String,
-    /// Where, in bytes.
+    /// The byte offset in the file.
     pub offset: u64,
     /// The frame that should be there.
     pub seq: Seq,
@@ -49,7 +50,7 @@ impl fmt::Display for Finding {
     }
 }
 
-/// What can be wrong with a file. `found` is what the file says, `ours` what this node is.
+/// What can be wrong with a file. `found` is the value in the file, and `ours` is this node's value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fault {
     /// The bytes are not an intact frame.
@@ -58,7 +59,7 @@ pub enum Fault {
         found: String,
         ours: String,
     },
-    /// A frame is intact, but has something else than entries.
+    /// A frame is intact, but its payload is not a sequence of valid entries.
     Entry(EntryError),
     Format {
         found: u16,
@@ -68,19 +69,19 @@ pub enum Fault {
     Gap {
         expected: Seq,
     },
-    /// The identity is unreadable.
+    /// The identity file is unreadable.
     Identity,
-    /// There are files, but no identity.
+    /// There are data files, but no identity file.
     NoIdentity,
     Node {
         found: String,
         ours: String,
     },
-    /// The file had another name.
+    /// The file's header names another first frame than its file name.
     Renamed {
         found: Seq,
     },
-    /// The log ends here, but went on to this frame at a clean shutdown.
+    /// The log ends here, but reached frame `had` at a clean shutdown.
     Shorter {
         had: Seq,
     },
@@ -88,7 +89,7 @@ pub enum Fault {
         found: u32,
         ours: u32,
     },
-    /// So much looks like a frame that the search for the next one was given up.
+    /// So many bytes look like frames that the search for the next frame was abandoned.
     TooMuch,
     /// The end of the checkpoint is missing.
     Unended,
@@ -141,7 +142,7 @@ impl fmt::Display for Fault {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Cut {
     pub file: String,
-    /// Where the file ends then.
+    /// The size of the file after the truncation.
     pub offset: u64,
     pub bytes: u64,
     /// The first frame that is gone.
@@ -156,12 +157,12 @@ pub struct Progress {
     pub records: u64,
 }
 
-/// Called with each entry. It gets the disk, to write to another file.
+/// A callback for each entry. It is given the disk, so that it can write to another file.
 pub(super) type Visit<'a, D> = dyn FnMut(&mut D, Entry<'_>) -> Result<(), DiskError> + 'a;
 
 #[derive(Debug)]
 pub struct Files<F> {
-    /// Entries that the newest checkpoint covers are passed on too.
+    /// Whether log entries that the newest checkpoint covers are passed on too.
     pub(super) all: bool,
     pub(super) checkpoints: Vec<Source<F>>,
     pub(super) segments: Vec<Source<F>>,
@@ -170,12 +171,12 @@ pub struct Files<F> {
 #[derive(Debug)]
 pub(super) struct Source<F> {
     pub(super) first: Seq,
-    /// Opened in advance, so that it may lose its name.
+    /// The file, if it was opened in advance, so that it stays readable even if it is removed.
     pub(super) file: Option<F>,
 }
 
 impl<F> Files<F> {
-    /// The newest checkpoint and the segments after it, or with `all` every file.
+    /// Selects the newest checkpoint and the segments that are needed after it, or with `all` every file.
     pub fn of(names: &[String], all: bool) -> Self {
         let of = |wanted, from: Seq| {
             let ours = names.iter().filter_map(|name| Kind::of(name));
@@ -204,17 +205,18 @@ pub struct Scan {
     pub findings: Vec<Finding>,
     pub(super) findings_more: u64,
     pub(super) cut: Option<Cut>,
-    /// Where the log begins to count: the start of the checkpoint, or 1.
+    /// The first log frame that is replayed: the start of the checkpoint, or 1.
     pub(super) start: Seq,
     /// The next frame to be written.
     pub(super) next: Seq,
-    /// The frame after the last in the log, which may lack frames that the checkpoint covers.
+    /// The frame after the last one in the segments. It may be below `next`, because the segments may lack frames that
+    /// the checkpoint covers.
     pub(super) end: Seq,
     /// The highest frame known to be synced.
     pub(super) mark: Seq,
     pub(super) last: Option<Seq>,
     pub(super) clean: bool,
-    /// A checkpoint is the one that a restore wrote.
+    /// Whether a checkpoint is the one that a restore wrote.
     pub(super) restored: bool,
     pub(super) frames: u64,
     pub entries: u64,
@@ -251,14 +253,14 @@ impl Scan {
         Ok(found)
     }
 
-    /// The first finding that no repair helps with.
+    /// Returns the first finding that a repair can't fix.
     pub(super) fn refusal(&self) -> Option<&Finding> {
         self.findings.iter().find(|finding| !finding.fault.is_damage())
     }
 }
 
-/// Up to where a frame says that the log is synced. The end of a clean shutdown names itself before
-/// it is synced, and that sync may have failed.
+/// Returns the highest frame that this frame proves to be synced. A clean-shutdown frame has its own number as its
+/// mark, but is written before it is synced, and that sync may have failed.
 fn synced_up_to(head: &FrameHead) -> Seq {
     if head.is_clean_end() { head.seq.previous() } else { head.mark }
 }
@@ -266,7 +268,7 @@ fn synced_up_to(head: &FrameHead) -> Seq {
 struct Scanner<'a, 'b, D: Disk> {
     disk: &'a mut D,
     owner: Owner,
-    /// Entries of earlier log frames are not passed on.
+    /// The first log frame whose entries are passed on.
     shown_from: Seq,
     visit: &'a mut Visit<'b, D>,
     progress: &'a mut dyn FnMut(Progress),
@@ -275,8 +277,8 @@ struct Scanner<'a, 'b, D: Disk> {
 }
 
 impl<D: Disk> Scanner<'_, '_, D> {
-    /// Adds up the sizes. Files are closed again at once: thousands of segments must not need
-    /// thousands of open files.
+    /// Adds up the file sizes, for progress reports. Each file is closed again at once, so that thousands of segments
+    /// don't need thousands of open files.
     fn measure(&mut self, files: &Files<D::File>) -> Result<(), DiskError> {
         let sources = [(Kind::Checkpoint, &files.checkpoints), (Kind::Segment, &files.segments)];
         for (kind, sources) in sources {
@@ -294,8 +296,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
         Ok(())
     }
 
-    /// Opens a file. The reader is before the first frame, or at the very start if the header is
-    /// damaged. None if the file is not ours to read.
+    /// Opens a file, and returns a reader before its first frame, or at offset 0 if the header is damaged. Returns
+    /// `None` if the file has another owner or format, or was renamed.
     fn begin(
         &mut self,
         kind: Kind,
@@ -320,8 +322,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
         }
         self.found.restored |= header.owner == Owner::NOBODY;
         if header.first != first {
-            // Somebody renamed the file; or the header of another one was written into it, and all
-            // its own frames are there.
+            // Either somebody renamed the file, or the header of another file was written into it, and all its own
+            // frames are still there.
             self.find(kind, first, 0, next, Fault::Renamed { found: header.first });
             let own = self.guess_seed(kind, first, &mut reader, false)?;
             reader.go(HEADER_SIZE as u64, next);
@@ -332,8 +334,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
         Ok(Some(reader))
     }
 
-    /// Sets the seed under which the first frame is intact, if there is one among those that follow
-    /// from the file's name and from what is left of its header.
+    /// Tries the seeds that follow from the file's name and, if `stored`, from what is left of its header. Sets the
+    /// seed under which the first frame is intact, and returns whether there is one.
     fn guess_seed(
         &mut self,
         kind: Kind,
@@ -425,8 +427,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
         self.found.mark = self.found.mark.max(first.previous());
         self.found.clean = false;
         let Some(mut reader) = self.begin(kind, source, first)? else { return Ok(()) };
-        // What follows the frame at which the next segment begins was cut off once. If the cut did
-        // not last, that is no damage.
+        // Anything from the next segment's first frame on was truncated once. If that truncation did not persist, the
+        // leftover is not damage.
         while until.is_none_or(|until| reader.next() < until) {
             match reader.step(self.disk)? {
                 Step::Frame(head) => {
@@ -460,8 +462,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
         Ok(())
     }
 
-    /// Whether the bad frame at which the reader is was synced once, by the marks before and after
-    /// it.
+    /// Whether the bad frame at the reader's position was synced once, according to the marks of the frames before and
+    /// after it.
     fn was_synced(&mut self, reader: &mut FrameReader<D::File>) -> Result<bool, DiskError> {
         let (at, seq) = (reader.at(), reader.next());
         let mut whole = seq <= self.found.mark;
@@ -486,7 +488,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
         Ok(whole && !planted(Mutant::DamageAsTail))
     }
 
-    /// Goes on after damage. Returns false if there is nothing more.
+    /// Moves the reader to the next intact frame after damage. Returns false if none is found.
     fn resume(
         &mut self,
         kind: Kind,

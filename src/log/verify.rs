@@ -1,8 +1,8 @@
-//! Reads a directory that another process may be writing: `verify`, and backups.
+//! Reads a directory that another process may be writing, for `verify` and for backups.
 //!
-//! All files are opened before the first byte is read, because a file that a checkpoint replaces
-//! loses its name, but not its data. If one is gone before it could be opened, the directory is
-//! listed again. What is appended meanwhile is not read.
+//! All files are opened before the first byte is read, because an open file stays readable after a checkpoint has
+//! removed it. If a file is gone before it could be opened, the directory is listed again. What is appended meanwhile
+//! is not read.
 
 use super::{
     disk::{Disk, DiskError},
@@ -17,20 +17,20 @@ use base::{
     record::Version,
 };
 
-/// How often files may be gone before they are opened. Checkpoints take seconds, opening takes
+/// Number of attempts to open all files before one of them is removed. Checkpoints take seconds, opening takes
 /// microseconds.
 const TRIES: usize = 8;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Verified {
-    /// None if the identity can't be read.
+    /// The node that the directory belongs to. `None` if the identity file can't be read.
     pub home: Option<Home>,
-    /// By the identity, or by the files themselves.
+    /// The owner according to the identity file, or else to the headers of the data files.
     pub owner: Option<Owner>,
-    /// The last one, or 0.
+    /// The last incarnation, or 0.
     pub incarnation: u64,
     pub directory_id: u64,
-    /// Data was lost, and the node has not recovered yet.
+    /// Whether data was lost, and the node has not recovered yet.
     pub lost: bool,
     /// Where the checkpoint starts, if there is one.
     pub checkpoint: Option<Seq>,
@@ -38,33 +38,33 @@ pub struct Verified {
     pub last: Seq,
     /// The last frame known to be synced.
     pub synced: Seq,
-    /// The log ends with a clean shutdown.
+    /// Whether the log ends with a clean shutdown.
     pub clean: bool,
-    /// Intact frames.
+    /// Number of intact frames.
     pub frames: u64,
-    /// Bytes of these.
+    /// Bytes of the intact frames.
     pub bytes: u64,
-    /// Records that count, tombstones included; a key may have several. Those in an [`Entry::Strong`]
-    /// are not among them.
+    /// Number of records that a start would replay, including tombstones; a key may have several. Records inside an
+    /// [`Entry::Strong`] are not counted.
     pub records: u64,
     pub tombstones: u64,
     pub flushes: u64,
-    /// Removals of tombstones.
+    /// Number of removals of tombstones.
     pub drops: u64,
     pub promises: u64,
-    /// How often slots were marked as copied, or no longer.
+    /// Number of entries that set or clear the "copied" flag of slots.
     pub copied: u64,
     pub watermark: Option<u64>,
-    /// Of all members, once the cluster has formed.
+    /// The directory ids of all members, once the cluster is bootstrapped.
     pub directory_ids: Option<Vec<u64>>,
-    /// The cluster that it belongs to, if that has an identity.
+    /// The identity of the cluster that the directory belongs to, if the cluster has one.
     pub cluster: Option<ClusterIdentity>,
-    /// The lowest and the highest one of all records.
+    /// The lowest and the highest version of all records.
     pub versions: Option<(Version, Version)>,
     /// The torn end, which the next start will cut off.
     pub cut: Option<Cut>,
     pub findings: Vec<Finding>,
-    /// Findings beyond the limit of that list.
+    /// Number of further findings that did not fit into `findings`.
     pub findings_more: u64,
 }
 
@@ -78,7 +78,7 @@ impl Verified {
                 let ids = directory_ids.as_chunks::<8>().0.iter();
                 self.directory_ids = Some(ids.map(|id| u64::from_le_bytes(*id)).collect());
             }
-            // Which incarnations of other members are over is of no use to readers.
+            // Entries about other members are of no use to readers.
             Entry::Known { .. } | Entry::PeerLog { .. } | Entry::Protocol { .. } => {}
             Entry::Cluster { identity } => self.cluster = Some(*identity),
             Entry::Map { map, .. } => {
@@ -102,8 +102,8 @@ impl Verified {
     }
 }
 
-/// Reads a directory without changing it, passes on each entry that counts, and reports all that is
-/// wrong. `progress` is told how much has been read.
+/// Reads a directory without changing it, passes each entry that a start would replay to `visit`, and reports
+/// everything that is wrong. `progress` is called with how much has been read.
 pub fn verify<D: Disk>(
     disk: &mut D,
     visit: &mut dyn FnMut(Entry<'_>),
@@ -180,7 +180,7 @@ fn open_all<D: Disk>(disk: &mut D) -> Result<Files<D::File>, DiskError> {
     }
 }
 
-/// Opens all files, up to the first that can't be opened.
+/// Opens all files. Stops at the first that can't be opened, and returns its name and the error.
 fn open_each<D: Disk>(
     disk: &mut D,
     files: &mut Files<D::File>,
@@ -197,7 +197,7 @@ fn open_each<D: Disk>(
     Ok(None)
 }
 
-/// The owner by the headers, if there is no identity.
+/// Returns the owner according to the file headers, for a directory without a readable identity file.
 fn any_owner<D: Disk>(disk: &mut D, files: &Files<D::File>) -> Result<Owner, DiskError> {
     let segments = files.segments.iter().map(|source| (Kind::Segment, source));
     let checkpoints = files.checkpoints.iter().map(|source| (Kind::Checkpoint, source));

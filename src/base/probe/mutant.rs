@@ -8,30 +8,30 @@ named! {
         NoUndo => "no_undo",
         /// L3: a leader shows changes that are not committed.
         ShowsUncommitted => "shows_uncommitted",
-        /// L4: a leader answers a read without being confirmed.
+        /// L4: a leader answers a read without confirming its leadership.
         LeaderUnconfirmed => "leader_unconfirmed",
         /// L5: a follower answers a read without a read index.
         ReadsWithoutIndex => "reads_without_index",
-        /// L6: a leader carries out forwarded requests again that come again on a new link.
+        /// L6: a leader executes forwarded requests again when they are resent on a new link.
         ForwardedTwice => "forwarded_twice",
-        /// L6: a node takes the replies to requests of its earlier incarnation for its own.
+        /// L6: a node mistakes the replies to requests of its earlier incarnation for its own.
         TakesEarlierReplies => "takes_earlier_replies",
         /// L7: requests are run again as soon as there is a later term.
         RetriesUncommitted => "retries_uncommitted",
-        /// L7: requests are run again although a snapshot may have them.
+        /// L7: requests are run again although a snapshot may contain their changes.
         RetriesHidden => "retries_hidden",
         /// A transaction depends only on the first of the keys that it watches.
         WatchesOneKey => "watches_one_key",
-        // Collections, and clients that wait for them.
+        // Collections, and the clients that block on them.
         /// Undo leaves the edits of a large collection in place.
         EditNotUndone => "edit_not_undone",
-        /// A checkpoint or snapshot has edits of a large collection that came after its moment.
+        /// A checkpoint or snapshot contains edits of a large collection that were made after it was taken.
         ImageSeesEdits => "image_sees_edits",
-        /// A node that has lost its leader tells a waiting client that nothing was taken for it.
+        /// A node that has lost its leader tells a blocked client that nothing was popped for it.
         WaitEndedAlone => "wait_ended_alone",
-        /// The wait that began last is served first.
+        /// The client that blocked last is served first.
         ServesTheLast => "serves_the_last",
-        /// A node does not send its waits again on a new link to the leader.
+        /// A node does not resend the requests of its blocked clients on a new link to the leader.
         WaitsNotResent => "waits_not_resent",
         // Members that lost data, and disaster recovery starts.
         /// A node whose data is gone votes at once.
@@ -40,25 +40,25 @@ named! {
         RecoversFromFew => "recovers_from_few",
         /// What a member acknowledged before it lost its data still counts.
         NoIncarnationCheck => "no_incarnation_check",
-        /// A leader appends its own old table without merging those of other members.
+        /// A leader imports its own pre-Raft database 0 without merging those of other members.
         OldTableOfOne => "old_table_of_one",
-        /// A cluster forms with a member that was restored from a backup as if all had its data.
+        /// A cluster is bootstrapped with a member that was restored from a backup, as if all members had its data.
         RestoredCountsAsNew => "restored_counts_as_new",
         // Database 1.
-        /// An operation of the quorum database asks a majority less one.
+        /// An operation of the quorum database asks one member fewer than a majority.
         QuorumReadOne => "quorum_read_one",
-        /// A read of the quorum database is answered before a majority has what it shows.
+        /// A read of the quorum database is answered before a majority has the value that it returns.
         QuorumReadNoWriteBack => "quorum_read_no_write_back",
         // Versions, streams and repair.
         /// The last record to arrive wins, whatever its version.
         MergeByArrival => "merge_by_arrival",
-        /// A version comes from the wall clock alone, not from what was seen.
+        /// A version comes from the wall clock alone, ignoring the versions that the node has seen.
         VersionIgnoresSeen => "stamp_ignores_seen",
-        /// A node goes by its own clock, whatever those of the others show.
+        /// A node trusts its own clock, whatever those of the others show.
         ClockTrusted => "clock_trusted",
-        /// No bound is made durable ahead of the versions that peers are sent.
+        /// A node sends versions to its peers without first making an upper bound on them durable.
         BoundNotAhead => "bound_not_ahead",
-        /// A new connection goes on after what was sent, not after what was acknowledged.
+        /// A new connection resumes after what was sent, not after what was acknowledged.
         NoResend => "no_resend",
         /// Repair leaves out the first differing slot of each span.
         RepairSkipsSlot => "repair_skips_slot",
@@ -67,39 +67,39 @@ named! {
         WatermarkMajority => "floor_majority",
         /// An expired value is removed though another node's clock may be behind.
         ExpiredAtOnce => "expired_at_once",
-        /// A node shows an expired value of its copy.
+        /// A node returns an expired value from its own replica.
         ExpiredCopyShown => "expired_copy_shown",
         // The log.
         /// What is written is acknowledged, to clients and peers, before it is durable.
         AckBeforeSync => "ack_before_sync",
-        /// A reader is shown what is not durable.
+        /// A read returns data that is not durable.
         ReadBeforeSync => "read_before_sync",
-        /// The names of new segments are not synced.
+        /// The directory is not synced after a new segment is created.
         NoNamesSync => "no_names_sync",
-        /// A damaged frame that was synced is taken for the torn end of the log.
+        /// A damaged frame that was synced is mistaken for the torn end of the log.
         DamageAsTail => "damage_as_tail",
-        /// A log that is shorter than it was counts as whole.
+        /// A log that is shorter than it was counts as complete.
         CutNotSeen => "cut_not_seen",
-        /// What peers remember of a log that was cut is not heeded.
+        /// A node ignores its peers' evidence that its log was truncated.
         PeersNotHeard => "peers_not_heard",
-        // Clients, and what a node owes them.
-        /// A reply that is known overtakes an earlier one that is not.
+        // Clients and their replies.
+        /// A reply that is ready overtakes an earlier one that is not.
         RepliesSwapped => "replies_swapped",
-        /// A backup of a running cluster is content with the copy of one node.
+        /// A backup of a running cluster uses the data of only one node.
         BackupOfOne => "backup_of_one",
-        /// A SCAN goes on at its place though the table has moved its records.
+        /// A SCAN resumes at its old position although the table has moved its records.
         ScanSkips => "scan_skips",
-        /// WAIT counts nodes that were sent what was written and have not acknowledged it.
+        /// WAIT counts nodes that were sent the writes but have not acknowledged them.
         WaitCountsSent => "wait_counts_sent",
-        /// A node that stops goes on leading until it is gone.
+        /// A leader that shuts down does not transfer its leadership.
         StopsWithoutTransfer => "stops_without_handover",
-        /// The buffers of a client that is gone count for ever.
+        /// The buffers of a disconnected client count against the limit forever.
         BuffersKept => "buffers_kept",
-        /// A link may speak as a member's though it has not proved that it is one.
+        /// A link may act as a member's although it has not authenticated as one.
         UnprovedAccepted => "unproved_accepted",
-        /// What other nodes have changed of users takes effect only after a restart.
+        /// Changes of users that were made on other nodes take effect only after a restart.
         UsersNotReread => "users_not_reread",
-        /// A node that has enough to do does not read what a new link says first.
+        /// An overloaded node does not read the first message of a new link.
         HelloNotRead => "hello_not_read",
     }
 }

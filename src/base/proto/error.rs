@@ -10,11 +10,11 @@ pub enum RequestError {
     ArgumentCount {
         max: usize,
     },
-    /// The bytes behind a bulk string are not CRLF.
+    /// The bytes after a bulk string are not CRLF.
     BulkEnd,
     /// The line with a bulk string's length does not end.
     BulkHeader,
-    /// A bulk string's length is negative or no number.
+    /// A bulk string's length is negative or not a number.
     BulkLength,
     /// An element of a request is not a bulk string but starts with this byte.
     BulkSigil(u8),
@@ -23,15 +23,15 @@ pub enum RequestError {
         size: usize,
         max: usize,
     },
-    /// A comment goes on after a CR. It is probably a file with CR line ends, which would be skipped whole.
+    /// A comment continues after a CR. This is probably a file with CR line ends, which would be skipped entirely.
     CrInComment,
-    /// What browsers send when a web page makes them talk to this port.
+    /// An HTTP request, as a browser sends when a web page makes it connect to this port.
     Http,
     /// A line of more than `max` bytes.
     LineSize {
         max: usize,
     },
-    /// More than `max` elements.
+    /// An array of more than `max` elements.
     MultibulkCount {
         max: usize,
     },
@@ -39,7 +39,7 @@ pub enum RequestError {
     MultibulkHeader,
     /// A character outside quotes that looks like a quote or a space.
     Lookalike(Lookalike),
-    /// An array's count is no number.
+    /// An array's count is not a number.
     MultibulkLength,
     /// A quote is not closed, or closed within a word.
     Quotes,
@@ -52,14 +52,14 @@ pub enum RequestError {
     TransactionSize {
         max: usize,
     },
-    /// A client that has not logged in sends too much: an array or a string.
+    /// A client that has not authenticated sends an array ("multibulk") or a string ("bulk") that is too large.
     Unauthenticated(&'static str),
-    /// Text in UTF-16, as some programs of Windows write it.
+    /// Text in UTF-16, as some Windows programs write it.
     Utf16,
 }
 
 impl RequestError {
-    /// The same error for a client that has to log in, and may send less until then.
+    /// Converts the error for a client that has not authenticated yet, and so has lower limits.
     #[must_use]
     pub const fn before_login(self) -> Self {
         match self {
@@ -69,7 +69,7 @@ impl RequestError {
         }
     }
 
-    /// What to do about it.
+    /// Returns advice on how to fix the request, if there is any.
     pub const fn hint(self) -> Option<&'static str> {
         match self {
             Self::Quotes => {

@@ -5,11 +5,11 @@ use memchr::memchr;
 
 use super::reply::ReplyWriter;
 
-/// Bytes of a request: browsers send all cookies of a host, whatever its port.
+/// Maximum bytes of a request. It is generous because browsers send all cookies of a host, whatever its port.
 const REQUEST_SIZE_MAX: usize = 32 * 1024;
 const HEADERS_MAX: usize = 100;
 
-/// A browser runs only the page's own script, and loads nothing from elsewhere.
+/// Headers of every response. They make a browser run only the page's own script, and load nothing from elsewhere.
 const HEADERS: &str = "Cache-Control: no-store\r\nConnection: close\r\nX-Content-Type-Options: nosniff\r\n\
     Content-Security-Policy: default-src 'self'; style-src 'unsafe-inline'; img-src data:\r\n";
 
@@ -24,7 +24,7 @@ pub enum Page {
 }
 
 impl Page {
-    /// A user may see it who may run all these commands.
+    /// Returns the commands that a user must be allowed to run in order to see this page.
     pub const fn commands(self) -> &'static [&'static str] {
         match self {
             Self::Home | Self::Script | Self::Status => &["status", "info"],
@@ -60,13 +60,13 @@ impl Page {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Get {
     pub page: Page,
-    /// The page must not show the addresses and names of clients.
+    /// Whether the page must hide the addresses and names of clients.
     pub hides_clients: bool,
-    /// HEAD.
+    /// Whether the method is HEAD.
     without_body: bool,
 }
 
-/// A status other than 200, and the text for people.
+/// An HTTP error response: its status, and a human-readable explanation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Refusal<'a>(&'static str, &'a str);
 
@@ -118,13 +118,13 @@ impl Get {
 #[derive(Debug)]
 pub struct Request {
     pub get: Get,
-    /// Why it can't be served to anybody.
+    /// Why the request can't be served to any user, if so.
     pub refusal: Option<Refusal<'static>>,
     /// The user and the password of basic authentication.
     pub login: Option<(Vec<u8>, Vec<u8>)>,
 }
 
-/// Whether `bytes` begin with the first line of a GET or HEAD. As a command that is an error.
+/// Whether `bytes` begin with the request line of an HTTP GET or HEAD. Such a line is not a valid Redis command.
 pub fn begins_request(bytes: &[u8], line_size_max: usize) -> bool {
     let line = || bytes.get(..memchr(b'\n', bytes).filter(|end| *end < line_size_max)?);
     (bytes.starts_with(b"GET /") || bytes.starts_with(b"HEAD /"))
@@ -133,7 +133,7 @@ pub fn begins_request(bytes: &[u8], line_size_max: usize) -> bool {
             .is_some_and(|line| line.ends_with(b" HTTP/1.1") || line.ends_with(b" HTTP/1.0"))
 }
 
-/// None while the request is incomplete.
+/// Parses an HTTP request. Returns `None` while it is incomplete.
 pub fn parse(bytes: &[u8]) -> Option<Request> {
     let bytes = bytes.get(..REQUEST_SIZE_MAX).unwrap_or(bytes);
     let mut headers = [httparse::EMPTY_HEADER; HEADERS_MAX];

@@ -1,9 +1,9 @@
-//! Finds elements in a list that is written already, such as the reply to EXEC.
+//! Finds elements in a list reply that is already encoded, such as the reply to EXEC.
 
 use super::{Style, reply::error_code};
 
-/// The error code of each of the `count` elements, if it is an error. A plain list does not show where an inner one
-/// begins, so it has no codes if it has such a list.
+/// Returns the error code of each of the `count` elements, or `None` for an element that is not an error. The plain
+/// style does not show where a nested list begins, so a plain list that contains one yields no codes.
 pub fn errors_in_list(
     list: &[u8],
     count: usize,
@@ -25,8 +25,9 @@ pub fn errors_in_list(
     })
 }
 
-/// What comes before, between and behind some elements of a list. `is_left_out` tells them, for each element in turn.
-/// None unless each of them is the simple reply `QUEUED`, which no plain value can look like.
+/// Cuts some elements out of a list, and returns the bytes before, between and after them. `is_left_out` says for each
+/// element whether to cut it out. Returns `None` unless each of those elements is the simple reply `QUEUED`, which no
+/// plain value can look like.
 pub fn around_queued(
     list: &[u8],
     is_left_out: impl Iterator<Item = bool>,
@@ -53,12 +54,12 @@ pub fn around_queued(
     Some(parts)
 }
 
-/// The first line with its end, and the rest.
+/// Splits `bytes` into the first line, with its line end, and the rest.
 fn split_line(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     Some(bytes.split_at(memchr::memchr(b'\n', bytes)? + 1))
 }
 
-/// What follows the first reply in RESP.
+/// Skips the first RESP reply, and returns the bytes that follow it.
 fn skip_reply(mut bytes: &[u8]) -> Option<&[u8]> {
     let mut missing = 1_usize;
     while missing > 0 {

@@ -1,12 +1,11 @@
-//! The protocols of clients, RESP and lines of text.
+//! The client protocols: RESP and lines of text.
 //!
-//! [`next_request`] finds the first request in a buffer. If it starts with `*` it is a RESP array
-//! ([`resp`]), otherwise a line ([`text`]). [`reply`] writes replies in the style of the request.
+//! [`next_request`] finds the first request in a buffer. If it starts with `*` it is a RESP array ([`resp`]), otherwise
+//! a line ([`text`]). [`reply`] writes replies in the style of the request.
 //!
-//! Parsing borrows from the buffer, allocates nothing once its [`Workspace`] has grown, does not
-//! recurse, and looks at each byte of an unfinished request at most twice ([`Progress`]). The
-//! result depends on the bytes alone, not on how they were cut. Declared sizes are checked against
-//! [`Limits`] before memory is used for them.
+//! Parsing borrows from the buffer, allocates nothing once its [`Workspace`] has grown, does not recurse, and looks at
+//! each byte of an unfinished request at most twice ([`Progress`]). The result depends on the bytes alone, not on how
+//! they were split into reads. Declared sizes are checked against [`Limits`] before memory is used for them.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -32,11 +31,11 @@ pub use stored::Stored;
 
 use crate::limits::Limits;
 
-/// Finds the first request in `buf`, which begins where a request does.
+/// Parses the first request in `buf`, which must start at the beginning of a request.
 ///
-/// `eof` says that nothing will follow, which ends a line of text. After [`Step::Incomplete`] the
-/// caller comes back with the same bytes, more behind them, and the same `progress`. After any
-/// other step `progress` is as new.
+/// `eof` says that no more input will follow, which ends a line of text. After [`Step::Incomplete`] the caller must
+/// call again with the same bytes, more bytes after them, and the same `progress`. After any other step `progress` is
+/// reset.
 pub fn next_request<'a>(
     buf: &'a [u8],
     dialect: Dialect,

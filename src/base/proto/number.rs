@@ -1,6 +1,6 @@
 //! Numbers in RESP.
 
-/// A number's line must end within these many bytes. The longest valid one has 21.
+/// A number's line must end within this many bytes. The longest valid one has 21.
 const NUMBER_LINE_MAX: usize = 32;
 
 /// Parses an integer as strictly as Redis does in its protocol: no plus, no spaces, no leading
@@ -16,7 +16,7 @@ pub fn integer(text: &[u8]) -> Option<i64> {
         [b'1'..=b'9', ..] => {}
         _ => return None,
     }
-    // Added up as a negative number, because there is one more of them.
+    // Accumulate as a negative number, because `i64::MIN` has no positive counterpart.
     let mut value: i64 = 0;
     for &digit in digits {
         if !digit.is_ascii_digit() {
@@ -44,7 +44,7 @@ fn append_long_header(sigil: u8, count: u64, out: &mut Vec<u8>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// What is found where a number should be.
+/// The result of parsing a line that should contain a number.
 pub(super) enum Number {
     Incomplete,
     Invalid,

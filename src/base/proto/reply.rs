@@ -25,15 +25,15 @@ use crate::buffer::OutBuf;
 
 /// Plain replies that are not values.
 const REPLY_WORDS: [&[u8]; 6] = [b"END", b"Not Found", b"Not Set", b"OK", b"PONG", b"QUEUED"];
-/// The first word of every error. [`ReplyWriter::error`] writes no other.
+/// The error codes, which are the first word of an error. [`ReplyWriter::error`] writes no others.
 #[rustfmt::skip]
 const ERROR_CODES: [&str; 23] = [
     "BUSYGROUP", "BUSYKEY", "CROSSSLOT", "DENIED", "ERR", "EXECABORT", "INDOUBT", "INVALIDOBJ", "LOADING", "MISCONF",
     "NOAUTH", "NOGROUP", "NOPERM", "NOPROTO", "NOREPLICAS", "NOSCRIPT", "NOTBUSY", "OOM", "READONLY", "TRYAGAIN",
     "UNBLOCKED", "WRONGPASS", "WRONGTYPE",
 ];
-/// The same for errors of the cluster port and the sentinel port. None of them stands where a value could in plain
-/// text, so a value may begin with these words.
+/// The additional error codes of the cluster port and the sentinel port. In plain style none of them appears where a
+/// value could, so a value may begin with these words.
 const DISCOVERY_CODES: [&str; 6] =
     ["CLUSTERDOWN", "IDONTKNOW", "INPROG", "MOVED", "NOGOODSLAVE", "NOQUORUM"];
 /// How deep lists can nest. COMMAND needs the most.
@@ -44,12 +44,12 @@ const HEX_DIGITS: &[u8; 16] = b"0123456789abcdef";
 pub struct ReplyWriter<'a> {
     out: &'a mut OutBuf,
     style: Style,
-    /// By open plain list: the elements that are missing before its `END`.
+    /// For each open list in plain style: the number of elements that are missing before its `END`.
     missing: [u32; DEPTH_MAX],
     depth: usize,
 }
 
-/// A place in a reply, to which its writer can go back.
+/// A position in a reply, to which the writer can rewind.
 #[derive(Clone, Copy, Debug)]
 pub struct Mark {
     size: usize,
@@ -70,20 +70,20 @@ impl<'a> ReplyWriter<'a> {
         if self.style == Style::Plain { self.simple("OK") } else { self.out.extend(b"+OK\r\n") }
     }
 
-    /// Bytes in the output, with those of earlier replies.
+    /// Returns the bytes in the output, including those of earlier replies.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.out.len()
     }
 
-    /// The place at which the next list will begin.
+    /// Returns the position at which the next list will begin.
     #[inline]
     #[must_use]
     pub const fn mark(&self) -> Mark {
         Mark { size: self.size(), depth: self.depth }
     }
 
-    /// Takes back the list that was begun at `mark`. That list must be incomplete.
+    /// Discards the list that was begun at `mark`. That list must be incomplete.
     #[cold]
     pub fn rewind(&mut self, mark: Mark) {
         let kept = self.out.tail().len() - (self.size() - mark.size);
@@ -91,12 +91,12 @@ impl<'a> ReplyWriter<'a> {
         self.depth = mark.depth;
     }
 
-    /// Bytes of another protocol.
+    /// Writes bytes unchanged, for another protocol such as HTTP.
     pub(super) fn raw(&mut self, bytes: &[u8]) {
         self.out.extend(bytes);
     }
 
-    /// A word or a line without control characters.
+    /// Writes a simple string, which must not contain control characters.
     pub fn simple(&mut self, line: &str) {
         debug_assert!(!line.chars().any(char::is_control), "a simple reply is one line");
         match self.style {
@@ -109,7 +109,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A key. A plain one is quoted unless it is one word, so that it can be typed again.
+    /// Writes a key. In plain style it is quoted unless it is one word, so that it can be typed again.
     pub fn key(&mut self, key: &[u8]) {
         if self.style == Style::Plain && !text::is_word(key) {
             self.quoted(key);
@@ -130,7 +130,7 @@ impl<'a> ReplyWriter<'a> {
             Style::Plain => self.quoted(value),
             Style::Resp | Style::Resp3 => {
                 self.header(b'$', value.len() as u64);
-                // Or a large value would be moved for the sake of its line end.
+                // Reserve first, or appending the CRLF could reallocate a large value.
                 self.out.tail().reserve(value.len() + 2);
                 self.out.extend(value);
                 self.out.extend(b"\r\n");
@@ -138,7 +138,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A number that need not be whole, as text. Only RESP3 has a type for it.
+    /// Writes a floating-point number, given as text. Only RESP3 has a type for it.
     pub fn double(&mut self, text: &[u8]) {
         if self.style != Style::Resp3 {
             return self.bulk(text);
@@ -150,12 +150,12 @@ impl<'a> ReplyWriter<'a> {
         self.absent(b"Not Found");
     }
 
-    /// Nothing was written, because a condition failed. In RESP the same as [`ReplyWriter::null`].
+    /// Replies that nothing was set, because a condition failed. In RESP this is the same as [`ReplyWriter::null`].
     pub fn not_set(&mut self) {
         self.absent(b"Not Set");
     }
 
-    /// There is no list. In plain style the same as [`ReplyWriter::not_set`].
+    /// Writes a null array. In plain style this is the same as [`ReplyWriter::not_set`].
     pub fn null_list(&mut self) {
         if self.style == Style::Resp {
             self.out.extend(b"*-1\r\n");
@@ -175,7 +175,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// `error` begins with its code, such as `ERR`. Line ends in it become spaces.
+    /// Writes an error, which must begin with its code, such as `ERR`. Line ends in it become spaces.
     pub fn error(&mut self, error: impl Display) {
         if self.style != Style::Plain {
             self.out.push(b'-');
@@ -194,7 +194,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// An error, and in plain style what to do about it.
+    /// Writes an error. The `hint` on how to fix it is appended only in plain style.
     pub fn error_with_hint(&mut self, error: impl Display, hint: impl Display) {
         match self.style {
             Style::Plain => self.error(format_args!("{error}; {hint}")),
@@ -202,12 +202,12 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A list of `count` elements, which the caller writes next.
+    /// Starts an array of `count` elements, which the caller writes next.
     pub fn array(&mut self, count: usize) {
         self.list(b'*', count, count);
     }
 
-    /// A list of `count` elements that are written in this style already.
+    /// Writes an array of `count` elements that are already encoded in this style.
     pub fn array_of(&mut self, count: usize, elements: &[u8]) {
         match self.style {
             Style::Plain => {
@@ -221,7 +221,8 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// Ends the list that was begun last with the elements that `write` writes. The others are sent apart.
+    /// Ends the innermost open list with the elements that `write` writes. The list's other elements are sent
+    /// separately.
     pub fn end_list(&mut self, write: impl FnOnce(&mut ReplyWriter<'_>)) {
         write(&mut ReplyWriter::new(self.out, self.style));
         if self.style == Style::Plain {
@@ -230,13 +231,13 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// One or more replies that are written in this style already.
+    /// Appends one or more replies that are already encoded in this style, which must not be plain.
     pub fn written(&mut self, replies: &[u8]) {
         debug_assert!(self.style != Style::Plain, "plain lists count their lines");
         self.out.extend(replies);
     }
 
-    /// The same for exactly one reply, which may be plain.
+    /// Appends exactly one reply that is already encoded in this style, which may be plain.
     #[cold]
     pub fn one_written(&mut self, reply: &[u8]) {
         match self.style {
@@ -245,22 +246,23 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A map of `count` keys and their values, which the caller writes next, in turn.
+    /// Starts a map of `count` pairs. The caller writes the keys and values next, alternately.
     pub fn map(&mut self, count: usize) {
         self.list(b'%', count, 2 * count);
     }
 
-    /// A set of `count` elements, which the caller writes next.
+    /// Starts a set of `count` elements, which the caller writes next.
     pub fn set(&mut self, count: usize) {
         self.list(b'~', count, count);
     }
 
-    /// The same for what the client gets without a request. In plain style [`ReplyWriter::words`] stands for it.
+    /// Starts a push message of `count` elements, which the client gets without a request. In plain style use
+    /// [`ReplyWriter::words`] instead.
     pub fn push(&mut self, count: usize) {
         self.list(b'>', count, count);
     }
 
-    /// One plain line of words, each quoted unless it can be typed as it is.
+    /// Writes one plain line of words, each quoted unless it can be typed as it is.
     pub fn words(&mut self, words: &[&[u8]]) {
         for (at, word) in words.iter().enumerate() {
             self.out.extend(if at > 0 { b" " } else { b"" });
@@ -285,7 +287,7 @@ impl<'a> ReplyWriter<'a> {
         }
     }
 
-    /// A text of several lines, which end with LF or CRLF.
+    /// Writes a text of several lines, which end with LF or CRLF.
     pub fn lines(&mut self, text: &str) {
         match self.style {
             Style::Plain => {
@@ -347,7 +349,7 @@ impl Write for OneLine<'_> {
     }
 }
 
-/// Whether a value can be a line without quotes.
+/// Whether a value can be written as a line without quotes.
 fn is_plain(value: &[u8]) -> bool {
     match value.first() {
         None | Some(b'"') => false,
@@ -388,7 +390,7 @@ pub fn starts_with_code(line: &[u8]) -> bool {
     error_code(line, Style::Plain).is_some()
 }
 
-/// Appends `value` in quotes, readable where it is text.
+/// Appends `value` in double quotes. Printable text stays readable, and other bytes are escaped.
 pub fn quote(value: &[u8], out: &mut Vec<u8>) {
     out.push(b'"');
     for chunk in value.utf8_chunks() {

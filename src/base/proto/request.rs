@@ -1,4 +1,4 @@
-//! A request, and what is known of it before it is complete.
+//! The types of the request parser: a request's arguments, and the state of an incomplete request.
 
 use std::{
     fmt,
@@ -7,7 +7,7 @@ use std::{
 
 use super::{error::RequestError, skip::Skip};
 
-/// Arguments for which a workspace keeps memory between requests.
+/// Number of arguments for which a workspace keeps memory between requests.
 pub(super) const SPANS_KEPT: usize = 1024;
 /// Unescaped bytes for which a workspace keeps memory between requests.
 const UNESCAPED_KEPT: usize = 64 * 1024;
@@ -15,7 +15,7 @@ const UNESCAPED_KEPT: usize = 64 * 1024;
 /// How requests are recognised.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Dialect {
-    /// By the first byte of each. The end of a line decides the style of its reply.
+    /// The first byte of each request decides. For a line, its line end decides the style of the reply.
     #[default]
     Detect,
     /// As Redis does: `*` starts an array, anything else is an inline command, and all replies are
@@ -37,7 +37,7 @@ pub enum Style {
 }
 
 impl Style {
-    /// The style for a line that ends with CRLF, or with anything else.
+    /// Returns the reply style for a line. `crlf` says whether the line ends with CRLF.
     pub const fn of_line(dialect: Dialect, crlf: bool) -> Self {
         match dialect {
             Dialect::Detect if crlf => Self::Resp,
@@ -47,24 +47,23 @@ impl Style {
     }
 }
 
-/// What is at the start of a buffer. `consumed` is how many bytes of it are done with, at least
-/// one.
+/// What the parser found at the start of a buffer. `consumed` is the number of bytes to remove from the buffer, at
+/// least one.
 #[derive(Debug)]
 pub enum Step<'a> {
     /// The rest of the stream can't be trusted: the connection closes after this error.
     Broken { error: RequestError, style: Style },
     /// A request of at least one argument.
     Complete { args: Args<'a>, consumed: usize, style: Style },
-    /// Nothing new is known before the buffer has `need` bytes.
+    /// The request is incomplete. Parsing again is pointless until the buffer has `need` bytes.
     Incomplete { need: usize },
-    /// A line over its limit. It is to be skipped up to its LF, which then shows the style of the
-    /// error.
+    /// A line that is too long. The caller must skip it up to its LF; the line end then decides the style of the error.
     Overlong,
     /// A malformed line. The next one may be a request.
     Reject { error: RequestError, consumed: usize, style: Style },
     /// Nothing to answer: an empty line, or an array without elements.
     Skip { consumed: usize },
-    /// An array over a limit. The error is due now, and the rest is to be skipped as it arrives.
+    /// An array that exceeds a limit. The caller sends the error now, and skips the rest of the array as it arrives.
     TooLarge { error: RequestError, consumed: usize, skip: Skip, style: Style },
 }
 
@@ -72,9 +71,10 @@ pub enum Step<'a> {
 /// arrive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Progress {
-    /// Of a line: bytes without an LF. Of an array: valid bytes, up to the start of an element.
+    /// For a line: the number of bytes known to contain no LF. For an array: the number of validated bytes, up to the
+    /// start of an element.
     pub(super) pos: usize,
-    /// Elements of an array from `pos` on. 0 for a line, and while the array's count is not known.
+    /// Number of array elements from `pos` on. 0 for a line, and while the array's count is not known.
     pub(super) missing: usize,
 }
 
@@ -83,7 +83,7 @@ pub struct Progress {
 #[derive(Clone, Copy)]
 pub struct Args<'a> {
     pub(super) buf: &'a [u8],
-    /// Each is within `buf`.
+    /// The position of each argument within `buf`.
     pub(super) spans: &'a [Span],
 }
 
@@ -106,7 +106,7 @@ impl<'a> Args<'a> {
         self.spans.iter().map(move |span| span.of(self.buf))
     }
 
-    /// Bytes from the first argument to the end of the last one.
+    /// Returns the number of bytes from the start of the first argument to the end of the last one.
     #[inline]
     #[must_use]
     pub fn size(self) -> usize {
@@ -114,7 +114,7 @@ impl<'a> Args<'a> {
         ends.map_or(0, |(first, last)| (last.end - first.start) as usize)
     }
 
-    /// The arguments in pairs, without a single last one.
+    /// Returns the arguments in pairs. An odd last argument is left out.
     pub fn pairs(self) -> impl ExactSizeIterator<Item = (&'a [u8], &'a [u8])> + Clone {
         let pairs = self.spans.as_chunks::<2>().0.iter();
         pairs.map(move |[first, second]| (first.of(self.buf), second.of(self.buf)))
@@ -146,7 +146,7 @@ impl fmt::Debug for Escaped<'_> {
     }
 }
 
-/// The position of an argument. A transaction keeps millions of them, so they are small.
+/// The position of an argument. A transaction may keep millions of spans, so the offsets have only 32 bits.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Span {
     pub(super) start: u32,
@@ -154,7 +154,7 @@ pub(super) struct Span {
 }
 
 impl Span {
-    /// The limits on requests keep every buffer with arguments below 4 GiB.
+    /// The casts lose nothing, because the limits on requests keep every buffer with arguments below 4 GiB.
     #[inline(always)]
     pub(super) const fn new(start: usize, end: usize) -> Self {
         Self { start: start as u32, end: end as u32 }
@@ -167,16 +167,16 @@ impl Span {
     }
 }
 
-/// Memory for the arguments of one request. The next request, of any connection, uses it again.
+/// Memory for the arguments of one request. It is reused for the next request, of any connection.
 #[derive(Clone, Debug, Default)]
 pub struct Workspace {
     pub(super) spans: Vec<Span>,
     pub(super) unescaped: Vec<u8>,
-    /// Of each request of a pipeline: its bytes, and its number of arguments.
+    /// For each request of a pipeline: its size in bytes, and its number of arguments.
     pub(super) requests: Vec<(usize, usize)>,
 }
 
-/// Between requests it has nothing that matters.
+/// Hashes nothing, because a workspace holds no state between requests.
 impl Hash for Workspace {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -186,7 +186,8 @@ impl Workspace {
         Self { spans: Vec::new(), unescaped: Vec::new(), requests: Vec::new() }
     }
 
-    /// Adds an argument to a request that is not parsed, but put together. Returns the bytes of all.
+    /// Adds an argument to a request that is built in code rather than parsed. Returns the total bytes of the
+    /// arguments.
     pub fn push(&mut self, argument: &[u8]) -> usize {
         let start = self.unescaped.len();
         self.unescaped.extend_from_slice(argument);

@@ -1,22 +1,21 @@
 //! Requests in RESP: arrays of bulk strings.
 //!
 //! ```text
-//! *2\r\n      count, at most `args_max`; 0 and less is a request to skip
+//! *2\r\n      count, at most `args_max`; a request with 0 or less is skipped
 //! $3\r\n      length, at most `bulk_size_max` unless the command is RESTORE
 //! GET\r\n     that many bytes of anything, and CRLF
 //! $4\r\n
 //! name\r\n
 //! ```
-//! Numbers and most error texts are those of Redis. This is stricter than Redis: line ends are
-//! checked, and the whole request has a limit, to which each declared length is compared together
-//! with the least size of the elements after it. Nested arrays and other types are refused, as no
-//! request has them.
+//! Numbers and most error texts are those of Redis. The parser is stricter than Redis: it checks line ends, and it
+//! limits the size of the whole request. Each declared length is compared to that limit together with the minimum size
+//! of the elements after it. Nested arrays and other types are rejected, as no request has them.
 //!
-//! An unfinished array is validated element by element as it arrives, and read once more for its
-//! arguments when it is complete. So unfinished arrays take no memory for arguments.
+//! An unfinished array is validated element by element as it arrives, and read once more for its arguments when it is
+//! complete. So unfinished arrays take no memory for arguments.
 //!
-//! An array over a limit is refused as soon as its declared sizes show that. The rest is skipped as
-//! it arrives ([`Skip`]), because its sender is still writing, and what follows is in order.
+//! An array over a limit is rejected as soon as its declared sizes show that. The rest is skipped as it arrives
+//! ([`Skip`]), because the client is still writing, and the requests after it are valid.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -28,13 +27,13 @@ use super::{
 };
 use crate::limits::Limits;
 
-/// A pipeline takes no further request once it has so many arguments.
+/// A pipeline takes no further request once it has this many arguments.
 const PIPELINE_ARGS_MAX: usize = 256;
-/// A pipeline has only requests within so many bytes. Larger ones are taken one at a time.
+/// A pipeline contains only requests that end within this many bytes. Larger ones are parsed one at a time.
 const PIPELINE_SIZE_MAX: usize = 1024 * 1024;
 
-/// Parses up to `most` arrays at the start of `buf`, and returns each with its size. It stops before
-/// anything else than a complete and valid one, which is left to [`super::next_request`].
+/// Parses up to `most` arrays at the start of `buf`, and returns each with its size in bytes. Stops at anything that is
+/// not a complete and valid array, and leaves that to [`super::next_request`].
 #[inline]
 pub fn pipeline<'a>(
     buf: &'a [u8],
@@ -69,7 +68,7 @@ pub fn pipeline<'a>(
     })
 }
 
-/// The argument after the command's name, if `buf` begins with an array that has one.
+/// Returns the argument after the command's name, if `buf` begins with an array that has one.
 pub fn first_argument(buf: &[u8]) -> Option<&[u8]> {
     let (2.., pos) = header(buf, 0, b'*')? else { return None };
     Some(argument(buf, argument(buf, pos)?.end as usize + 2)?.of(buf))
@@ -83,7 +82,7 @@ fn is_restore(buf: &[u8]) -> bool {
     name.is_some_and(|name| name.of(buf).eq_ignore_ascii_case(b"restore"))
 }
 
-/// The bulk string at `pos`, if it is complete and valid.
+/// Returns the span of the bulk string at `pos`, if it is complete and valid.
 #[inline(always)]
 fn argument(buf: &[u8], pos: usize) -> Option<Span> {
     let (size, start) = header(buf, pos, b'$')?;
@@ -91,8 +90,8 @@ fn argument(buf: &[u8], pos: usize) -> Option<Span> {
     (buf.get(end..)?.first_chunk() == Some(b"\r\n")).then_some(Span::new(start, end))
 }
 
-/// The count or length at `pos`, and where its line ends. No whole array or bulk string is shorter than the bytes
-/// that are looked at together.
+/// Returns the count or length at `pos`, and the position after its line. It reads five bytes at once, which works
+/// because no complete array or bulk string is shorter.
 #[inline(always)]
 fn header(buf: &[u8], pos: usize, sigil: u8) -> Option<(usize, usize)> {
     let &[first, high, second, third, fourth] = buf.get(pos..)?.first_chunk()?;
@@ -169,7 +168,7 @@ pub(super) fn next_frame<'a>(
     }
 }
 
-/// How far the elements of an array are there.
+/// The result of validating the elements of an array.
 enum Elements {
     Broken(RequestError),
     Done { end: usize },
@@ -250,7 +249,7 @@ mod tests {
         assert_eq!(first_argument(b"*1\r\n$4\r\nPING\r\n$1\r\nk\r\n"), None);
     }
 
-    /// What one step says, in a form to compare.
+    /// Parses one step, and describes the result as text for comparison.
     fn step(buf: &[u8], limits: &Limits) -> String {
         let mut workspace = Workspace::new();
         let progress = &mut Progress::default();
@@ -264,8 +263,8 @@ mod tests {
         }
     }
 
-    /// Feeds `buf` byte by byte, as a connection does; what the first decided step says, and after
-    /// how many bytes.
+    /// Feeds `buf` byte by byte, as a connection does. Returns the description of the first step that is not
+    /// incomplete, and the number of parse attempts.
     fn dribble(buf: &[u8], limits: &Limits) -> (String, usize) {
         let mut progress = Progress::default();
         let (mut need, mut attempts) = (1, 0);
@@ -373,7 +372,7 @@ mod tests {
         assert!(attempts > 100_000);
     }
 
-    /// Values consist of line ends, so that many wrong lengths fit them.
+    /// The values consist of line ends, so that many wrong lengths still parse.
     #[test]
     fn a_pipeline_has_the_requests_that_are_found_one_by_one() {
         let limits = Limits { args_max: 10, request_size_max: 200, ..Limits::DEFAULT };

@@ -3,34 +3,34 @@
 use super::number::{Number, number_line};
 use crate::limits::Limits;
 
-/// The shortest element: `$0\r\n\r\n`.
+/// The size of the shortest element: `$0\r\n\r\n`.
 pub(super) const ELEMENT_SIZE_MIN: usize = 6;
 
 /// The rest of a refused array, which is skipped as it arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Skip {
-    /// Elements whose header has not arrived.
+    /// Number of elements whose header has not arrived.
     missing: usize,
-    /// Bytes to skip of the current element, with its CRLF.
+    /// Bytes of the current element that are still to be skipped, including its CRLF.
     passing: usize,
-    /// Bytes that elements may still declare.
+    /// Bytes that the remaining elements may still declare within the limit.
     allowed: usize,
 }
 
-/// How far a [`Skip`] came.
+/// The result of feeding input to a [`Skip`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Skipped {
     /// The end of the array can't be found, or is too far away.
     Lost,
-    /// The next request begins after so many bytes.
+    /// The next request begins after this many bytes.
     Done(usize),
-    /// So many bytes are of the array, and there is more to come. 0 if a header is incomplete.
+    /// This many bytes belong to the array, and more are to come. 0 if a header is incomplete.
     More(usize),
 }
 
 impl Skip {
-    /// Skips an array of which so many elements are missing. None if they exceed the limit at their
-    /// shortest.
+    /// Starts to skip an array with `missing` elements left. Returns `None` if even empty elements would exceed the
+    /// limit.
     pub(super) fn new(missing: usize, limits: &Limits) -> Option<Self> {
         let allowed =
             limits.request_skipped_max.checked_sub(missing.checked_mul(ELEMENT_SIZE_MIN)?)?;

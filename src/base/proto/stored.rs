@@ -11,13 +11,13 @@ use crate::{
 #[derive(Clone, Debug, Default)]
 pub struct Stored {
     bytes: Vec<u8>,
-    /// Of all arguments.
+    /// The positions in `bytes` of the arguments of all requests.
     spans: Vec<Span>,
-    /// By request: the number of arguments up to its end.
+    /// For each request: the index in `spans` after its last argument.
     ends: Vec<u32>,
 }
 
-/// Hashes what tells one from another: the bytes, and where arguments and requests end.
+/// Hashes the content: the bytes, and where arguments and requests end.
 impl Hash for Stored {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.bytes.hash(state);
@@ -34,7 +34,7 @@ impl Stored {
         self.end_request();
     }
 
-    /// Adds all requests of `other`, and allocates at most once for each part.
+    /// Appends all requests of `other`, with at most one allocation for each of the three vectors.
     pub fn append(&mut self, other: &Self) {
         let (bytes, spans) = (self.bytes.len() as u32, self.spans.len() as u32);
         let shifted = |span: &Span| Span { start: span.start + bytes, end: span.end + bytes };
@@ -71,6 +71,8 @@ impl Stored {
         (0..self.len()).map(|index| self.get(index))
     }
 
+    /// Returns the arguments of the request at `index`.
+    ///
     /// # Panics
     /// If there is no such request.
     #[inline]
@@ -83,8 +85,8 @@ impl Stored {
         Args { buf: &self.bytes, spans: spans.expect("a stored request") }
     }
 
-    /// Like [`Stored::push`] for requests that follow each other in one buffer. It makes one copy, which takes along
-    /// what is between the arguments.
+    /// Like [`Stored::push`], for requests that follow each other in one buffer. Copies them in one go, including the
+    /// bytes between the arguments.
     #[inline]
     pub fn push_as_read<'a>(&mut self, first: Args<'a>, more: impl Iterator<Item = Args<'a>>) {
         let start = first.spans.first().map_or(0, |span| span.start);
@@ -93,7 +95,7 @@ impl Stored {
             debug_assert!(
                 std::ptr::eq(args.buf, first.buf) && args.spans.is_sorted_by_key(|span| span.start)
             );
-            // For so few, a plain loop is faster than `extend`.
+            // For so few spans, a plain loop is faster than `extend`.
             for Span { start, end } in args.spans {
                 self.spans
                     .push(Span { start: start.wrapping_add(shift), end: end.wrapping_add(shift) });
@@ -126,7 +128,8 @@ impl Stored {
         self.ends.clear();
     }
 
-    /// Encodes the requests from `first` on: of each the number of arguments u32, then each after its size u32.
+    /// Encodes the requests from `first` on. Each is its number of arguments (u32), and then each argument preceded by
+    /// its size (u32).
     pub fn encode(&self, first: usize, out: &mut Vec<u8>) {
         if first == 0 {
             make_room(out, self.bytes.len() + 4 * (self.spans.len() + self.ends.len()));

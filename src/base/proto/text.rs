@@ -1,17 +1,15 @@
 //! Requests as lines of text, which Redis calls inline commands.
 //!
-//! A line ends with LF or CRLF, which decides the style of the reply, or with the input. Words are
-//! separated by spaces, tabs and CRs. `"..."` takes `\n \r \t \b \a \\ \" \xHH`, `'...'` takes
-//! `\'`, and a closing quote ends its word. Every other byte, NUL included, is data. So every value
-//! can be typed, and [`super::reply`] writes what this reads.
+//! A line ends with LF or CRLF, which decides the style of the reply, or at the end of the input. Words are separated
+//! by spaces, tabs and CRs. `"..."` supports the escapes `\n \r \t \b \a \\ \" \xHH`, `'...'` supports `\'`, and a
+//! closing quote ends its word. Every other byte, NUL included, is data. So every value can be typed, and
+//! [`super::reply`] writes what this module reads.
 //!
-//! The end of an unfinished line is looked for in new bytes only. A line that a browser would send
-//! closes the connection: a web page must not get a command through by making somebody's browser
-//! talk to this port.
+//! Only new bytes are searched for the end of an unfinished line. A line that a browser would send closes the
+//! connection: a web page must not be able to run a command by making somebody's browser connect to this port.
 //!
-//! In lines of people a byte-order mark and comments (`#`) are skipped, and characters outside
-//! quotes that look like a quote or a space are refused ([`super::typed`]). Lines of Redis clients
-//! are taken as they are.
+//! In lines that people may have typed, a byte-order mark and comments (`#`) are skipped, and characters outside quotes
+//! that look like a quote or a space are rejected ([`super::typed`]). Lines from Redis clients are taken as they are.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -37,7 +35,7 @@ pub(super) fn next_line<'a>(
     scanned: usize,
     progress: &mut Progress,
 ) -> Step<'a> {
-    // A line within the limit has its LF here, whatever else is in the buffer.
+    // A line within the limit has its LF in this prefix, whatever else is in the buffer.
     let reach = buf.get(..=limits.line_size_max).unwrap_or(buf);
     let end = memchr(b'\n', reach.get(scanned..).unwrap_or_default()).map(|at| scanned + at);
     let (line, consumed) = match end {
@@ -129,7 +127,8 @@ fn look_at(line: &[u8], words: &[Span]) -> Result<(), RequestError> {
     found.map_or(Ok(()), |found| Err(RequestError::Lookalike(found)))
 }
 
-/// `looks` says that characters which look like others are refused.
+/// Splits a line that contains quotes into unescaped words. If `looks` is set, lookalike characters outside quotes are
+/// rejected.
 fn split_quoted(
     line: &[u8],
     looks: bool,
@@ -159,13 +158,14 @@ fn split_quoted(
     }
 }
 
-/// The word at the start of `rest`, up to its first quote.
+/// Returns the word at the start of `rest`, up to its first quote.
 fn bare_start(rest: &[u8]) -> &[u8] {
     let is_end = |byte: &u8| is_space(*byte) || matches!(byte, b'"' | b'\'');
     rest.split(is_end).next().unwrap_or_default()
 }
 
-/// Whether these bytes, typed without quotes after a command, are one word that means just them.
+/// Whether these bytes, typed without quotes after a command, would be parsed as exactly one argument with the same
+/// bytes.
 pub(super) fn is_word(bytes: &[u8]) -> bool {
     !bytes.is_empty() && bare_start(bytes).len() == bytes.len() && typed::lookalike(bytes).is_none()
 }
@@ -248,7 +248,7 @@ mod tests {
 
     const SMALL: Limits = Limits { args_max: 4, line_size_max: 64, ..Limits::DEFAULT };
 
-    /// What one step says, in a form to compare.
+    /// Parses one step, and describes the result as text for comparison.
     fn step_in(buf: &[u8], dialect: Dialect, eof: bool) -> String {
         let mut workspace = Workspace::new();
         let progress = &mut Progress::default();

@@ -1,5 +1,5 @@
-//! What people type or paste without meaning it: byte-order marks, characters that look like quotes
-//! and spaces, prompts. Between straight quotes everything is a value.
+//! Detects input that people type or paste by accident: byte-order marks, characters that look like quotes or spaces,
+//! and prompts. Anything between straight quotes is taken as a value.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -22,17 +22,16 @@ pub(super) fn is_comment(line: &[u8]) -> bool {
 /// A character that looks like another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lookalike {
-    /// Invisible.
+    /// An invisible character.
     Nothing(char),
-    /// Like a quote.
+    /// A curly quote.
     Quote(char),
-    /// Like a space.
+    /// A character that looks like a space.
     Space(char),
 }
 
-/// What misleads in a word without straight quotes: a curly quote around it, an invisible
-/// character, or one that looks like the end of the word. An apostrophe within or after a word is
-/// normal spelling.
+/// Finds a misleading character in a word without straight quotes: a curly quote around it, an invisible character, or
+/// one that looks like a space. An apostrophe within or after a word is normal spelling.
 pub fn lookalike(word: &[u8]) -> Option<Lookalike> {
     if word.is_ascii() {
         return None;
@@ -75,8 +74,8 @@ impl std::fmt::Display for Lookalike {
     }
 }
 
-/// Whether a line begins with a prompt that was pasted with it, such as `localhost:9000> ` or `$ `.
-/// No command ends like one.
+/// Whether a line, given by its first two words, begins with a prompt that was pasted with it, such as
+/// `localhost:9000> ` or `$ `. No command name ends like a prompt.
 pub fn is_prompt(first: &[u8], second: Option<&[u8]>) -> bool {
     matches!(first.last(), Some(b'>' | b'$' | b'%')) || second == Some(b"connected>")
 }
@@ -96,7 +95,7 @@ mod tests {
             ("L\u{2019}Aquila", None),
             ("dogs\u{2019}", None),
             ("gr\u{fc}\u{df}e", None),
-            // Joined characters of one picture.
+            // An emoji made of characters with a zero-width joiner.
             ("\u{1f468}\u{200d}\u{1f52c}", None),
         ] {
             assert_eq!(lookalike(word.as_bytes()), found, "{word:?}");

@@ -11,21 +11,21 @@ impl<'v> Body<'v> {
         Self(out)
     }
 
-    /// Bytes whose size follows from what is before them, or from the end of the frame.
+    /// Writes bytes without a size. The reader must know the size from earlier fields, or from the end of the frame.
     #[inline]
     pub fn rest(self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self
     }
 
-    /// Bytes with their size in 16 bits before them.
+    /// Writes bytes preceded by their size as a u16.
     #[inline]
     pub fn sized(self, bytes: &[u8]) -> Self {
         debug_assert!(bytes.len() <= usize::from(u16::MAX));
         self.u16(bytes.len() as u16).rest(bytes)
     }
 
-    /// The same with a size of 32 bits.
+    /// Writes bytes preceded by their size as a u32.
     #[inline]
     pub fn long(self, bytes: &[u8]) -> Self {
         debug_assert!(u32::try_from(bytes.len()).is_ok());
@@ -82,7 +82,7 @@ impl<'v> Body<'v> {
         self.u64(a).u64(b)
     }
 
-    /// A flag, then the pair if there is one.
+    /// Writes a flag, and then the pair if there is one.
     #[inline]
     pub fn maybe_pair(self, pair: Option<(u64, u64)>) -> Self {
         let body = self.flag(pair.is_some());
@@ -103,7 +103,7 @@ impl<'v> Body<'v> {
     }
 }
 
-/// Reads a body field by field; nothing where it is too short or malformed.
+/// Reads a body field by field. Each method returns `None` if the input is too short or malformed.
 #[derive(Clone)]
 pub struct Fields<'a>(&'a [u8]);
 
@@ -154,7 +154,7 @@ impl<'a> Fields<'a> {
         self.take().map(u8::from_le_bytes)
     }
 
-    /// A byte that is 0 or 1.
+    /// Reads a byte that must be 0 or 1.
     #[inline]
     pub fn flag(&mut self) -> Option<bool> {
         match self.u8()? {

@@ -26,7 +26,7 @@ mod version;
 
 pub use version::{Ballot, NodeId, Version};
 
-/// The longest key, in bytes, for its size has 16 bits. Redis allows 512 MiB, which nobody uses.
+/// The longest key, in bytes, because the size field has 16 bits. Redis allows 512 MiB, which nobody uses.
 pub const KEY_SIZE_MAX: usize = u16::MAX as usize;
 /// The longest value in databases 1 and 2, in bytes. Their records are sent and logged whole.
 pub const VALUE_SIZE_MAX: usize = 16 * 1024 * 1024;
@@ -49,12 +49,12 @@ pub struct Db(u8);
 
 impl Db {
     pub const COUNT: usize = 3;
-    /// Where a connection starts.
+    /// The database in which a connection starts.
     pub const STRONG: Self = Self(0);
     pub const QUORUM: Self = Self(1);
     pub const EVENTUAL: Self = Self(2);
     pub const ALL: [Self; Self::COUNT] = [Self::STRONG, Self::QUORUM, Self::EVENTUAL];
-    /// The users of the cluster. Clients can't select it. Its consistency is that of database 2.
+    /// The internal database of the cluster's users. Clients can't select it. Its consistency is that of database 2.
     pub const USERS: Self = Self(3);
     pub const STORED_COUNT: usize = 4;
     /// All databases that a node stores.
@@ -65,7 +65,7 @@ impl Db {
         if (number as usize) < Self::COUNT { Some(Self(number)) } else { None }
     }
 
-    /// The same for a record, which may be one of a user.
+    /// Like `new`, but also accepts the database of the users, which a stored record may belong to.
     pub const fn stored(number: u8) -> Option<Self> {
         if (number as usize) < Self::STORED_COUNT { Some(Self(number)) } else { None }
     }
@@ -100,21 +100,21 @@ pub struct Record<'a> {
     /// At most [`KEY_SIZE_MAX`] bytes.
     pub key: &'a [u8],
     pub version: Version,
-    /// In Unix milliseconds. From then on the key reads as absent.
+    /// The expiry time in Unix milliseconds. From then on the key reads as absent.
     pub expires_at_ms: Option<u64>,
     /// `None` is a tombstone. At most [`Db::value_size_max`] bytes.
     pub value: Option<&'a [u8]>,
-    /// The value is no string. Only the strong databases have such records.
+    /// Whether the value is a collection rather than a string. Only the strong databases have such records.
     pub is_collection: bool,
 }
 
 impl<'a> Record<'a> {
-    /// Whether this record replaces one of version `held`. Nothing else resolves conflicts.
+    /// Whether this record replaces one of version `held`. This is the only rule that resolves conflicts.
     pub fn wins_over(&self, held: Version) -> bool {
         self.version > held || planted(Mutant::MergeByArrival)
     }
 
-    /// The value at `wall_ms`: none for a tombstone or an expired record.
+    /// Returns the value as of `wall_ms`, or `None` for a tombstone or an expired record.
     pub fn visible(&self, wall_ms: u64) -> Option<&'a [u8]> {
         match self.expires_at_ms {
             Some(deadline) if deadline <= wall_ms => None,
@@ -134,7 +134,7 @@ impl<'a> Record<'a> {
         self.write(|part| out.extend_from_slice(part));
     }
 
-    /// Writes it at the start of `out`, which has room for it.
+    /// Encodes the record at the start of `out`, which must have room for it.
     #[inline]
     pub fn encode_into(&self, mut out: &mut [u8]) {
         self.write(|part| {
@@ -143,7 +143,8 @@ impl<'a> Record<'a> {
         });
     }
 
-    /// Whether this record and another of its key are values whose parts have the same sizes.
+    /// Whether this record and another one of the same key are both values with the same encoded layout, so that one
+    /// can overwrite the other in place.
     #[inline(always)]
     pub fn is_shaped_like(&self, other: &Record<'_>) -> bool {
         self.value.zip(other.value).is_some_and(|(own, other)| own.len() == other.len())
@@ -151,7 +152,8 @@ impl<'a> Record<'a> {
             && self.is_collection == other.is_collection
     }
 
-    /// Writes it over exactly the bytes of such a record, as far as they may differ.
+    /// Overwrites the version, expiry and value in `out`, which must be exactly an encoded record for which
+    /// `is_shaped_like` holds.
     #[inline(always)]
     pub fn encode_over(&self, out: &mut [u8]) {
         let (head, rest) = out.split_at_mut(self.key_at());
@@ -163,7 +165,8 @@ impl<'a> Record<'a> {
         rest[self.key.len()..].copy_from_slice(self.value.unwrap_or_default());
     }
 
-    /// What digests hash of `bytes`, which are of its shape.
+    /// Returns the version and key, which digests hash, from `bytes`: an encoded record with the same layout as this
+    /// one.
     #[inline(always)]
     pub fn version_and_key_of<'b>(&self, bytes: &'b [u8]) -> &'b [u8] {
         &bytes[self.key_at() - size_of::<Version>()..self.key_at() + self.key.len()]
@@ -230,13 +233,13 @@ impl<'a> Record<'a> {
 /// What is wrong with an encoded record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RecordError {
-    /// Flags of a later format, or a database that does not exist.
+    /// The flags are of a later format, or name a database that does not exist.
     Flags(u8),
     /// The version is 0, which no node assigns.
     NoVersion,
-    /// It ends within its head.
+    /// The bytes end within the record's header.
     Short,
-    /// The sizes in the head don't fit the bytes.
+    /// The sizes in the header don't match the bytes.
     Size,
     ValueSize(usize),
 }
@@ -258,7 +261,7 @@ impl std::error::Error for RecordError {}
 /// A view of an encoded record.
 #[derive(Clone, Copy, Debug)]
 pub struct Encoded<'a> {
-    /// The record, and perhaps more.
+    /// The encoded record, possibly followed by other bytes.
     bytes: &'a [u8],
     flags: u8,
     key_at: usize,
@@ -267,7 +270,7 @@ pub struct Encoded<'a> {
 }
 
 impl<'a> Encoded<'a> {
-    /// `bytes` begin with what [`Record::encode`] wrote.
+    /// Views the record at the start of `bytes`, which [`Record::encode`] must have written.
     #[inline]
     pub fn at_start_of(bytes: &'a [u8]) -> Self {
         Self::by_head(bytes).expect("a record was written there")
@@ -296,7 +299,7 @@ impl<'a> Encoded<'a> {
         &self.bytes[self.key_at..self.value_at]
     }
 
-    /// What digests hash.
+    /// Returns the version and key, which are the bytes that digests hash.
     #[inline]
     pub fn version_and_key(self) -> &'a [u8] {
         &self.bytes[self.key_at - size_of::<Version>()..self.value_at]

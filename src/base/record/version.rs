@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// A member's id. A founder's is its position in the sorted list of founders; later ones count on.
+/// A member's id. A founder's id is its position in the sorted list of founders; later members get higher ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
@@ -11,7 +11,7 @@ impl NodeId {
         self.0 as usize
     }
 
-    /// Its place in a set of members, which is one 64-bit word.
+    /// Returns the member's bit position in a set of members, which is one 64-bit word.
     pub const fn bit(self) -> usize {
         self.index() % 64
     }
@@ -23,8 +23,8 @@ impl fmt::Display for NodeId {
     }
 }
 
-/// One term of one leader in a release before Raft, as its directories and backups have it. Zero
-/// is none, and lower than any other.
+/// The equivalent of a term in releases before Raft, as found in their directories and backups. Zero means none, and is
+/// lower than any other ballot.
 ///
 /// From the highest bit: counter (48), node (16). So no two nodes have the same ballot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -36,13 +36,13 @@ impl Ballot {
     pub const COUNTER_MAX: u64 = (1 << 48) - 1;
 
     /// # Panics
-    /// If the counter is above [`Ballot::COUNTER_MAX`]: a shortened one would be out of order.
+    /// If the counter is above [`Ballot::COUNTER_MAX`], because truncating it would break the order.
     pub const fn new(counter: u64, node: NodeId) -> Self {
         assert!(counter <= Self::COUNTER_MAX, "the ballot's counter has 48 bits");
         Self(counter << 16 | node.0 as u64)
     }
 
-    /// An integer with the same order.
+    /// Returns the ballot as an integer with the same order.
     pub const fn to_bits(self) -> u64 {
         self.0
     }
@@ -80,22 +80,22 @@ impl Version {
         Self((ballot.0 as u128) << 64 | seq as u128)
     }
 
-    /// The clock reading. Only of a version of databases 1 and 2.
+    /// Returns the hybrid logical clock. Meaningful only for versions of databases 1 and 2.
     pub const fn hlc(self) -> u64 {
         (self.0 >> 64) as u64
     }
 
-    /// Who assigned it. Only of a version of databases 1 and 2.
+    /// Returns the node that assigned the version. Meaningful only for versions of databases 1 and 2.
     pub const fn node(self) -> NodeId {
         NodeId((self.0 >> 48) as u16)
     }
 
-    /// Whether this incarnation of the node assigned it, or an earlier one.
+    /// Whether the version was assigned by this incarnation of its node, or by an earlier one.
     pub const fn is_of_incarnation_until(self, incarnation: u64) -> bool {
         self.0 as u64 & Self::TAG_MASK <= incarnation & Self::TAG_MASK
     }
 
-    /// An integer with the same order.
+    /// Returns the version as an integer with the same order.
     pub const fn to_bits(self) -> u128 {
         self.0
     }

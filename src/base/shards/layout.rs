@@ -1,4 +1,5 @@
-//! All that the log of one shard says about shards. A cluster has none of it before a shard is added.
+//! The shard state (`Layout`): everything that the log of one shard records about sharding. A cluster has none until a
+//! shard is added.
 
 use super::{
     levels::Levels,
@@ -14,23 +15,25 @@ pub struct Layout {
     /// See [`super::Shard::token`].
     pub token: u64,
     pub holding: Holding,
-    /// It is added to the high half of the versions that this shard gives. So they are above those of all shards from
-    /// which it has taken slots.
+    /// An offset added to the high half of the versions that this shard assigns, so that they are above those of all
+    /// shards from which it has taken slots.
     pub lift: u64,
     pub plan: Plan,
 }
 
-/// Which slots a shard has.
+/// Which slots a shard owns, and which it is giving away.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Holding {
-    /// It is certain of its own slots. Of the others it knows to whom it has given them.
+    /// The owner of each slot. This is certain for the shard's own slots. For the others it only records to whom the
+    /// shard has given them.
     pub owners: Owners,
     pub released: Option<Release>,
-    /// The rest is about the strong databases.
+    /// The slot owners for databases 1 and 2. The other fields are about the strong databases.
     pub levels: Levels,
 }
 
-/// Slots of one epoch that their owner no longer serves. It keeps their keys until the next owner has all of them.
+/// Slots of one epoch that their owner has stopped serving. The owner keeps their keys until the next owner, `to`, has
+/// all of them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Release {
     pub slots: Slots,
@@ -38,7 +41,8 @@ pub struct Release {
 }
 
 impl Holding {
-    /// S1, for the shard whose holding this is.
+    /// Whether `shard` serves this slot: it owns the slot and has not released it (S1). `shard` must be the shard whose
+    /// state this is.
     #[inline]
     #[must_use]
     pub fn serves(&self, shard: ShardId, slot: u32) -> bool {
@@ -86,7 +90,7 @@ impl Holding {
 }
 
 impl Layout {
-    /// That of a shard which has never given away or taken a slot.
+    /// Returns the state of a shard that has never given away or taken a slot.
     #[must_use]
     pub fn new(me: ShardId, token: u64, plan: Plan) -> Self {
         let (owners, levels) =
@@ -95,21 +99,21 @@ impl Layout {
         Self { me, token, holding, lift: 0, plan }
     }
 
-    /// Whether some slots are at other shards, or may come to be.
+    /// Whether other shards own some of the slots, or may get some.
     #[inline]
     #[must_use]
     pub fn is_sharded(&self) -> bool {
         self.me != ShardId::FIRST || self.plan.has_several()
     }
 
-    /// Whether this shard has agreed to be one, and its plan gives it no slots yet.
+    /// Whether this cluster has agreed to become a shard, but its plan gives it no slots yet.
     #[must_use]
     pub fn is_joining(&self) -> bool {
         self.plan.get(self.me).is_some_and(|own| own.phase == Phase::Joining)
     }
 
-    /// Whether this shard was never given a share, and none may be on its way. All keys that it has of databases 1
-    /// and 2 are those of its own clients then.
+    /// Whether this shard was never given slots, and none can be on their way. All its keys in databases 1 and 2 were
+    /// then written by its own clients.
     #[must_use]
     pub fn is_unused(&self) -> bool {
         self.plan.get(self.me).is_none_or(|own| own.phase == Phase::Joining)

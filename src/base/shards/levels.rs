@@ -1,5 +1,5 @@
-//! Which shard has the keys of databases 1 and 2. They follow the same plan as those of the strong databases, but in
-//! moves of their own: these need every member of both shards, and must not hold up the others.
+//! Which shard owns the keys of databases 1 and 2. These keys follow the same plan as those of the strong databases,
+//! but move separately: their moves need every member of both shards, and must not hold up the other moves.
 
 use super::{
     owners::{Owner, Owners, ShardId},
@@ -7,32 +7,36 @@ use super::{
 };
 use crate::record::fields::{Body, Fields};
 
-/// What the log of one shard says about them.
+/// What the log of one shard records about the slots of databases 1 and 2.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Levels {
-    /// It is certain of its own slots. Of the others it knows to whom it has given them.
+    /// The owner of each slot. This is certain for the shard's own slots. For the others it only records to whom the
+    /// shard has given them.
     pub owners: Owners,
-    /// Slots that leave it, or that arrive. Its members take no request for them.
+    /// The move in progress, out of or into this shard. The shard's members accept no request for its slots.
     pub moving: Option<Move>,
 }
 
-/// One attempt to move slots. Their owner ends it by logging who has them in the new epoch: the other shard, or itself.
+/// One attempt to move slots. Their owner ends it by logging who owns them in the new epoch: the other shard, or
+/// itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Move {
     pub slots: Slots,
     pub to: Owner,
-    /// When this shard began it, in Unix milliseconds. Its members compare the values that had not expired by then.
+    /// When this shard began the move, in Unix milliseconds. Its members compare the values that had not expired by
+    /// then.
     pub at_ms: u64,
 }
 
 impl Levels {
-    /// As a cluster begins: the first shard has all of so many slots.
+    /// Returns the initial state, in which the first shard owns all `slots` slots.
     #[must_use]
     pub fn first(slots: u32) -> Self {
         Self { owners: Owners::first(slots), moving: None }
     }
 
-    /// For the shard whose log says this.
+    /// Whether `shard` serves this slot: it owns the slot, and the slot is not moving. `shard` must be the shard whose
+    /// state this is.
     #[inline]
     #[must_use]
     pub fn serves(&self, shard: ShardId, slot: u32) -> bool {
@@ -65,7 +69,7 @@ impl Levels {
 }
 
 impl Move {
-    /// What tells it from all other attempts, at both shards.
+    /// Returns an id that is unique to this attempt, and the same at both shards.
     #[must_use]
     pub const fn name(&self) -> u64 {
         (self.to.epoch as u64) << 32 | self.slots.start as u64

@@ -1,15 +1,15 @@
 //! Shards, and which of them owns which slots (`docs/protocol.md#shards`).
 //!
-//! A shard is a cluster with a Raft log of its own. These are the values that shards log and tell each other.
+//! A shard is a cluster with a Raft log of its own. This module has the values that shards log and send to each other.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `slots` | sets of slots |
 //! | `owners` | the owner and the epoch of each slot |
-//! | `plan` | the list of shards, and where each slot should be |
+//! | `plan` | the list of shards, and the target assignment of slots to shards |
 //! | `roster` | the users of the whole cluster |
-//! | `levels` | which shard has the keys of databases 1 and 2 |
-//! | `layout` | all that the log of one shard says about shards |
+//! | `levels` | which shard owns the keys of databases 1 and 2 |
+//! | `layout` | the shard state: everything that the log of one shard records about sharding |
 
 mod layout;
 mod levels;

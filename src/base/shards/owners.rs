@@ -1,5 +1,5 @@
-//! The owner of each slot. Each change of the owner raises the slot's epoch, so of two claims the higher one is the
-//! later one (S2).
+//! The owner of each slot. Each change of the owner raises the slot's epoch, so of two claims the one with the higher
+//! epoch is the later one (S2).
 
 use super::slots::{SlotSet, Slots};
 use crate::{
@@ -9,15 +9,15 @@ use crate::{
 };
 use std::fmt;
 
-/// Leaves room to count on from any epoch that was read.
+/// The highest epoch that is decoded. It leaves room to increment any epoch without overflow.
 const EPOCH_MAX: u32 = u32::MAX / 2;
 
-/// The number of a shard. It is never used again.
+/// The id of a shard. Ids are never reused.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShardId(pub u16);
 
 impl ShardId {
-    /// The cluster to which the others were added. Its log has the plan (S3).
+    /// The original cluster, to which the other shards were added. Its log holds the plan (S3).
     pub const FIRST: Self = Self(0);
 }
 
@@ -33,12 +33,13 @@ pub struct Owner {
     pub epoch: u32,
 }
 
-/// Runs of slots with one owner, each with the slot behind its last. There is at least one, and neighbours differ.
+/// The owners of all slots, as runs of consecutive slots. Each run is its exclusive end and its owner. There is at
+/// least one run, and adjacent runs have different owners.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owners(Vec<(u32, Owner)>);
 
 impl Owners {
-    /// As a cluster begins: the first shard has all of so many slots.
+    /// Returns the initial state, in which the first shard owns all `slots` slots.
     #[must_use]
     pub fn first(slots: u32) -> Self {
         Self(vec![(slots, Owner::default())])
@@ -62,7 +63,7 @@ impl Owners {
         self.0.iter().map(move |(end, owner)| (std::mem::replace(&mut start, *end)..*end, *owner))
     }
 
-    /// The parts of the runs that are within these slots.
+    /// Returns the parts of the runs that are within these slots.
     pub fn within(&self, slots: &Slots) -> impl Iterator<Item = (Slots, Owner)> {
         let cut = |run: Slots| run.start.max(slots.start)..run.end.min(slots.end);
         self.runs().map(move |(run, owner)| (cut(run), owner)).filter(|(run, _)| !run.is_empty())
@@ -79,7 +80,7 @@ impl Owners {
         });
     }
 
-    /// Takes what another shard knows of later epochs. Returns whether that is news.
+    /// Adopts the owners for which `other` has a later epoch. Returns whether anything changed.
     pub fn merge(&mut self, other: &Self) -> bool {
         let merged = self.combined(other.0.iter().map(|(end, _)| *end), |slot| {
             let (own, others) = (self.of(slot), other.of(slot));
@@ -88,7 +89,7 @@ impl Owners {
         std::mem::replace(self, merged) != *self
     }
 
-    /// `owner_of` changes its answer only at the end of a run, or at one of `ends`.
+    /// Builds new runs from `owner_of`, whose result may change only at the end of a current run, or at one of `ends`.
     fn combined(
         &self,
         ends: impl IntoIterator<Item = u32>,

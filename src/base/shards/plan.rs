@@ -1,7 +1,8 @@
-//! The list of shards, and where each slot should be. Only the first shard changes it; the others keep a copy.
+//! The plan: the list of shards, and the target assignment of slots to shards. Only the first shard changes it; the
+//! others keep a copy.
 //!
-//! Nothing is served by the plan (S3). It tells each shard which of its slots to give away, so an outdated one can
-//! cause a needless move, and no harm.
+//! The plan never decides who serves a request (S3). It only tells each shard which of its slots to give away, so an
+//! outdated plan can cause a needless move, but no harm.
 
 use super::{
     owners::{Owner, Owners, ShardId},
@@ -14,27 +15,27 @@ use crate::{
 };
 use std::sync::Arc;
 
-/// Each node has a link to each shard.
+/// The maximum number of shards. Each node has a link to each shard.
 pub const SHARDS_MAX: usize = 1024;
-/// The shards of one cluster's life, with those that were refused.
+/// The maximum number of shard ids over a cluster's life, including those of clusters that were refused.
 pub const IDS_MAX: u16 = 50_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Plan {
-    /// A random number that tells this cluster from others. It is not 0.
+    /// A random nonzero number that distinguishes this cluster from others.
     pub cluster: u64,
-    /// It rises with each change.
+    /// The version of the plan, which rises with each change.
     pub number: u64,
     next_id: u16,
-    /// No move begins.
+    /// Whether moves are stopped, so that no new one starts.
     pub is_stopped: bool,
-    /// Bytes that a shard sends of its keys in a second; 0 for no limit.
+    /// The bytes of keys per second that a shard may send in a move; 0 for no limit.
     pub rate: u64,
-    /// The operator knows that requests which need several slots will fail with a second shard.
+    /// Whether the operator accepts that cross-slot requests will fail once there is a second shard.
     pub accepts_cross_slot: bool,
-    /// By id, from the first shard on.
+    /// The shards, sorted by id, starting with the first shard.
     pub shards: Vec<Shard>,
-    /// Where each slot should be. The epochs mean nothing.
+    /// The shard that should own each slot. The epochs are unused.
     pub targets: Owners,
     /// Why the last cluster that was to be added did not become a shard. Empty if it did.
     pub refusal: String,
@@ -45,17 +46,18 @@ pub struct Plan {
 pub struct Shard {
     pub id: ShardId,
     pub phase: Phase,
-    /// What the shard has drawn when it joined. An address may come to lead to another cluster.
+    /// A random number that the shard chose when it joined. It identifies the shard, because an address may later lead
+    /// to another cluster.
     pub token: u64,
     pub members: Vec<MemberAddress>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Phase {
-    /// It has not agreed yet.
+    /// The cluster has not agreed to become a shard yet.
     Joining,
     Active,
-    /// It goes when the others have all slots.
+    /// The shard is removed once the others have taken all its slots.
     Leaving,
 }
 
@@ -71,7 +73,7 @@ impl Phase {
 }
 
 impl Plan {
-    /// That of a cluster with one shard.
+    /// Returns the plan of a cluster with one shard.
     #[must_use]
     pub fn first(cluster: u64, slots: u32) -> Self {
         let first =
@@ -90,7 +92,7 @@ impl Plan {
         }
     }
 
-    /// All shards that were ever listed have a lower number.
+    /// Returns the id for the next shard. All shards that were ever listed have a lower id.
     #[must_use]
     pub const fn next_id(&self) -> ShardId {
         ShardId(self.next_id)
@@ -113,16 +115,17 @@ impl Plan {
         self.shards.iter().filter(move |shard| shard.phase == phase)
     }
 
-    /// Whether another shard than the first one has slots, or may get some.
+    /// Whether a shard other than the first one has slots, or may get some.
     #[must_use]
     pub fn has_several(&self) -> bool {
         self.shards.iter().skip(1).any(|shard| shard.phase != Phase::Joining)
     }
 
-    /// Lists the cluster of the node at this address as one that joins, unless it is listed.
+    /// Adds the cluster of the node at this address as a joining shard, unless it is already listed. Returns the
+    /// shard's id.
     ///
     /// # Errors
-    /// With the reason.
+    /// With the reason why the shard can't be added.
     pub fn add(&mut self, address: MemberAddress) -> Result<ShardId, &'static str> {
         match self.shards.iter().find(|shard| shard.members.contains(&address)) {
             Some(Shard { id: ShardId::FIRST, .. }) => {
@@ -152,10 +155,10 @@ impl Plan {
         }
     }
 
-    /// Begins to drain a shard, unless that has begun or is over.
+    /// Starts to drain a shard, unless it is already draining or removed.
     ///
     /// # Errors
-    /// With the reason.
+    /// With the reason why the shard can't be removed.
     pub fn remove(&mut self, id: ShardId) -> Result<(), &'static str> {
         match self.get(id).map(|shard| shard.phase) {
             _ if id == ShardId::FIRST => {
@@ -171,12 +174,12 @@ impl Plan {
         Ok(())
     }
 
-    /// Takes a shard off the list. No slot may be there, or on its way there.
+    /// Takes a shard off the list. The shard must own no slots, and none may be on their way to it.
     pub fn forget(&mut self, id: ShardId) {
         self.shards.retain(|shard| shard.id != id);
     }
 
-    /// Also gives each active shard an equal share of the slots, with as few moves as possible.
+    /// Sets a shard's phase, and gives each active shard an equal share of the slots, with as few moves as possible.
     pub fn set_phase(&mut self, id: ShardId, phase: Phase) {
         self.get_mut(id).into_iter().for_each(|shard| shard.phase = phase);
         let (slots, count) = (self.targets.slots(), self.those(Phase::Active).count() as u32);
@@ -219,7 +222,7 @@ impl Plan {
         self.roster.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
     }
 
-    /// Nothing if the bytes are no plan that a cluster can have.
+    /// Decodes a plan. Returns `None` if the bytes are malformed, or if no cluster can have that plan.
     pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
         let (cluster, number, next_id) = (fields.u64()?, fields.u64()?, fields.u16()?);
         let (flags, rate) = (fields.u8().filter(|flags| *flags < 4)?, fields.u64()?);
@@ -257,7 +260,7 @@ impl Plan {
     }
 }
 
-/// The members of a shard.
+/// Encodes the addresses of a shard's members.
 pub fn encode_addresses<'o>(members: &[MemberAddress], out: Body<'o>) -> Body<'o> {
     members
         .iter()
@@ -278,7 +281,7 @@ mod tests {
         MemberAddress::parse(&format!("localhost:{port}")).unwrap()
     }
 
-    /// Returns how many slots must move.
+    /// Sets a shard's phase, checks that the shares are equal, and returns how many slots must move.
     fn change(plan: &mut Plan, id: ShardId, phase: Phase) -> u32 {
         let before = plan.targets.clone();
         plan.set_phase(id, phase);

@@ -1,4 +1,4 @@
-//! The users of a cluster with several shards, as the first shard has logged them (S7).
+//! The roster: the users and shared settings of a cluster with several shards, as the first shard has logged them (S7).
 
 use crate::{
     probe::{Flaw, flawed},
@@ -9,31 +9,33 @@ use crate::{
 };
 use std::{collections::BTreeMap, fmt};
 
-/// No user is added or grows beyond this: each layout has all of them.
+/// No user may be added or grow if the roster would exceed this many bytes, because each logged shard state contains
+/// all users.
 pub const ROSTER_SIZE_MAX: usize = 1024 * 1024;
-/// The version, the flag and the two sizes.
+/// The encoded overhead of an entry: the version, the flag and the two sizes.
 const ENTRY_COST: usize = 25;
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct Roster {
-    /// That of the plan with which it came, so it rises with each change. 0 before the first.
+    /// The number of the plan that this roster came with, so it rises with each change. 0 before the first roster.
     pub number: u64,
-    /// The rules of the default user while it has no entry: those of the password file of the first shard's leader.
+    /// The ACL rules of the default user while it has no entry. They come from the password file of the first shard's
+    /// leader.
     pub initial: Box<[u8]>,
-    /// By the key of its record in the first shard: each user, and what else is the whole cluster's.
+    /// The users and other cluster-wide settings, by the key of their record in the first shard.
     pub entries: BTreeMap<Box<[u8]>, RosterEntry>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct RosterEntry {
-    /// Only the first shard compares it with those of records.
+    /// The version of the record. Only the first shard compares it with the versions of its records.
     pub version: Version,
-    /// None for a deletion that a member of the first shard may still lack.
+    /// `None` for a deletion that a member of the first shard may still lack.
     pub value: Option<Box<[u8]>>,
 }
 
 impl Roster {
-    /// Whether it has the users. A first shard that is alone leaves them out if they are too many.
+    /// Whether the roster contains the users. A first shard without other shards leaves them out if they are too many.
     #[must_use]
     pub fn is_whole(&self) -> bool {
         !self.initial.is_empty()
@@ -49,14 +51,14 @@ impl Roster {
         self.entries.get(key).map_or(Version::NONE, |entry| entry.version)
     }
 
-    /// Takes a record of the leader, unless an earlier leader had a later one.
+    /// Merges in one of the leader's records, unless the roster has a later version from an earlier leader.
     pub fn merge(&mut self, key: &[u8], version: Version, value: Option<&[u8]>) {
         if version > self.version(key) || flawed(Flaw::RevivesUsers) {
             self.entries.insert(key.into(), RosterEntry { version, value: value.map(Box::from) });
         }
     }
 
-    /// The bytes of its entries.
+    /// Returns the encoded size of the entries, in bytes.
     #[must_use]
     pub fn size(&self) -> usize {
         let size = |key: &[u8], entry: &RosterEntry| {
@@ -86,7 +88,7 @@ impl Roster {
     }
 }
 
-/// Shows no hash of a password.
+/// Leaves out the entries, which contain password hashes.
 impl fmt::Debug for Roster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Roster {} with {} entries", self.number, self.entries.len())

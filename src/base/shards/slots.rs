@@ -5,19 +5,19 @@ use crate::{
     slot::SLOTS_MAX,
 };
 
-/// Slots in a row.
+/// A range of consecutive slots.
 pub type Slots = std::ops::Range<u32>;
 
 pub fn encode_slots<'o>(slots: &Slots, out: Body<'o>) -> Body<'o> {
     out.u32(slots.start).u32(slots.end)
 }
 
-/// There is at least one.
+/// Decodes a range of slots, which must not be empty.
 pub fn decode_slots(fields: &mut Fields<'_>) -> Option<Slots> {
     Some(fields.u32()?..fields.u32()?).filter(|slots| !slots.is_empty() && slots.end <= SLOTS_MAX)
 }
 
-/// Its ranges rise, and neither overlap nor touch.
+/// A set of slots, as ascending ranges that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct SlotSet(Vec<Slots>);
 
@@ -71,13 +71,13 @@ impl SlotSet {
         left
     }
 
-    /// The slots that both have.
+    /// Returns the intersection of the two sets.
     #[must_use]
     pub fn among(&self, other: &Self) -> Self {
         self.without(&self.without(other))
     }
 
-    /// Adds slots that are above all that it has.
+    /// Adds a range, which must be above all slots in the set.
     pub fn push(&mut self, slots: Slots) {
         match self.0.last_mut() {
             _ if slots.is_empty() => {}
@@ -97,7 +97,7 @@ impl SlotSet {
     }
 }
 
-/// The ranges must rise.
+/// The ranges must be in ascending order.
 impl FromIterator<Slots> for SlotSet {
     fn from_iter<I: IntoIterator<Item = Slots>>(ranges: I) -> Self {
         let mut set = Self::default();
