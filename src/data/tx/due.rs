@@ -1,7 +1,7 @@
-//! Chooses the waits that are to be run again after their keys have changed.
+//! Chooses the blocked clients whose commands are to be run again after their keys have changed.
 //!
-//! Keys are served in the order in which they changed, and the waits of a key oldest first. A wait is chosen only while
-//! the key meets its need, so clients that would get nothing cost no time.
+//! Keys are served in the order in which they changed, and the clients of a key in the order in which they blocked. A
+//! client is chosen only while the key meets its need, so clients that would get nothing cost no time.
 
 use std::collections::BTreeSet;
 
@@ -11,24 +11,24 @@ use crate::{
     store::strong::{Collection, StrongDb, Tables},
 };
 
-/// The key that is being served.
+/// The key whose blocked clients are being served.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Due {
     db: StrongDb,
     key: Box<[u8]>,
-    /// For each need that the key may meet, the number of its next wait.
+    /// For each need that the key may meet, the number of the next blocked client with that need.
     next: BTreeSet<(u64, Need)>,
 }
 
 impl Due {
-    /// Whether no wait is left of the key that was served last.
+    /// Whether the key that was served last has no blocked client left to serve.
     #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.next.is_empty()
     }
 
-    /// The number of the next wait to run. That wait may have been removed since its key changed.
+    /// Returns the number of the next blocked client to run. That client may have been removed since its key changed.
     pub fn poll(&mut self, waiters: &mut Waiters, tables: &Tables) -> Option<u64> {
         loop {
             let is_new_key = self.next.is_empty();
@@ -45,7 +45,7 @@ impl Due {
                 let met = waits.iter().filter(|(need, _)| is_met(need, held));
                 self.next.extend(met.filter_map(|(need, all)| Some((*all.first()?, need.clone()))));
             }
-            // The waits that were run before this one may have taken everything.
+            // The clients that were served before this one may have taken everything.
             if let Some((number, need)) = self.next.pop_first()
                 && (is_new_key || is_met(&need, held))
             {
@@ -57,7 +57,7 @@ impl Due {
     }
 }
 
-/// `held` is none for a key that is absent or a string.
+/// Whether a key's collection meets a need. `held` is `None` if the key is absent or holds a string.
 fn is_met(need: &Need, held: Option<Collection<'_>>) -> bool {
     match need {
         Need::Elements(kind) => held.is_some_and(|held| held.head.kind == *kind),

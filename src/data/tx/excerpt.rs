@@ -1,8 +1,9 @@
-//! The part of a reply that shows many elements of a collection. It is written in slices, as its client reads.
+//! An `Excerpt` is the part of a reply that lists many elements of a collection. It is written in slices, as the client
+//! reads.
 //!
-//! It has a copy of the tree, which shares all nodes with the original until that changes. So it shows the moment of
-//! its request, however late it is written. Its owner gives it to [`Excerpt::discard`] in the end, for it may be the
-//! last to hold those nodes.
+//! An excerpt holds a clone of the tree, which shares all nodes with the original until that changes. So it shows the
+//! collection as it was at the time of the request, however late it is written. Its owner must finally pass it to
+//! [`Excerpt::discard`], because it may be the last holder of those nodes.
 
 use std::{
     hash::{Hash, Hasher},
@@ -18,29 +19,29 @@ use base::{
     proto::{Style, reply::ReplyWriter},
 };
 
-/// How a command shows elements: it calls [`Slice::each`].
+/// A command's function for writing elements, which calls [`Slice::each`].
 pub(crate) type Show = for<'a> fn(Collection<'a>, &mut Slice<'a, '_, '_>);
 
-/// Ranks in a sequence, and whether they are gone through from the last one.
+/// A range of ranks in a sequence, and whether they are visited in reverse order.
 pub(crate) type Ranks = (Range<usize>, bool);
 
 #[derive(Clone, Debug)]
 pub struct Excerpt {
     head: Head,
     tree: Tree,
-    /// Those that are not written yet.
+    /// The ranks of the elements that are not written yet.
     left: Ranks,
     show: Show,
     style: Style,
 }
 
-/// The next elements of an excerpt, and the reply that takes them.
+/// The next elements of an excerpt, and the reply that they are written to.
 #[derive(Debug)]
 pub(crate) struct Slice<'a, 'r, 'out> {
     left: Elements<'a>,
     is_reverse: bool,
     reply: &'r mut ReplyWriter<'out>,
-    /// It ends when the reply has this size.
+    /// The slice ends when the reply has reached this size.
     end: usize,
 }
 
@@ -63,8 +64,8 @@ impl<'a> Slice<'a, '_, '_> {
 }
 
 impl Excerpt {
-    /// Writes the last of these elements, and returns an excerpt of those that belong before it. Writes all if that is
-    /// none, or if the collection is a small one.
+    /// Writes the last of these elements, and returns an excerpt of those that belong before it. If there are none
+    /// before it, or the collection is small, writes all elements and returns `None`.
     pub(super) fn begin(
         held: Collection<'_>,
         (some, is_reverse): Ranks,
@@ -85,7 +86,7 @@ impl Excerpt {
         Some(Self { head: held.head, tree, left: (left, is_reverse), show, style })
     }
 
-    /// Bytes that it keeps allocated if its collection is deleted.
+    /// Returns the number of bytes that the excerpt keeps allocated if its collection is deleted.
     #[must_use]
     pub const fn kept(&self) -> usize {
         self.tree.size()
@@ -96,20 +97,20 @@ impl Excerpt {
         self.left.0.is_empty()
     }
 
-    /// Appends elements until they have `size` bytes, or none is left.
+    /// Appends elements until about `size` bytes are written, or none is left.
     pub fn write(&mut self, size: usize, out: &mut OutBuf) {
         let held = Collection { head: self.head, elements: Sequence::Tree(&self.tree) };
         let end = out.len().saturating_add(size);
         write(held, &mut self.left, self.show, (&mut ReplyWriter::new(out, self.style), end));
     }
 
-    /// The tables free in slices what nobody else holds.
+    /// Passes the tree to the tables, which incrementally free the nodes that nobody else holds.
     pub fn discard(self, tables: &mut Tables) {
         tables.discard(self.tree);
     }
 }
 
-/// Takes off `left` what it has written.
+/// Writes elements until the reply has size `end`, and removes their ranks from `left`.
 fn write(
     held: Collection<'_>,
     (left, is_reverse): &mut Ranks,

@@ -1,4 +1,5 @@
-//! Finds the requests that work only because there is one shard. None is sampled. Commands with one key never get here.
+//! Detects cross-slot requests, which work only because there is a single shard. Every request is checked, not a
+//! sample. Commands with one key never get here.
 
 use super::{requests::Requests, route::Route};
 use crate::{
@@ -9,17 +10,18 @@ use base::{proto::Args, slot::Slot};
 
 type Call<'a> = (&'static Spec, Args<'a>);
 
-/// Follows one script or transaction.
+/// Tracks the slots that one script or transaction uses.
 pub(super) struct Judge {
-    /// What its words name. None if it is not judged.
+    /// The route of the keys that the request's arguments name. `None` if the request is not being checked.
     named: Option<Route>,
     slots: u32,
-    /// The first command that has gone beyond that.
+    /// The first command that has used a key outside that route.
     stray: Option<Example>,
 }
 
 impl Judge {
-    /// With several shards such requests are refused, and count among the errors.
+    /// Starts checking a request, unless there are several shards: cross-slot requests are then refused, and are
+    /// counted as errors.
     pub(super) fn begin(requests: &Requests, at: usize, slots: u32, is_sharded: bool) -> Self {
         Self { named: (!is_sharded).then(|| requests.route(at, slots)), slots, stray: None }
     }
@@ -35,7 +37,7 @@ impl Judge {
         }
     }
 
-    /// The request has its reply.
+    /// Called when the request has its reply. Counts it in `found` if it needed several slots.
     pub(super) fn end(self, requests: &Requests, at: usize, found: &mut Crossings) {
         let command = requests.called(at).name;
         if let Some(example) = self.stray {
@@ -47,7 +49,7 @@ impl Judge {
 }
 
 impl Requests {
-    /// Counts a request that is no script or transaction, if it needs several slots.
+    /// Counts a request that is not a script or transaction, if it needs several slots.
     pub fn judge(&self, at: usize, slots: u32, found: &mut Crossings) {
         let call = (self.called(at), self.args(at));
         if widened(Route::Anywhere, call, slots) == Route::CrossSlot {
@@ -55,7 +57,7 @@ impl Requests {
         }
     }
 
-    /// Its first key, and the first one of another slot.
+    /// Returns an example with the request's first key, and its first key in another slot.
     #[cold]
     fn example(&self, at: usize, slots: u32) -> Example {
         let is_transaction = self.called(at).name == "exec";
@@ -72,7 +74,7 @@ impl Requests {
     }
 }
 
-/// The route of a request that also has this command.
+/// Returns the route of a request that has `route` so far and also contains this command.
 #[inline]
 fn widened(route: Route, call: Call<'_>, slots: u32) -> Route {
     let route = route.with_keys(call, slots);
@@ -84,7 +86,7 @@ fn widened(route: Route, call: Call<'_>, slots: u32) -> Route {
     }
 }
 
-/// Each with its slot. A pattern may have none.
+/// Returns the keys and SORT patterns of a command, each with its slot. A pattern may have no fixed slot.
 fn keys_of(call: Call<'_>, slots: u32) -> impl Iterator<Item = (&[u8], Option<Slot>)> {
     let keys = call.0.keys_of(call.1).into_iter();
     keys.map(move |(key, _)| (key, Some(Slot::of(key, slots)))).chain(patterns_of(call, slots))

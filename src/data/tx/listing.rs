@@ -1,4 +1,5 @@
-//! KEYS as a request of its own. It reads an image, so it shows one moment and takes as many turns as it needs.
+//! KEYS outside a script or transaction. It reads a snapshot, so it shows the keys at one moment and can take as many
+//! turns as it needs.
 
 use hashbrown::HashTable;
 use xxhash_rust::xxh3::xxh3_128;
@@ -13,14 +14,14 @@ use crate::{
 };
 use base::{buffer::OutBuf, proto::reply::ReplyWriter, time::Deadline};
 
-/// Bytes of records that a turn looks at. They take less than a millisecond.
+/// Number of bytes of records that one turn looks at, which takes less than a millisecond.
 const SLICE_SIZE: usize = 256 * 1024;
 
 #[derive(Clone, Debug)]
 pub struct Listing {
     pub image: ImageId,
     wall_ms: u64,
-    /// Hashes of the keys so far, for an image may show one twice.
+    /// Hashes of the keys listed so far, because a snapshot may emit a key twice.
     seen: HashTable<u128>,
     found: OutBuf,
 }
@@ -32,14 +33,14 @@ impl std::hash::Hash for Listing {
 }
 
 impl Listing {
-    /// The caller ends its image.
+    /// The caller is responsible for ending the snapshot `image`.
     #[must_use]
     pub const fn new(image: ImageId, wall_ms: u64) -> Self {
         Self { image, wall_ms, seen: HashTable::new(), found: OutBuf::new() }
     }
 
-    /// Does a slice of the first of the requests. Returns whether its reply was added. The request fails if the
-    /// slice passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
+    /// Does one slice of the work for the first of `requests`. Returns whether its reply was added. The request fails
+    /// if the slice passes `deadline`, or if the reply grows beyond `reply_size_max` bytes.
     pub fn step(
         &mut self,
         tables: &mut Tables,

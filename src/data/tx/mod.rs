@@ -1,20 +1,20 @@
 //! Requests in the strong databases.
 //!
-//! A command is one function of a [`Tx`], its arguments and a reply. A single request, a step of a transaction and
-//! `redis.call` all call that function.
+//! A command is one function that takes a [`Tx`], its arguments and a reply. A single request, a step of a transaction
+//! and `redis.call` all call that function.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `access` | [`Tx`]: the keys as a command sees them, and the changes that it makes |
-//! | `requests` | some requests of one client, as they are queued and forwarded |
-//! | `replies` | their replies |
+//! | `requests` | a batch of one client's requests, as they are queued and forwarded |
+//! | `replies` | the replies to such a batch |
 //! | `excerpt` | the part of a long reply that is written in slices |
-//! | `route` | which shard each is for |
-//! | `judge` | which of them a second shard would refuse |
-//! | `run` | carrying them out: each whole or not at all |
+//! | `route` | which shard a request is for |
+//! | `judge` | which requests a second shard would refuse |
+//! | `run` | executing requests, each atomically |
 //! | `script` | the commands of a script |
-//! | `waiters` | who waits for which key |
-//! | `due` | which of them are to be run again |
+//! | `waiters` | which clients are blocked on which key |
+//! | `due` | which blocked clients are to be run again |
 //! | `listing` | KEYS in slices |
 
 mod access;

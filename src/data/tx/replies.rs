@@ -1,29 +1,30 @@
-//! The replies to some requests, until they may leave.
+//! The replies to a batch of requests, kept until they may be sent.
 
 use super::{access::Lookups, excerpt::Excerpt};
 use crate::lua::FailedCall;
 use base::buffer::{OutBuf, Shared};
 
-/// What belongs to a reply, and is not among its bytes.
+/// A part of a reply that is kept outside the buffer of reply bytes.
 #[derive(Clone, Debug, Hash)]
 pub enum Apart {
-    /// Each belongs behind so many bytes of the reply, and before its last one.
+    /// Excerpts, each with the offset in the reply at which it is inserted. That is always before the reply's last
+    /// byte.
     Excerpts(Vec<(usize, Excerpt)>),
-    /// A large value that stands for the reply, which has no bytes then.
+    /// A large value that is the whole reply, which then has no bytes in the buffer.
     Value(Shared),
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Replies {
     pub(super) bytes: OutBuf,
-    /// Where each reply ends.
+    /// The offset in `bytes` at which each reply ends.
     ends: Vec<usize>,
-    /// Each with the number of its reply.
+    /// The parts that are kept outside `bytes`, each with the index of its reply.
     apart: Vec<(usize, Apart)>,
-    /// Bytes that these keep allocated.
+    /// Number of bytes that the parts in `apart` keep allocated.
     apart_size: usize,
     pub lookups: Lookups,
-    /// Of the commands of scripts.
+    /// The commands that failed inside scripts.
     pub failures: Vec<FailedCall>,
 }
 
@@ -38,7 +39,7 @@ impl Replies {
         self.ends.is_empty()
     }
 
-    /// Bytes of all replies.
+    /// Returns the size of all replies in bytes.
     #[must_use]
     pub const fn size(&self) -> usize {
         self.bytes.len() + self.apart_size
@@ -52,7 +53,7 @@ impl Replies {
         &self.bytes.pending()[at(first)..at(end)]
     }
 
-    /// How many replies in RESP come before the first error, from `first` up to `end`. `first` is not 0.
+    /// Returns how many RESP replies, from `first` up to `end`, come before the first error. `first` must not be 0.
     #[inline]
     #[must_use]
     pub fn before_resp_error(&self, first: usize, end: usize) -> usize {
@@ -60,7 +61,7 @@ impl Replies {
         starts.iter().take_while(|start| bytes.get(**start) != Some(&b'-')).count()
     }
 
-    /// Each with the number of its reply.
+    /// Returns the parts that are kept outside the buffer, each with the index of its reply.
     #[must_use]
     pub fn apart(&self) -> &[(usize, Apart)] {
         &self.apart
@@ -76,7 +77,7 @@ impl Replies {
         }
     }
 
-    /// Adds a reply that is written already.
+    /// Adds a reply that is already encoded.
     pub fn push(&mut self, reply: &[u8]) {
         self.bytes.extend(reply);
         self.end(None);
@@ -90,7 +91,7 @@ impl Replies {
         (self.apart_size, self.lookups) = (0, Lookups::default());
     }
 
-    /// What was written since the last reply is the next one.
+    /// Ends the next reply, which consists of the bytes written since the last one, or of the value `shared`.
     #[inline]
     pub(super) fn end(&mut self, shared: Option<Shared>) {
         if let Some(value) = shared {
@@ -100,7 +101,7 @@ impl Replies {
         self.ends.push(self.bytes.len());
     }
 
-    /// Takes those of the next reply, whose places count from the start of the first one.
+    /// Takes the excerpts of the next reply. Their offsets are given from the start of the first reply.
     #[cold]
     pub(super) fn add_excerpts(&mut self, excerpts: &mut Vec<(usize, Excerpt)>) {
         let start = self.ends.last().copied().unwrap_or(0);

@@ -1,14 +1,14 @@
-//! Some requests of one client, as its node keeps them until they are answered, and as it forwards them.
+//! A batch of one client's requests, as its node keeps them until they are answered, and as it forwards them.
 //!
 //! ```text
-//!   database u8, style u8, flags u8, user, shortage      the last two after their size u32
-//!   the reader u64, if the flags have 2; 1 says that all databases are strong
-//!   a set of slots, if the flags have 8; 4 says that the extent is one shard
+//!   database u8, style u8, flags u8, user, shortage      the last two each after their size u32
+//!   the reader u64, if flag 2 is set; flag 1 says that all databases are strong
+//!   a set of slots, if flag 8 is set; flag 4 says that the extent is one shard
 //!   number of scripts u32; for each its hash, and its text after its size u32
 //!   the requests, as `base::proto::Stored` encodes them
 //! ```
-//! A transaction is `EXEC`, the number of its commands, three words for each watched key (database, key, watch), and
-//! then these commands.
+//! A transaction is encoded as `EXEC`, the number of its commands, three words for each watched key (database, key,
+//! watch), and then its commands.
 
 use std::{
     borrow::Cow,
@@ -37,31 +37,32 @@ use base::{
 
 const STYLES: [Style; 3] = [Style::Plain, Style::Resp, Style::Resp3];
 
-/// What requests need of their connection.
+/// The state of a connection that its requests need.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Context {
     pub db: StrongDb,
     pub style: Style,
-    /// The numbers 1 and 2 name strong databases too.
+    /// Whether the database numbers 1 and 2 name strong databases too.
     pub all_are_strong: bool,
-    /// None for one who may do everything.
+    /// The user, or `None` if it is unrestricted.
     pub user: Option<Arc<User>>,
-    /// The error for commands of scripts that add data, if the client's node refuses them.
+    /// The error for commands of scripts that add data, if the client's node is short of memory or disk space and
+    /// refuses them.
     pub shortage: Option<Cow<'static, str>>,
-    /// If the client caches what its scripts read: how its node knows it.
+    /// The id by which the client's node knows the client, if that caches what its scripts read (CLIENT TRACKING).
     pub reader: Option<u64>,
     pub extent: Extent,
 }
 
-/// Which keys a command on all keys is about.
+/// Which keys a command on all keys, such as KEYS or FLUSHDB, applies to.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Extent {
-    /// The client sees one Redis.
+    /// All shards: the client sees the cluster as one Redis.
     #[default]
     Cluster,
-    /// The client knows the shards, and asks each of them by itself.
+    /// One shard: the client knows the shards, and asks each of them separately.
     Shard,
-    /// A node asks one shard for a part of what its client wants. The shard must have all these slots.
+    /// These slots: a node asks one shard for a part of its client's request. The shard must serve all of them.
     Slots(SlotSet),
 }
 
@@ -76,17 +77,17 @@ pub struct Watched {
 pub struct Requests {
     pub context: Context,
     words: Stored,
-    /// The commands of the last request, if that is a transaction which was too large to be copied into `words`.
+    /// The commands of the last request, if that is a transaction that was too large to be copied into `words`.
     last_commands: Option<Arc<Stored>>,
     list: Vec<Request>,
-    /// The texts for EVALSHA: the leader may not know them.
+    /// The script texts for EVALSHA, because the leader may not know them.
     scripts: BTreeMap<script::Hash, Arc<[u8]>>,
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Request {
     called: &'static Spec,
-    /// Its place in `words`.
+    /// The request's index in `words`.
     first: u32,
     may_write: bool,
 }
@@ -98,7 +99,7 @@ impl Hash for Request {
 }
 
 impl Context {
-    /// Like `==`, without a look at the rules of the user.
+    /// Like `==`, but compares users by address instead of by their rules, and ignores `all_are_strong` and `extent`.
     #[inline]
     #[must_use]
     pub fn is(&self, other: &Self) -> bool {
@@ -116,7 +117,7 @@ impl Extent {
 }
 
 impl Watch {
-    /// As WATCH answers it, and as it travels with EXEC.
+    /// Encodes the watch, as WATCH returns it and as it is sent with EXEC.
     #[must_use]
     pub fn to_bytes(self) -> Vec<u8> {
         let mut bytes = Vec::new();
@@ -144,7 +145,7 @@ impl Requests {
         }
     }
 
-    /// Drops the requests, and keeps their memory.
+    /// Drops the requests, but keeps the allocated memory.
     pub fn clear(&mut self) {
         self.words.clear();
         self.last_commands = None;
@@ -164,7 +165,7 @@ impl Requests {
         self.list.is_empty()
     }
 
-    /// Bytes of their words.
+    /// Returns the size of the requests' words in bytes.
     #[inline]
     #[must_use]
     pub fn size(&self) -> usize {
@@ -181,7 +182,7 @@ impl Requests {
         self.push_run((called, args), &[]);
     }
 
-    /// Adds requests that follow each other in one buffer.
+    /// Adds requests that are adjacent in one input buffer.
     #[inline]
     pub fn push_run(
         &mut self,
@@ -198,7 +199,7 @@ impl Requests {
         self.words.push_as_read(first.1, more.iter().map(|(_, args)| *args));
     }
 
-    /// Adds a transaction. Each of its requests calls a command that can be part of one.
+    /// Adds a transaction. Each of its `commands` must be one that is allowed in a transaction.
     pub fn push_transaction(
         &mut self,
         exec: &'static Spec,
@@ -220,7 +221,7 @@ impl Requests {
         self.last_commands = Some(Arc::clone(commands));
     }
 
-    /// Adds a transaction without its commands.
+    /// Adds the EXEC request of a transaction, without its commands.
     fn push_exec(&mut self, exec: &'static Spec, watched: &[Watched], commands: &Stored) {
         debug_assert!(self.last_commands.is_none());
         let may_write =
@@ -236,7 +237,7 @@ impl Requests {
         self.words.end_request();
     }
 
-    /// Adds one of some other requests.
+    /// Adds a copy of request `at` of `from`.
     pub fn push_copy(&mut self, from: &Self, at: usize) {
         self.list.push(Request { first: self.words.len() as u32, ..from.list[at] });
         for args in std::iter::once(from.args(at)).chain(from.commands(at)) {
@@ -262,7 +263,7 @@ impl Requests {
         self.scripts.entry(hash).or_insert_with(|| Arc::clone(text));
     }
 
-    /// Bytes of the scripts.
+    /// Returns the size of the script texts in bytes.
     #[must_use]
     pub fn scripts_size(&self) -> usize {
         self.scripts.values().map(|text| text.len()).sum()
@@ -274,7 +275,7 @@ impl Requests {
         self.list[at].called
     }
 
-    /// How many requests in a row, of these, call the same command as the first one.
+    /// Returns how many consecutive requests at the start of the range `some` call the same command.
     #[inline]
     #[must_use]
     pub fn alike(&self, some: std::ops::Range<usize>) -> usize {
@@ -282,7 +283,7 @@ impl Requests {
         self.list[some].iter().take_while(|request| std::ptr::eq(request.called, called)).count()
     }
 
-    /// The words of a request. Of a transaction only the first one is a client's.
+    /// Returns the words of a request. For a transaction, only the first word, `EXEC`, comes from the client.
     #[inline(always)]
     #[must_use]
     pub fn args(&self, at: usize) -> Args<'_> {
@@ -306,7 +307,7 @@ impl Requests {
         places.map(|index| words.get(index))
     }
 
-    /// Those of them that are SUBSCRIBE or one of its kin.
+    /// Returns the commands of a transaction that are SUBSCRIBE or a related command.
     pub(super) fn subscriptions(&self, at: usize) -> impl Iterator<Item = Subscribe<'_>> {
         self.commands(at).filter_map(|args| {
             let called = Spec::of(args).ok().filter(|called| matches!(called.run, Run::Never))?;
@@ -318,7 +319,8 @@ impl Requests {
         })
     }
 
-    /// For requests that are relayed. A transaction that subscribes, which is alone, must not run twice.
+    /// Marks a transaction that subscribes as a write, because it must not run twice. For requests that are forwarded.
+    /// Such a transaction is always alone in its batch.
     #[inline]
     pub fn count_subscriptions_as_writes(&mut self) {
         if self.len() == 1 && self.subscriptions(0).next().is_some() {
@@ -326,7 +328,7 @@ impl Requests {
         }
     }
 
-    /// What it watches. An item is none if it can't be read.
+    /// Returns the keys that a transaction watches. An item is `None` if it can't be decoded.
     pub(super) fn watched(
         &self,
         at: usize,
@@ -365,7 +367,7 @@ impl Requests {
         self.last_commands.iter().for_each(|commands| commands.encode(0, out));
     }
 
-    /// Reads what [`Requests::encode`] wrote. `user_of` reads the permissions of a user.
+    /// Decodes what [`Requests::encode`] wrote. `user_of` builds a user from its encoded permissions.
     pub fn decode(bytes: &[u8], user_of: impl FnOnce(&[u8]) -> Option<Arc<User>>) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         let (db, style) = (StrongDb::new(fields.u8()?)?, *STYLES.get(usize::from(fields.u8()?))?);
@@ -397,7 +399,8 @@ impl Requests {
         (!requests.is_empty()).then_some(requests)
     }
 
-    /// Adds the request that begins at this place of the words to the list. Returns where the next one begins.
+    /// Adds the request that starts at index `first` of `words` to the list. Returns the index at which the next one
+    /// starts.
     fn read_request(&mut self, first: usize) -> Option<usize> {
         let args = self.words.get(first);
         let is_transaction = args.get(0) == Some(b"EXEC");

@@ -1,7 +1,7 @@
-//! Which shard a request is for, and whether this one may carry it out (S1).
+//! Decides which shard a request is for, and whether this shard may execute it (S1).
 //!
-//! What must be atomic needs one slot, even if this shard has all that it names. Otherwise it would work only until
-//! one of them moves.
+//! A request that must be atomic must stay within one slot, even if this shard has all the slots that it names.
+//! Otherwise it would work only until one of them moves.
 
 use super::requests::{Extent, Requests};
 use crate::{
@@ -22,16 +22,16 @@ pub(super) const CROSS_SLOT_HINT: &str = "with several shards, give all keys of 
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Route {
-    /// It needs no key.
+    /// The request needs no key.
     Anywhere,
-    /// It would have to be atomic over several slots.
+    /// The request would have to be atomic across several slots.
     CrossSlot,
-    /// It is about all keys. Each shard does its part.
+    /// The request applies to all keys. Each shard does its part.
     Every,
-    /// It changes the plan.
+    /// The request changes the target assignment of slots to shards, so it goes to the first shard.
     First,
     Slot(Slot),
-    /// It does the same to keys of several slots, and is atomic in each shard.
+    /// The request does the same to keys of several slots. It is split, and is atomic within each shard.
     Split,
 }
 
@@ -40,12 +40,12 @@ pub enum Route {
 pub enum Verdict {
     CrossSlot,
     Elsewhere,
-    /// It carries the request out. A script may use only keys of this slot.
+    /// This shard executes the request. A script may use only keys of this slot.
     Here(Option<Slot>),
 }
 
 impl Route {
-    /// That of a request which also needs this slot.
+    /// Returns the route of a request that also needs `slot`.
     fn with(self, slot: Slot) -> Self {
         match self {
             Self::Anywhere => Self::Slot(slot),
@@ -54,7 +54,7 @@ impl Route {
         }
     }
 
-    /// That of an atomic request which also has this command.
+    /// Returns the route of an atomic request that also contains this command.
     #[inline]
     #[must_use]
     pub fn with_keys(self, (called, args): (&Spec, Args<'_>), slots: u32) -> Self {
@@ -99,7 +99,8 @@ impl Requests {
             _ if called.changes_shards() => Route::First,
             _ => match Route::Anywhere.with_keys((called, args), slots) {
                 Route::CrossSlot if !is_direct && called.is_split() => {
-                    // One that is malformed fails before it looks at a key, and must not fail only in part.
+                    // A malformed request is not split: it fails before it looks at a key, and must not fail only in
+                    // part.
                     if Command::is_fit_to_split(called, args) {
                         Route::Split
                     } else {
@@ -116,7 +117,8 @@ impl Requests {
         let commands = || self.commands(at).filter_map(|args| Some((Spec::of(args).ok()?, args)));
         let of_watched = watched.fold(Route::Anywhere, Route::with);
         let route = commands().fold(of_watched, |route, command| route.with_keys(command, slots));
-        // Its messages stay in order with those that are published alone.
+        // Route a transaction without keys by its channel, so that its messages stay in order with those that are
+        // published outside transactions.
         let channel = || commands().find(|(called, _)| called.name.ends_with("publish"))?.1.get(1);
         match route {
             Route::Anywhere => {
@@ -126,7 +128,7 @@ impl Requests {
         }
     }
 
-    /// For a shard that is one of several.
+    /// Decides what a shard that is one of several does with request `at`.
     #[inline]
     #[must_use]
     pub fn verdict(&self, at: usize, layout: &Layout) -> Verdict {
@@ -152,7 +154,7 @@ impl Requests {
         if is_here { Verdict::Here(None) } else { Verdict::Elsewhere }
     }
 
-    /// Whether it may publish, or count the subscribers of all shards.
+    /// Whether request `at` may publish a message, or count the subscribers of all shards.
     #[must_use]
     pub fn needs_audience(&self, at: usize) -> bool {
         let called = self.called(at);
@@ -160,14 +162,15 @@ impl Requests {
         (called.is_about_messages || called.runs_script() || called.name == "exec") && !is_own
     }
 
-    /// Whether it subscribes, and its node did not know of other shards. Their messages would not begin in time.
+    /// Whether request `at` is a transaction that subscribes, and its node did not know of other shards. The messages
+    /// of those shards would not start to arrive in time.
     fn is_unannounced(&self, at: usize) -> bool {
         let first = self.subscriptions(at).next();
         first.is_some_and(|wish| wish.names.get(0).and_then(Place::decode).is_none())
     }
 
     fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
-        // A flush would take the keys of released slots along, and the next owner may still need them.
+        // A flush would also remove the keys of released slots, which the next owner may still need.
         let is_held_up = self.may_write(at)
             && layout.holding.released.is_some()
             && !flawed(Flaw::FlushesReleased);
@@ -179,7 +182,8 @@ impl Requests {
     }
 }
 
-/// Nobody listens to a shard that has not joined, or was removed. It may hear of that late, but it has no slots then.
+/// Whether subscribers receive this shard's messages. They don't if it has not joined or was removed. A shard may learn
+/// of that late, but it has no slots then, so the check goes by its slots.
 fn has_audience(Layout { me, holding, plan, .. }: &Layout) -> bool {
     let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
     *me == ShardId::FIRST

@@ -1,4 +1,4 @@
-//! Carries out requests. Each takes effect whole or not at all: one that passes a limit is undone.
+//! Executes requests. Each takes effect completely or not at all: a request that exceeds a limit is undone.
 
 use super::{
     access::{Rights, TURN_KEYS, Tx},
@@ -19,24 +19,25 @@ use base::{
     proto::{Args, Style, reply::ReplyWriter},
 };
 
-/// A transaction reads the clock after each command once it has run this many, or has done much work.
+/// A transaction reads the clock after each command once it has run this many commands, or has done a lot of work.
 const UNTIMED_COMMANDS: usize = 16;
-/// A longer first argument is seldom a key, and takes longer to hash than to find.
+/// Maximum size of a likely key that is prefetched. A longer argument is rarely a key, and takes longer to hash than to
+/// look up.
 const PREFETCHED_SIZE_MAX: usize = 256;
 
-/// Why the next request was not carried out.
+/// Why the next request was not executed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
-    /// There is none, the caller had enough, or those before it were enough work for a turn.
+    /// There is no next request, the caller asked to stop, or the earlier requests were enough work for one turn.
     Done,
-    /// This shard does not serve its slots now.
+    /// This shard does not currently serve the request's slots.
     Elsewhere,
 
-    /// It can't be carried out in this mode.
+    /// The request can't be executed in this mode.
     NeedsLeader,
-    /// The one before it has changed a key that somebody waits for, who must be served first.
+    /// The previous request has changed a key that a blocked client waits for, and that client must be served first.
     Ready,
-    /// It waits, as `Tx::wait` says. It has no reply, but may have made changes.
+    /// The request blocks, as `Tx::wait` describes. It has no reply, but may have made changes.
     Waits,
 }
 
@@ -49,8 +50,8 @@ pub(super) enum Failure {
 }
 
 impl Requests {
-    /// Carries out the requests from `first` on, and adds a reply for each. After each, `goes_on` is told its number
-    /// and decides about the next. `may_share` lets a large value stand for a reply.
+    /// Executes the requests from `first` on, and adds a reply for each. After each request, `goes_on` is called with
+    /// its index and returns whether to continue. `may_share` allows a large value to be the reply without a copy.
     pub fn run<'a>(
         &'a self,
         (first, may_share): (usize, bool),
@@ -84,7 +85,7 @@ impl Requests {
         Stop::Done
     }
 
-    /// A wrong guess costs only time.
+    /// Guesses the key of request `at`, for prefetching. A wrong guess only costs time.
     #[inline(always)]
     #[must_use]
     pub fn likely_key(&self, at: usize) -> &[u8] {
@@ -158,7 +159,8 @@ impl Requests {
         Ok(())
     }
 
-    /// For a shard that is one of several, or has guests. Returns false if it has answered the request with an error.
+    /// Checks whether request `at` may run here, on a shard that is one of several or that serves requests from nodes
+    /// outside it. Returns false if it has answered the request with an error.
     #[inline(never)]
     fn admit(&self, at: usize, tx: &mut Tx<'_>, replies: &mut Replies) -> Result<bool, Stop> {
         let layout = tx.layout().filter(|_| tx.scope.is_sharded);
@@ -193,13 +195,15 @@ impl Requests {
         }
     }
 
-    /// Whether it does so, or is a transaction with such a command. A script finds out when it runs.
+    /// Whether request `at` adds data, or is a transaction with such a command. The commands of a script are checked
+    /// when it runs.
     fn adds_data(&self, at: usize) -> bool {
         let commands = self.commands(at).filter_map(|args| Spec::of(args).ok());
         commands.chain([self.called(at)]).any(|called| called.is("denyoom"))
     }
 
-    /// Whether a request may stand after one of its commands. Its changes begin at byte `changes` of the entry.
+    /// Checks after one of its commands whether a request may continue, or must be undone. Its changes start at byte
+    /// `changes` of the log entry.
     #[inline(always)]
     fn check(
         &self,
@@ -223,7 +227,7 @@ impl Requests {
         }
     }
 
-    /// A script or a transaction.
+    /// Runs a script or a transaction.
     #[inline(never)]
     fn run_several(
         &self,
@@ -264,11 +268,11 @@ impl Requests {
             let Some((db, key, watch)) = watched else { return true };
             let key = tx.key(key);
             tx.select(db);
-            // This deletes a value that is over.
+            // The lookup deletes the key if it has expired.
             let kind = tx.meet(key).map(|(kind, _)| kind);
             let is_changed =
                 kind.is_some() != watch.existed || tx.tables().has_changed(db, key, watch);
-            // Only the leader knows which edits of a stream were quiet.
+            // Only the leader knows which edits of a stream were quiet, that is, invisible to WATCH.
             tx.needs_leader |= is_changed && kind == Some(Some(Kind::Stream)) && tx.can_forward();
             is_changed
         });
@@ -299,7 +303,7 @@ impl Requests {
         Ok(())
     }
 
-    /// A script, or a command of a transaction. The changes of the request begin at byte `changes`.
+    /// Runs a script, or one command of a transaction. The request's changes start at byte `changes` of the log entry.
     fn step(
         &self,
         (called, args): (&'static Spec, Args<'_>),
@@ -327,7 +331,8 @@ impl Requests {
     }
 }
 
-/// A command of a transaction that is about the connection or the node. That node answers it in place of `QUEUED`.
+/// Handles a command inside a transaction that concerns the connection or the node. Writes `QUEUED`, which the client's
+/// node replaces with the real reply.
 #[cold]
 fn leave_to_node(
     (called, args): (&'static Spec, Args<'_>),

@@ -1,4 +1,5 @@
-//! A script calls the same functions as a client does, on any key that its user may use.
+//! Executes the commands of a script. A script calls the same functions as a client does, on any key that its user may
+//! use.
 
 use super::{
     access::{NEEDS_UPGRADE, Tx},
@@ -20,8 +21,8 @@ use base::{
 const OTHER_SLOT: &str = "CROSSSLOT with several shards, a script can use only keys in the slot of those that it \
     declares; declare one, and give all the same tag in braces";
 
-/// Runs EVAL or one of its kind. A script that fails is undone. `changes` is where the changes of its request begin.
-/// Returns whether they became too many.
+/// Runs EVAL or a related command. A script that fails is undone. `changes` is the offset in the log entry at which the
+/// request's changes start. Returns whether those changes have exceeded their size limit.
 pub(super) fn run(
     requests: &Requests,
     (called, args): (&'static Spec, Args<'_>),
@@ -75,7 +76,8 @@ struct Caller<'t, 'a> {
     tx: &'t mut Tx<'a>,
     judge: &'t mut Judge,
     reader: Option<u64>,
-    /// Where the changes of the request begin, and those of the script.
+    /// The offset in the log entry at which the request's changes start. `own_changes` is where those of the script
+    /// start.
     changes: usize,
     own_changes: usize,
     out: OutBuf,
@@ -118,10 +120,10 @@ impl Commands for Caller<'_, '_> {
             tx.track(reader, called, request);
         }
         if tx.needs_leader || tx.is_overdue || tx.has_too_many_changes(self.changes) {
-            // The whole request is undone, so the script must not catch this.
+            // The whole request will be undone, so the script must not be able to catch this error.
             return Err(lua::abort());
         }
-        // The work of a script counts as its steps.
+        // The work of a script's commands is charged as script steps instead of to the `Tx`.
         let (keys, bytes) = std::mem::replace(&mut tx.work, work);
         lua::charge(keys - work.0, bytes - work.1 + self.out.len())?;
         outcome.map_err(|error| error.to_string())?;
@@ -148,7 +150,7 @@ impl Commands for Caller<'_, '_> {
     }
 }
 
-/// Takes a reply in RESP2 off the bytes that a command has written. It may have the null of RESP3.
+/// Parses and consumes one RESP2 reply at the front of `bytes`. The null of RESP3 is accepted too.
 pub fn parse_reply(bytes: &mut &[u8]) -> Option<Answer<'static>> {
     let end = memchr::memchr(b'\r', bytes)?;
     let ((sigil, line), rest) = (bytes.get(..end)?.split_first()?, bytes.get(end + 2..)?);

@@ -1,4 +1,4 @@
-//! Requests on tables, without a node. `tests/differential` compares their replies with those of Redis.
+//! Tests of requests on tables, without a node. `tests/differential` compares their replies with those of Redis.
 
 mod drawing;
 mod host;
@@ -19,7 +19,7 @@ use host::{Ask, Host, Ran};
 /// Database, key, value, expiry and version.
 type Row = (u8, Vec<u8>, Vec<u8>, Option<u64>, Version);
 
-/// All that members must agree on.
+/// Everything that members must agree on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Contents {
     rows: Vec<Row>,
@@ -64,13 +64,13 @@ impl Host {
 }
 
 impl Ran {
-    /// The reply, with a space for each end of a line.
+    /// Returns the reply, with line ends replaced by spaces.
     fn text(&self) -> String {
         String::from_utf8_lossy(&self.reply).trim_end().replace("\r\n", " ")
     }
 }
 
-/// A property holds, and does not with the flaw.
+/// Asserts that a property holds, and that it fails once the bug `flaw` is planted.
 #[track_caller]
 fn assert_caught(flaw: Flaw, holds: impl Fn() -> bool) {
     assert!(holds(), "without {flaw:?}");

@@ -1,7 +1,8 @@
-//! Who waits for which key, in the order in which they began to. A leader has this; it names each wait by a number.
+//! Which clients are blocked on which key, in the order in which they blocked. The leader keeps this state, and
+//! identifies each blocked client by a number.
 //!
-//! The waits of a key are grouped by what they need of it. So a change of the key costs one check for each distinct
-//! need, however many clients have that need.
+//! The clients that are blocked on a key are grouped by what they need from it. So a change to the key costs one check
+//! for each distinct need, however many clients have that need.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -20,30 +21,31 @@ use crate::store::{
 pub struct Wait {
     pub(crate) db: StrongDb,
     pub(crate) needs: Vec<(Box<[u8]>, Need)>,
-    /// None for a wait without end.
+    /// `None` if the command blocks without a timeout.
     pub timeout_ms: Option<u64>,
-    /// What the command must know when it is run again, also by another leader.
+    /// State that the command needs when it is run again, possibly by another leader.
     pub memo: Vec<u8>,
 }
 
-/// What a key must hold for a waiting command to get its reply.
+/// What a key must hold for a blocked command to get its reply.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Need {
     /// A collection of this kind.
     Elements(Kind),
-    /// A stream with an entry after the id that has these two parts.
+    /// A stream with an entry after this id, given as (milliseconds, sequence number).
     EntryAfter(u64, u64),
-    /// A stream with an entry that the group of this name has not delivered; or no such group any more.
+    /// A stream with an entry that the consumer group of this name has not delivered. Also met if the group has ceased
+    /// to exist.
     GroupEntry(Arc<[u8]>),
 }
 
-/// The numbers of the waits for one key. No set is empty.
+/// The numbers of the clients that are blocked on one key, grouped by need. No set is empty.
 pub(super) type ByNeed = BTreeMap<Need, BTreeSet<u64>>;
 
 #[derive(Clone, Debug, Default)]
 pub struct Waiters {
     queues: HashTable<Queue>,
-    /// Keys that have changed while somebody waited for them, in that order.
+    /// Keys that have changed while clients were blocked on them, in the order in which they changed.
     ready: VecDeque<(StrongDb, Box<[u8]>)>,
 }
 
@@ -107,7 +109,7 @@ impl Waiters {
         }
     }
 
-    /// The waits for a key, if there are any.
+    /// Returns the clients that are blocked on a key, if there are any.
     pub(super) fn of(&self, db: StrongDb, key: Key<'_>) -> Option<&ByNeed> {
         self.queues.find(key.hash(), |queue| queue.is(db, key)).map(|queue| &queue.waits)
     }
@@ -118,7 +120,7 @@ impl Waiters {
         !self.ready.is_empty()
     }
 
-    /// The next key that has changed.
+    /// Removes and returns the next key that has changed.
     pub(super) fn pop_ready(&mut self, tables: &Tables) -> Option<(StrongDb, Box<[u8]>)> {
         let (db, bytes) = self.ready.pop_front()?;
         let key = tables.key(&bytes);
@@ -129,7 +131,7 @@ impl Waiters {
         Some((db, bytes))
     }
 
-    /// The keys of a wait count as changed.
+    /// Marks the keys that `wait` is for as changed.
     pub fn touch(&mut self, wait: &Wait, tables: &Tables) {
         wait.needs.iter().for_each(|(key, _)| self.on_change(wait.db, tables.key(key)));
     }
@@ -143,7 +145,7 @@ impl Waiters {
         }
     }
 
-    /// A database was flushed or swapped.
+    /// Marks all keys of `db` that have blocked clients as changed, after a flush or swap.
     pub(super) fn on_change_of_all(&mut self, db: StrongDb) {
         let mut all = Vec::from_iter(
             self.queues.iter_mut().filter(|queue| queue.db == db && !queue.is_ready),

@@ -1,4 +1,4 @@
-//! Collections as a command sees them: it reads their elements, and changes them by edits.
+//! Collections as a command sees them: a command reads their elements, and changes them through edits.
 
 use super::{Tx, WRONG_TYPE};
 use crate::{
@@ -17,20 +17,20 @@ use base::{buffer::Shared, proto::reply::ReplyWriter, record::Version};
 
 type Checked<T> = Result<T, CommandError<'static>>;
 
-/// An edit that is the last change of the entry, and is not applied yet.
+/// An edit that is the last change in the log entry being built, and is not applied yet.
 #[derive(Clone, Copy)]
 struct LoggedEdit {
-    /// The version and the expiry that it gives its key.
+    /// The version and the expiry time that the edit gives its key.
     stamp: (Version, Option<u64>),
-    /// Where in the entry its steps begin.
+    /// The offset of the edit's steps in the log entry.
     steps_at: usize,
-    /// How many elements they remove or replace.
+    /// Number of elements that the steps remove or replace.
     removed: usize,
 }
 
-/// Reading.
+/// Methods that read collections.
 impl<'a> Tx<'a> {
-    /// The collection of a key, for a command that may change it.
+    /// Looks up the collection of a key, for a command that may change it.
     ///
     /// # Errors
     /// If the key has another type.
@@ -44,7 +44,7 @@ impl<'a> Tx<'a> {
         self.of_kind(found, kind)
     }
 
-    /// The same where Redis counts a hit or a miss.
+    /// Like `collection`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
     pub(crate) fn read_collection(
         &mut self,
@@ -55,21 +55,24 @@ impl<'a> Tx<'a> {
         self.of_kind(found, kind)
     }
 
-    /// The collection of a key that this command has looked up already. Several can be held at once.
+    /// Returns the collection of a key that this command has already looked up. Takes `&self`, so several can be held
+    /// at once.
     pub(crate) fn peek(&self, key: Key<'_>) -> Option<Collection<'_>> {
         let is_open =
             |found: &Found| self.tables.record(self.db, *found).visible(self.wall_ms).is_some();
         self.tables.collection(self.db, self.tables.find(self.db, key).filter(is_open)?)
     }
 
-    /// The string of a key, without the effects of a lookup. Several can be held at once.
+    /// Returns the string of a key, without the side effects of a lookup. Takes `&self`, so several can be held at
+    /// once.
     pub(crate) fn peek_string(&self, key: Key<'_>) -> Option<&[u8]> {
         let record = self.tables.record_of(self.db, key).filter(|record| !record.is_collection)?;
         record.visible(self.wall_ms)
     }
 
-    /// Answers the elements of the list that `reply` has just begun, from a collection that this command has looked up.
-    /// It is for more than [`Tx::whole_size_max`] bytes, and takes no time now.
+    /// Fills the list that `reply` has just started with elements of a collection that this command has looked up. The
+    /// elements are written later, in slices, so this call takes no time. Meant for replies of more than
+    /// [`Tx::whole_size_max`] bytes.
     #[cold]
     pub(crate) fn answer_in_slices(
         &mut self,
@@ -83,9 +86,9 @@ impl<'a> Tx<'a> {
         Ok(())
     }
 
-    /// A blocking command has found nothing in these keys. Returns true if its request waits now: the command writes no
-    /// reply then, and is run again when one of the keys meets its need. Returns false in a transaction, in a script,
-    /// and when the time is over.
+    /// Called by a blocking command that has found nothing in its keys. Returns true if the request blocks: the command
+    /// must then write no reply, and is run again when one of the keys meets its need. Returns false in a transaction,
+    /// in a script, and after the timeout. `memo` is state that the command gets back when it is run again.
     pub(crate) fn wait<'k>(
         &mut self,
         needs: impl Iterator<Item = (&'k [u8], Need)>,
@@ -100,7 +103,7 @@ impl<'a> Tx<'a> {
         self.may_wait
     }
 
-    /// [`Tx::wait`] until one of the keys is a collection of this kind.
+    /// Calls [`Tx::wait`] to block until one of the keys is a collection of this kind.
     pub(crate) fn wait_for_elements<'k>(
         &mut self,
         keys: impl Iterator<Item = &'k [u8]>,
@@ -110,8 +113,8 @@ impl<'a> Tx<'a> {
         self.wait(keys.map(|key| (key, Need::Elements(kind))), timeout_ms, Vec::new())
     }
 
-    /// Whether a waiting command is run again although none of its keys is of this kind, as at its timeout or by a new
-    /// leader. A key that has become another type during the wait is no error then.
+    /// Whether a blocked command is being run again although none of its keys is of this kind, for example at its
+    /// timeout or by a new leader. In that case it is not an error if a key has changed its type in the meantime.
     #[inline]
     pub(crate) fn is_rerun_in_vain<'k>(
         &mut self,
@@ -122,7 +125,7 @@ impl<'a> Tx<'a> {
             && keys.all(|key| self.meet(self.key(key)).is_none_or(|(held, _)| held != Some(kind)))
     }
 
-    /// What the command gave to [`Tx::wait`], if it is run again.
+    /// Returns the state that the command passed to [`Tx::wait`], if it is being run again.
     pub(crate) const fn memo(&self) -> Option<&'a [u8]> {
         self.memo
     }
@@ -138,18 +141,18 @@ impl<'a> Tx<'a> {
     }
 }
 
-/// Changing. A collection without elements is deleted.
+/// Methods that change collections. A collection that is left without elements is deleted.
 impl Tx<'_> {
-    /// Edits the collection that this command has looked up, or creates one with this head if there was none.
-    /// It uses up `edit`, as [`Tx::put_collection`] does.
+    /// Edits the collection that this command has looked up, or creates one with this head if there was none. Consumes
+    /// the steps of `edit`, as [`Tx::put_collection`] does.
     ///
     /// # Panics
-    /// If the key is a string, or a rank is not in it.
+    /// If the key holds a string, or a rank is out of range.
     #[inline]
     pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &mut Edit) {
         match self.tables.edited(self.db, key) {
             _ if edit.is_empty() => {}
-            // Elsewhere the command may have taken a key for absent that is only over.
+            // On a node other than the leader, the command may have treated a key as absent that has only expired.
             _ if !self.leads() => self.needs_leader = true,
             Some(held) => self.use_up((key, held), held.stamp.1, edit),
             None => {
@@ -159,8 +162,8 @@ impl Tx<'_> {
         }
     }
 
-    /// [`Tx::edit`] for the groups or the counters of an existing stream. As in Redis, such an edit wakes no waiting
-    /// client and aborts no transaction that watches the key.
+    /// Like [`Tx::edit`], for the consumer groups or the counters of an existing stream. As in Redis, such an edit
+    /// wakes no blocked client and aborts no transaction that watches the key.
     pub(crate) fn edit_quietly(&mut self, key: Key<'_>, edit: &mut Edit) {
         let Some(held) = self.tables.edited(self.db, key).filter(|_| !edit.is_empty()) else {
             return;
@@ -175,7 +178,8 @@ impl Tx<'_> {
         self.tables.note_quiet_edit((self.db, key), held.stamp.0);
     }
 
-    /// Replaces whatever a key holds by a collection with this expiry, and with the elements that `edit` makes of none.
+    /// Replaces whatever a key holds with a new collection that has the expiry time `end`, and the elements that `edit`
+    /// creates in an empty one.
     pub(crate) fn put_collection(
         &mut self,
         key: Key<'_>,
@@ -197,7 +201,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Gives a key, which may be in another database, what an existing one holds, and its expiry.
+    /// Copies the value and the expiry time of the existing key `from` to the key `to`, which may be in another
+    /// database.
     pub(crate) fn copy(&mut self, from: Key<'_>, (db, to): (StrongDb, Key<'_>)) {
         let Some(held) = self.tables.record_of(self.db, from) else { return };
         let (source, end, is_collection) =
@@ -231,7 +236,8 @@ impl Tx<'_> {
         }
     }
 
-    /// [`Tx::edit_at`] that frees a large edit before the collection grows, which saves one copy of its elements.
+    /// Like [`Tx::edit_at`], but frees a large edit before the collection grows, which saves the memory of one copy of
+    /// its elements.
     #[inline]
     fn use_up(&mut self, target: (Key<'_>, Edited), end: Option<u64>, edit: &mut Edit) {
         if let Some(logged) = self.log_edit(target, end, edit.steps()) {
@@ -240,7 +246,8 @@ impl Tx<'_> {
         }
     }
 
-    /// Appends an edit to the entry. Returns None if nothing is left to do, as when it has deleted the key instead.
+    /// Appends an edit to the log entry. Returns `None` if there is nothing left to apply, for example because the key
+    /// was deleted instead.
     #[inline(always)]
     fn log_edit(
         &mut self,

@@ -1,4 +1,4 @@
-//! Changes of whole databases.
+//! Changes to whole databases: flush and swap.
 
 use super::{SLOTS_PER_KEY, Tx};
 use crate::store::{
@@ -10,10 +10,10 @@ use base::{
     shards::SlotSet,
 };
 
-/// A flush deletes key by key if the database has no more bytes than so many for each slot. The undo of a flush keeps
-/// the tables of all slots, which take ten times as much.
+/// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
+/// the tables of all slots, which take ten times as much memory.
 const DELETED_PER_SLOT: u64 = 4;
-/// About the bytes of the change that deletes a key.
+/// Approximate size in bytes of the change that deletes a key.
 const DELETION_SIZE: usize = 32;
 
 impl Tx<'_> {
@@ -26,9 +26,10 @@ impl Tx<'_> {
         }
     }
 
-    /// A shard has gained the slots `spared` since the client's node has divided the flush, or that node asks for the
-    /// rest of it. Another share covers them, and no slot may be flushed twice. It takes the way that logs less: it
-    /// deletes the keys that it was asked for, or flushes all and puts the others back.
+    /// Flushes the slots `asked`, but not `spared`. Slots are spared if this shard has gained them since the client's
+    /// node divided the flush among the shards, or if that node asks only for the rest of the flush. Another share of
+    /// the flush covers them, and no slot may be flushed twice. Uses whichever way logs less: deleting the keys of
+    /// `asked`, or flushing everything and putting the spared keys back.
     fn flush_share(&mut self, db: StrongDb, asked: &SlotSet, spared: &SlotSet) {
         let tables = self.tables();
         let count: usize = asked.iter().map(|slot| tables.slot(db, slot).0).sum();
@@ -57,7 +58,7 @@ impl Tx<'_> {
             return;
         }
         self.charge(slots as usize / SLOTS_PER_KEY, 0);
-        // A move under way must be able to tell a flush from other deletions.
+        // A slot move in progress must be able to tell a flush from other deletions.
         if counts.bytes > u64::from(slots) * DELETED_PER_SLOT || self.scope.is_sharded {
             self.on_change_of_all(db);
             return self.change(None, |_, version| Change::Flush { db, version });

@@ -1,7 +1,7 @@
 //! The keys as a command sees them.
 //!
-//! A [`Tx`] applies each change at once, and appends its encoding to the entry that is being made. It notes the
-//! newest change that it has seen, because the reply may leave only when that is committed (L3).
+//! A [`Tx`] applies each change at once, and appends its encoding to the log entry that is being built. It also tracks
+//! the newest change that it has seen, because the reply may be sent only when that change is committed (L3).
 
 use super::{
     excerpt::Excerpt,
@@ -35,13 +35,13 @@ mod terms;
 pub(super) use terms::ShardScope;
 pub use terms::{Lookups, Mode, NEEDS_UPGRADE, Rights};
 
-/// A value of this size is sent from the table. Copying a shorter one takes less than the system call of its own that
-/// it would need in a pipeline.
+/// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
+/// system call that it would need in a pipeline.
 const SHARED_SIZE_MIN: usize = 48 * 1024;
-/// So many slots are passed in the time of one lookup.
+/// Number of slots that can be scanned in the time of one key lookup.
 pub(crate) const SLOTS_PER_KEY: usize = 32;
-/// Going through this many keys, or bytes, takes some milliseconds. A few bytes of a request can ask for that much
-/// work, and neither its reply nor its changes would show it.
+/// The work limit of one turn: processing this many keys, or `TURN_BYTES` bytes, takes a few milliseconds. A request of
+/// a few bytes can cause that much work without it showing in the size of its reply or its changes.
 pub(super) const TURN_KEYS: usize = 75_000;
 const TURN_BYTES: usize = 32 * 1024 * 1024;
 const WRONG_TYPE: CommandError<'static> =
@@ -49,79 +49,82 @@ const WRONG_TYPE: CommandError<'static> =
 
 const NEW: (Events, &str) = (Events::NEW, "new");
 
-/// A string, or nothing. The error is for a collection.
+/// The result of looking up a string: `None` if the key is absent, and an error if it holds a collection.
 type Looked<'t> = Result<Option<Held<'t>>, CommandError<'static>>;
 
-/// Where a key is in its table, until the next change.
+/// Where a key is in its table, and whether it has expired (`is_over`). Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     found: Option<Found>,
     is_over: bool,
 }
 
-/// A state to which a request can go back.
+/// A state to which a request can be rolled back.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Before {
     tables: Savepoint,
-    /// Bytes of the entry.
+    /// Size of the log entry in bytes.
     pub(super) changes: usize,
     expired: u64,
 }
 
 pub struct Tx<'a> {
     tables: &'a mut Tables,
-    /// The entry that is being made.
+    /// The log entry that is being built.
     pub changes: &'a mut Vec<u8>,
     pub(crate) rng: &'a mut Rng,
     mode: Mode,
     pub(crate) wall_ms: u64,
     pub(crate) db: StrongDb,
-    /// The numbers 1 and 2 name strong databases too.
+    /// Whether the database numbers 1 and 2 name strong databases too.
     pub(crate) all_are_strong: bool,
     pub(crate) rights: Option<&'a dyn Rights>,
-    /// The likely key of the request, hashed already.
+    /// The likely key of the request, already hashed.
     pub(super) hint: Option<Key<'a>>,
     saw: Version,
     pub lookups: Lookups,
-    /// Keys that it has deleted because they were over.
+    /// Number of expired keys that this `Tx` has deleted.
     pub expired: u64,
     pub limits: RequestLimits,
     pub clock: Option<Clock>,
-    /// The deadline of the running request. A single command gets one when it first asks for it.
+    /// The deadline of the running request. A single command gets one only when it first asks for it.
     pub(super) deadline: Option<Deadline>,
-    /// The running request has passed its deadline. It is undone, and its reply is replaced by an error.
+    /// Whether the running request has passed its deadline. If so, it is undone and its reply is replaced by an error.
     pub(super) is_overdue: bool,
-    /// Keys and bytes that it has gone through.
+    /// The work done so far, as the number of (keys, bytes) processed.
     pub(super) work: (usize, usize),
 
-    /// The request can't be carried out in this mode. Its reply means nothing.
+    /// Whether the request can't be executed in this mode and needs the leader. If so, its reply is meaningless.
     pub(super) needs_leader: bool,
 
-    /// Whether a blocking command may wait, what it waits for, and what it noted when it began to.
+    /// Whether a blocking command may block. If one does, `wait` says what it waits for. When it is run again, `memo`
+    /// holds the state that it saved when it blocked.
     pub may_wait: bool,
     pub wait: Option<Wait>,
     pub memo: Option<&'a [u8]>,
-    /// No member runs a release that knows only strings.
+    /// Whether all members run a release that has data types other than strings.
     pub has_types: bool,
-    /// No member runs a release without shards.
+    /// Whether all members run a release that supports shards.
     pub knows_shards: bool,
     pub(crate) scope: ShardScope<'a>,
-    /// Those who wait for keys, if there are any.
+    /// The blocked clients, if there are any.
     pub waiters: Option<&'a mut Waiters>,
-    /// The subscribers of the cluster, at the leader, and whether a reply tells of them.
+    /// The Pub/Sub subscribers of the cluster, known only at the leader. `has_seen_audience` says whether a reply
+    /// depends on them.
     pub audience: Option<&'a Audience>,
     pub has_seen_audience: bool,
-    /// What the transaction in progress has added to their counts.
+    /// What the running transaction has added to the subscriber counts.
     pub(super) subscribed: Option<Box<Topics<i64>>>,
     pub events: Events,
-    /// While events are on: the deletions of keys that were over, since the last command.
+    /// The versions of the deletions of expired keys since the last command. Collected only while keyspace
+    /// notifications are on.
     expiries: Vec<Version>,
-    /// Whether a large value may stand for the whole reply, and that value.
+    /// Whether a large value may be sent as the whole reply without a copy. `shared` holds such a value.
     pub(super) may_share: bool,
     pub(super) shared: Option<Shared>,
-    /// Elements of more bytes become an excerpt, if the command can do that.
+    /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
     pub whole_size_max: usize,
-    /// Those of the reply that is being written, each with the size that the reply had before it.
+    /// The excerpts of the reply that is being written, each with the size that the reply had before it.
     pub(super) excerpts: Vec<(usize, Excerpt)>,
 }
 
@@ -135,7 +138,7 @@ impl<'a> Tx<'a> {
     ) -> Self {
         Self {
             mode: mode.under(tables.layout()),
-            // What a request may do depends on the layout, so its reply waits until that is committed (S1).
+            // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
             saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
             scope: ShardScope::new(tables.sharded().is_some()),
             knows_shards: false,
@@ -174,7 +177,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// The newest change that it has made or seen.
+    /// Returns the version of the newest change that this `Tx` has made or seen.
     #[must_use]
     pub fn saw(&self) -> Version {
         self.saw.min(self.tables.version())
@@ -190,49 +193,50 @@ impl<'a> Tx<'a> {
         self.hint.and_then(|hint| hint.of(bytes)).unwrap_or_else(|| self.tables.key(bytes))
     }
 
-    /// The type of a key, where none is a string, and the rest of its record. The value of a collection is empty.
+    /// Looks up a key of any type. Returns its type (`None` for a string) and the rest of its record, in which the
+    /// value of a collection is empty.
     #[inline(always)]
     pub fn meet(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
         let found = self.find(key)?;
         self.any(found)
     }
 
-    /// The same where Redis counts a hit or a miss.
+    /// Like `meet`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
     pub(crate) fn read_any(&mut self, key: Key<'_>) -> Option<(Option<Kind>, Held<'_>)> {
         let found = self.look_up(key)?;
         self.any(found)
     }
 
-    /// The string of a key.
+    /// Looks up the string of a key.
     #[inline(always)]
     pub(crate) fn get(&mut self, key: Key<'_>) -> Looked<'_> {
         let found = self.find(key);
         self.string(found, true)
     }
 
-    /// The same where Redis counts a hit or a miss.
+    /// Like `get`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
     pub(crate) fn read(&mut self, key: Key<'_>) -> Looked<'_> {
         let found = self.look_up(key);
         self.string(found, true)
     }
 
-    /// [`Tx::get`] for a command whose work does not grow with the value.
+    /// Like [`Tx::get`], for a command whose work does not grow with the size of the value.
     #[inline(always)]
     pub(crate) fn get_part(&mut self, key: Key<'_>) -> Looked<'_> {
         let found = self.find(key);
         self.string(found, false)
     }
 
-    /// The same for [`Tx::read`].
+    /// Like [`Tx::read`], for a command whose work does not grow with the size of the value.
     #[inline(always)]
     pub(crate) fn read_part(&mut self, key: Key<'_>) -> Looked<'_> {
         let found = self.look_up(key);
         self.string(found, false)
     }
 
-    /// [`Tx::get`] or [`Tx::read`] before [`Tx::put_at`].
+    /// Like [`Tx::get`], or [`Tx::read`] if `is_read` is true, but also returns the key's place for [`Tx::put_at`].
     #[inline(always)]
     pub(crate) fn get_to_put(&mut self, key: Key<'_>, is_read: bool) -> (Looked<'_>, Place) {
         let place = self.place(key);
@@ -243,8 +247,8 @@ impl<'a> Tx<'a> {
         (self.string(found, true), place)
     }
 
-    /// Shows what [`Tx::read`] finds, for a value that is the whole reply. A large one is taken as that instead,
-    /// without a copy.
+    /// Looks up a string like [`Tx::read`] and passes it to `show`, for a command whose whole reply is that value. A
+    /// large value may instead become the reply without a copy, and then `show` is not called.
     #[inline(always)]
     pub(crate) fn read_as_reply(
         &mut self,
@@ -287,26 +291,26 @@ impl<'a> Tx<'a> {
         self.tables.slots()
     }
 
-    /// All keys at once.
+    /// Returns the tables, for a command that reads all keys. Its reply then depends on every change so far.
     pub(crate) fn tables(&mut self) -> &Tables {
         self.needs_leader |= self.mode == Mode::Keyless;
         self.saw = self.tables.version();
         self.tables
     }
 
-    /// A command has gone through so many keys and bytes.
+    /// Records that a command has processed `keys` keys and `bytes` bytes.
     pub(crate) const fn charge(&mut self, keys: usize, bytes: usize) {
         self.work = (self.work.0.saturating_add(keys), self.work.1.saturating_add(bytes));
     }
 
-    /// The deadline of the running request, for work whose time does not follow from the size of the data, such as
-    /// matching patterns. A command that stops at the deadline must call [`Tx::check_time`].
+    /// Returns the deadline of the running request, for work whose duration does not follow from the size of the data,
+    /// such as pattern matching. A command that stops at the deadline must call [`Tx::check_time`].
     pub(crate) fn deadline(&mut self) -> Deadline {
         *self.deadline.get_or_insert_with(|| Deadline::after(self.clock, self.limits.time_max))
     }
 
-    /// Reads the clock. Returns false if the request has passed its deadline: it is then undone, and answered with an
-    /// error in place of whatever the command writes.
+    /// Reads the clock. Returns false if the request has passed its deadline. The request is then undone, and gets an
+    /// error in place of whatever reply the command writes.
     pub(crate) fn check_time(&mut self) -> bool {
         self.is_overdue |= self.deadline().has_passed();
         !self.is_overdue
@@ -319,7 +323,7 @@ impl<'a> Tx<'a> {
         self.work.0 > TURN_KEYS || self.work.1 > TURN_BYTES
     }
 
-    /// Whether the changes from byte `start` of the entry on are more than one request may make.
+    /// Whether the changes from byte `start` of the log entry on exceed the limit for one request.
     #[inline]
     pub(super) const fn has_too_many_changes(&self, start: usize) -> bool {
         self.changes.len() - start > self.limits.changes_size_max
@@ -331,7 +335,7 @@ impl<'a> Tx<'a> {
         self.put_at((key, place), value, expires_at_ms);
     }
 
-    /// The same without a lookup. Nothing may have changed since the key was found at that place.
+    /// Like `put`, without a lookup. Nothing may have changed since the key was found at `place`.
     #[inline(always)]
     pub(crate) fn put_at(
         &mut self,
@@ -366,7 +370,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Returns whether the key existed.
+    /// Deletes a key. Returns whether it existed.
     pub fn delete(&mut self, key: Key<'_>) -> bool {
         let existed = self.find(key).is_some();
         if existed {
@@ -375,7 +379,7 @@ impl<'a> Tx<'a> {
         existed
     }
 
-    /// The key must exist.
+    /// Sets or clears the expiry time of a key, which must exist.
     pub(crate) fn set_expiry(&mut self, key: Key<'_>, at_ms: Option<u64>) {
         match self.tables.edited(self.db, key) {
             Some(held) => self.edit_at((key, held), at_ms, Steps::default()),
@@ -388,8 +392,8 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Overwrites a part of a value that was just looked up, and has `size` bytes. The part must end within the limit
-    /// for values.
+    /// Overwrites a part of a string that was just looked up and has `size` bytes. The part must end within the size
+    /// limit for values.
     pub(crate) fn splice(&mut self, (key, size): (Key<'_>, usize), offset: usize, bytes: &[u8]) {
         self.work.1 += offset.saturating_sub(size) + bytes.len();
         self.notify_if_new(key);
@@ -427,7 +431,7 @@ impl<'a> Tx<'a> {
         }
     }
 
-    /// Takes back the changes since then.
+    /// Rolls back the changes since `before`.
     #[cold]
     pub(super) fn undo_to(&mut self, before: Before) {
         self.tables.undo_to(before.tables);
@@ -435,13 +439,14 @@ impl<'a> Tx<'a> {
         self.expired = before.expired;
     }
 
-    /// The same, but keys that were found to be over stay deleted, for the reply may have shown their absence (L9).
+    /// Like `undo_to`, but keys that were found to have expired stay deleted, because the reply may have revealed their
+    /// absence (L9).
     #[cold]
     pub(super) fn undo_all_but_expiries(&mut self, before: Before) {
         let has_expired = self.expired > before.expired;
         let undone = if has_expired { self.changes.split_off(before.changes) } else { Vec::new() };
         self.undo_to(before);
-        // By number: where the keys of a database were before the swaps so far.
+        // For each database number, the database that its keys were in before the swaps so far.
         let (own, mut origins) = (self.db, Vec::from_iter(StrongDb::all()));
         for change in Change::all(&undone).flatten() {
             match change {
@@ -458,7 +463,7 @@ impl<'a> Tx<'a> {
         self.db = own;
     }
 
-    /// Has the processor load the records of the first of these keys, and puts them into `hashed`.
+    /// Prefetches the records of the first few `keys` into the CPU cache, and puts the hashed keys into `hashed`.
     #[inline]
     pub(crate) fn prefetch<'k>(
         &self,
@@ -469,13 +474,13 @@ impl<'a> Tx<'a> {
         self.tables.prefetch_in(self.db, keys, hashed);
     }
 
-    /// Whether a key has changed that somebody waits for.
+    /// Whether a key that a blocked client waits for has changed.
     #[inline(always)]
     pub(super) fn has_ready(&self) -> bool {
         self.waiters.as_ref().is_some_and(|waiters| waiters.has_ready())
     }
 
-    /// Has the needs of those who wait for a key checked after this request.
+    /// Marks a key as changed, so that the clients that are blocked on it are checked after this request.
     #[inline(always)]
     pub(crate) fn on_change(&mut self, key: Key<'_>) {
         if let Some(waiters) = &mut self.waiters {
@@ -490,7 +495,8 @@ impl<'a> Tx<'a> {
         Some((Kind::of(&record), Held::of(&Record { value, ..record }, 0)?))
     }
 
-    /// With `is_whole` the command goes through all of it.
+    /// Returns the string at `found`. If `is_whole` is true, the command processes the whole value, which counts as
+    /// work.
     #[inline(always)]
     fn string(&mut self, found: Option<Found>, is_whole: bool) -> Looked<'_> {
         let Some(record) = found.map(|found| self.tables.record(self.db, found)) else {
@@ -537,7 +543,7 @@ impl<'a> Tx<'a> {
         Place { found, is_over: false }
     }
 
-    /// A key expires by a deletion that the leader logs, so that no member shows it afterwards (L9).
+    /// Handles a key that has expired. The leader logs a deletion, so that no member shows the key afterwards (L9).
     #[cold]
     fn expire(&mut self, key: Key<'_>) -> Place {
         if self.mode != Mode::Copy && !flawed(Flaw::ExpiresUnlogged) {

@@ -1,4 +1,5 @@
-//! Messages as a command sends them, the events of the keys that it changes, and what its client listens to.
+//! Pub/Sub inside commands: the messages that a command publishes, the keyspace notifications for its changes, and its
+//! client's subscriptions and tracking.
 
 use super::{Mode, NEW, Tx};
 use crate::{
@@ -8,11 +9,11 @@ use crate::{
 };
 use base::proto::{Args, reply::ReplyWriter};
 
-/// So many patterns are matched in the time of one lookup.
+/// Number of patterns that can be matched in the time of one key lookup.
 const PATTERNS_PER_KEY: usize = 4;
 
 impl Tx<'_> {
-    /// Carries out a command, with its events.
+    /// Executes a command, and publishes its keyspace notifications.
     #[inline(always)]
     pub(in crate::tx) fn call<'r>(
         &mut self,
@@ -28,7 +29,7 @@ impl Tx<'_> {
         outcome
     }
 
-    /// Publishes an event of a key.
+    /// Publishes a keyspace notification, if its class is enabled.
     #[inline(always)]
     pub fn notify(&mut self, (class, event): (Events, &str), key: Key<'_>) {
         if self.events.has(class) {
@@ -36,7 +37,7 @@ impl Tx<'_> {
         }
     }
 
-    /// A key is about to be written.
+    /// Publishes the `new` notification if a key that is about to be written does not exist yet.
     #[inline(always)]
     pub(super) fn notify_if_new(&mut self, key: Key<'_>) {
         if self.events.has(Events::NEW) && self.tables.find(self.db, key).is_none() {
@@ -44,7 +45,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The subscribers of the whole cluster. Only the leader knows them for certain.
+    /// Returns the subscriber counts of the whole cluster. Only the leader knows them for certain.
     pub(crate) fn audience(&mut self) -> Option<Counts<'_>> {
         self.has_seen_audience = true;
         self.needs_leader |= self.audience.is_none();
@@ -54,8 +55,8 @@ impl Tx<'_> {
         Some(Counts { all: self.audience?, added: self.subscribed.as_deref() })
     }
 
-    /// SUBSCRIBE or one of its kin in a transaction. The client's node has made the name of the transaction its first
-    /// word, and has left only the names that change anything.
+    /// Handles SUBSCRIBE or a related command inside a transaction. The client's node has inserted the transaction's
+    /// identifier as the first of `names`, and has kept only the names that change a subscription.
     #[cold]
     pub(in crate::tx) fn subscribe(&mut self, Subscribe { topic, is_on, names }: Subscribe<'_>) {
         self.note(Listening::Subscribes(names.get(0).unwrap_or_default()));
@@ -65,8 +66,8 @@ impl Tx<'_> {
         }
     }
 
-    /// With several shards the new names of a transaction are counted before it runs. For its own commands they count
-    /// only from their place on.
+    /// With several shards, a transaction's new subscriptions are counted before it runs. This subtracts them again, so
+    /// that the transaction's own commands see each one only after the command that subscribes.
     pub(in crate::tx) fn discount<'w>(&mut self, wishes: impl Iterator<Item = Subscribe<'w>>) {
         for Subscribe { topic, is_on, names } in wishes {
             let added = self.subscribed.get_or_insert_default().of_mut(topic);
@@ -76,7 +77,7 @@ impl Tx<'_> {
         }
     }
 
-    /// The script of a client with CLIENT TRACKING has called a command.
+    /// Logs the keys that a command has read inside the script of a client with CLIENT TRACKING.
     #[cold]
     pub(in crate::tx) fn track(&mut self, reader: u64, called: &Spec, args: Args<'_>) {
         if called.is("readonly") && Reader(reader).has_scripts() {
@@ -85,14 +86,15 @@ impl Tx<'_> {
         }
     }
 
-    /// FLUSHDB or FLUSHALL. Clients that cache keys are told once to drop all of them.
+    /// Executes FLUSHDB or FLUSHALL. Clients that cache keys get a single invalidation for all of them.
     pub(crate) fn flush_all(&mut self, databases: impl IntoIterator<Item = StrongDb>) {
         self.note(Listening::Flushes(true));
         databases.into_iter().for_each(|db| self.flush(db));
         self.note(Listening::Flushes(false));
     }
 
-    /// On a copy the request is only repeated for its reply.
+    /// Adds a note to the log entry. In `Mode::Copy` the note is dropped, because the request is only being repeated
+    /// for its reply.
     fn note(&mut self, note: Listening<'_>) {
         if self.leads() {
             note.encode(self.changes);
@@ -101,7 +103,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Returns how often it will be delivered.
+    /// Publishes a message. Returns the number of times that it will be delivered.
     pub(crate) fn publish(&mut self, message: Message<'_>) -> u64 {
         self.needs_leader |= !self.leads();
         let Some(audience) = self.audience.filter(|_| self.leads()) else { return 0 };
@@ -123,7 +125,7 @@ impl Tx<'_> {
         }
     }
 
-    /// Publishes the events of the command whose changes begin at this byte.
+    /// Publishes the keyspace notifications of the command whose changes start at byte `first` of the log entry.
     #[cold]
     pub(super) fn announce(&mut self, command: (&Spec, Args<'_>), first: usize) {
         let (changes, expired) = (&self.changes[first..], std::mem::take(&mut self.expiries));

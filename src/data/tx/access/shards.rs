@@ -1,5 +1,5 @@
-//! The keys of a shard that is one of several: which of them a request may see, and how they come and go with their
-//! slots.
+//! The keys of a shard that is one of several: which of them a request may see, and how they are imported and deleted
+//! when slots move.
 
 use super::Tx;
 use crate::store::{
@@ -11,39 +11,39 @@ use base::{
     slot::Slot,
 };
 
-/// For requests.
+/// Methods for requests.
 impl Tx<'_> {
     #[inline]
     pub(crate) fn layout(&self) -> Option<&Layout> {
         self.tables.layout()
     }
 
-    /// Requests that add data get this error, and so do such commands of scripts.
+    /// Makes requests that add data fail with `error`, and likewise such commands inside scripts.
     pub const fn refuse_growth(&mut self, error: &'static str) {
         (self.scope.shortage, self.scope.is_guarded) = (Some(error), true);
     }
 
-    /// The slots that a command on all keys is about. None if these are all.
+    /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
         self.scope.asked.cloned().or_else(|| self.tables.sharded().map(Layout::served))
     }
 
-    /// Whether a command may read all keys that begin with these bytes, without having named them.
+    /// Whether a command may read all keys that start with `prefix`, without having named them.
     pub(crate) fn reaches_all_with(&self, prefix: &[u8]) -> bool {
         let slot = Slot::of_tag(prefix, self.tables.slots());
         !self.scope.is_sharded || (slot.is_some() && slot == self.scope.slot)
     }
 }
 
-/// For moves. Nobody is told of these changes by an event.
+/// Methods for slot moves. These changes cause no keyspace notifications.
 impl Tx<'_> {
     pub fn set_layout(&mut self, layout: &Layout) {
         let bytes = &layout.encode();
         self.change(None, |_, version| Change::Layout { version, bytes });
     }
 
-    /// Repeats a change that another shard has made, with a version of this one. Returns false if it does not fit
-    /// the key. Keys that are over are treated like all others: only their owner may find that (L9).
+    /// Repeats a change that another shard has made, with a version of this shard. Returns false if the change does not
+    /// match the key's state. Expired keys are treated like all others, because only their owner may expire them (L9).
     pub fn import(&mut self, change: Change<'_>) -> bool {
         self.try_import(change).is_some()
     }
@@ -81,14 +81,14 @@ impl Tx<'_> {
         Some(())
     }
 
-    /// Deletes keys of a slot in all databases, until their bytes use up the budget. Returns whether none is left.
+    /// Deletes keys of a slot in all databases, until their sizes use up `budget`. Returns whether the slot is empty.
     pub fn clear_slot(&mut self, slot: u32, budget: &mut usize) -> bool {
         StrongDb::all().all(|db| self.clear_slot_of(db, slot, budget))
     }
 
-    /// The same for one database, which it selects.
+    /// Like `clear_slot`, for one database, which it also selects.
     pub(super) fn clear_slot_of(&mut self, db: StrongDb, slot: u32, budget: &mut usize) -> bool {
-        /// What a deletion costs besides, in bytes that could be copied meanwhile.
+        /// The fixed cost of a deletion, in bytes that could be copied in that time.
         const KEY_COST: usize = 128;
         let mut keys = Vec::new();
         if *budget > 0 && self.tables.slot(db, slot).0 > 0 {

@@ -1,4 +1,4 @@
-//! The terms on which a request runs, and what it counts.
+//! The conditions under which a request runs (mode, permissions, shard), and its hit and miss counts.
 
 use crate::store::strong::StrongDb;
 use base::{
@@ -14,17 +14,17 @@ pub const NEEDS_UPGRADE: &str =
 /// Where a request runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
-    /// On this node's copy, whatever the leader has: a value that is over is absent.
+    /// On this node's own data, whatever the leader has. An expired key counts as absent.
     Copy,
-    /// At a follower that has its read index. Only the leader can find that a value is over (L9).
+    /// At a follower that has reached its read index. Only the leader can expire a key (L9).
     Follower,
-    /// Anywhere, as long as it touches no key.
+    /// On any node, as long as the request touches no key.
     Keyless,
-    /// Its versions are above this one.
+    /// At the leader, which assigns versions above `floor`.
     Leader { floor: Version },
 }
 
-/// What the user of a request may do, as far as that depends on more than the request's words.
+/// The permissions of a request's user, for the checks that depend on more than the request's arguments.
 pub trait Rights {
     fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
     fn may_use(&self, db: StrongDb) -> bool;
@@ -39,18 +39,19 @@ pub struct Lookups {
     pub misses: u32,
 }
 
-/// What a request may reach in a cluster with shards.
+/// What a request may access in a cluster with shards.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ShardScope<'a> {
-    /// This shard is one of several.
+    /// Whether this shard is one of several.
     pub(crate) is_sharded: bool,
-    /// The error for requests that add data, if they are of a node that can't see how full this shard is.
+    /// The error for requests that add data while this shard is full. Set for requests from a node that can't see how
+    /// full this shard is.
     pub(crate) shortage: Option<&'static str>,
-    /// Each request must be admitted, for one of these two reasons.
+    /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`.
     pub(crate) is_guarded: bool,
-    /// That of the keys which the request has named.
+    /// The slot of the keys that the request names.
     pub(crate) slot: Option<Slot>,
-    /// The slots that a command on all keys was asked for.
+    /// The slots that a command on all keys was asked to cover.
     pub(crate) asked: Option<&'a SlotSet>,
 }
 
@@ -62,7 +63,8 @@ impl ShardScope<'_> {
 }
 
 impl Mode {
-    /// A leader's versions are above those of the shards from which its own has taken slots.
+    /// Raises a leader's floor, so that its versions are above those of the shards from which its shard has taken
+    /// slots.
     #[inline]
     pub(super) fn under(self, layout: Option<&Layout>) -> Self {
         let (Self::Leader { floor }, Some(layout)) = (self, layout) else { return self };

@@ -1,4 +1,4 @@
-//! Random requests on a few keys, with right and wrong arguments.
+//! Generates random requests on a few keys, with valid and invalid arguments.
 
 use super::host::{Ask, Words, store};
 use crate::{command::Spec, store::strong::StrongDb};
@@ -7,7 +7,7 @@ use base::{proto::Stored, rng::Rng};
 pub(crate) const KEYS: [&str; 7] = ["a", "b", "c", "{a}x", "", "key with spaces", "float"];
 pub(crate) const DATABASES: [u8; 3] = [0, 3, 15];
 
-/// Calls the commands in its arguments, each after its number of words, and returns their replies.
+/// A script that calls the commands in its arguments, each preceded by its number of words, and returns their replies.
 const SCRIPT: &str = "local replies, at = {}, 1
 while at <= #ARGV do
   replies[#replies + 1] = redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
@@ -15,7 +15,8 @@ while at <= #ARGV do
 end
 return replies";
 
-/// A word in angle brackets is drawn by [`Drawing::word`]. One in square brackets stands for any number of options.
+/// Command templates. A name in angle brackets is expanded by [`Drawing::word`]. A name in square brackets stands for
+/// any number of options.
 const COMMANDS: &str = "\
     GET <k>;GETDEL <k>;STRLEN <k>;TYPE <k>;INCR <k>;DECR <k>;INCRBY <k> <n>;DECRBY <k> <n>;\
     SET <k> <v>;SET <k> <v>;SET <k> <v>;SET <k> <v> [set];SET <k> <v> [set];SET <k> <v> EX <span>;\
@@ -30,7 +31,7 @@ const COMMANDS: &str = "\
     COPY <k> <k> [copy];COPY <k> <k> DB <db> [copy];MOVE <k> <db>;SWAPDB <db> <db>;\
     KEYS <glob>;SCAN 0 COUNT 1000 [scan];SELECT <db>;SELECT <db>;PING;ECHO <v>";
 const RARE: &str = "FLUSHDB;FLUSHDB [flush];FLUSHALL [flush];SCAN x;SCAN 0 COUNT 0";
-/// Those of Redis 8.4.
+/// Templates of the commands that need Redis 8.4.
 const RECENT: &str = "DIGEST <k>;DELEX <k>;DELEX <k> <if> <v>;SET <k> <v> [set] <if> <v>";
 
 const VALUES: &str =
@@ -41,7 +42,7 @@ const NUMBERS: &str =
 pub(crate) struct Drawing {
     pub(crate) rng: Rng,
     pub(crate) has_recent: bool,
-    /// Times to live are some milliseconds, and not years.
+    /// Whether times to live are a few milliseconds rather than years.
     pub(crate) is_brief: bool,
 }
 
@@ -54,7 +55,7 @@ impl Drawing {
         StrongDb::new(DATABASES[self.rng.below(3) as usize]).expect("a database")
     }
 
-    /// A command, a script or a transaction, and the commands in it.
+    /// Generates a command, a script or a transaction. Also returns the commands inside it.
     pub(crate) fn ask(&mut self) -> (Ask, Vec<Words>) {
         match self.rng.below(10) {
             0 => {
@@ -75,13 +76,13 @@ impl Drawing {
         }
     }
 
-    /// Commands for a transaction or a script.
+    /// Generates the commands for a transaction or a script.
     pub(crate) fn nested(&mut self) -> Vec<Words> {
         let commands = (0..self.rng.below(8)).map(|_| self.command());
         commands.filter(|words| words[0] != b"FLUSHALL").collect()
     }
 
-    /// Sometimes it has one argument too many or too few.
+    /// Generates a command, sometimes with one argument too many or too few.
     fn command(&mut self) -> Words {
         let forms = match self.rng.below(100) {
             0 => RARE,
@@ -125,14 +126,14 @@ impl Drawing {
 
     fn word(&mut self, word: &'static str) -> String {
         let choices = match word {
-            // Around the size from which a record has an allocation of its own.
+            // Around the size above which a record gets an allocation of its own.
             "<v>" if self.chance(8) => return "xyz".repeat(660 + self.rng.below(25) as usize),
             "<at>" if self.chance(5) => return (1950 + self.rng.below(200)).to_string(),
             "<at>" if self.chance(95) => return (self.rng.below(40) as i64 - 12).to_string(),
             "<db>" if self.chance(90) => return self.db().number().to_string(),
             "<k>" => return KEYS[self.rng.below(KEYS.len() as u64 - 1) as usize].into(),
             "<span>" if self.is_brief => return self.rng.below(50).to_string(),
-            // No two are so close that the clocks of two servers could disagree about their order.
+            // No two spans are so close that the clocks of two servers could disagree about their order.
             "<span>" if self.chance(70) => {
                 return (1_000_003 + self.rng.below(1 << 20) * 999_983).to_string();
             }
@@ -157,7 +158,7 @@ impl Drawing {
     }
 }
 
-/// EVAL without declared keys, and with commands as its arguments.
+/// Returns an EVAL request without declared keys, and with `commands` as its arguments.
 pub(crate) fn script(text: &str, commands: &[Words]) -> Words {
     let counted =
         |words: &Words| [vec![words.len().to_string().into_bytes()], words.clone()].concat();

@@ -1,4 +1,4 @@
-//! As little of a node as requests need.
+//! A minimal stand-in for a node, with just enough to run requests.
 
 use crate::{
     command::Spec,
@@ -36,7 +36,7 @@ pub(crate) struct Host {
     pub(crate) context: Context,
 }
 
-/// What came of a request.
+/// The outcome of a request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Ran {
     pub(crate) stop: Stop,
@@ -76,7 +76,7 @@ impl Host {
         self.run(LEADER, ask)
     }
 
-    /// The request is encoded and decoded, as if it were forwarded.
+    /// Runs a request, after encoding and decoding it as if it were forwarded.
     pub(crate) fn run(&mut self, mode: Mode, ask: &Ask) -> Ran {
         let (mut requests, mut stored) = (Requests::new(self.context.clone()), Stored::default());
         let (mut changes, mut replies) = (Vec::new(), Replies::default());

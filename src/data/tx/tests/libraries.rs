@@ -1,5 +1,5 @@
-//! Corners of Lua's libraries, with the replies of Redis 8.8 on x86-64. `tests/cluster/lua.txt` has those in which all
-//! versions of Redis agree.
+//! Tests corner cases of Lua's libraries against the replies of Redis 8.8 on x86-64. `tests/cluster/lua.txt` has the
+//! cases on which all versions of Redis agree.
 
 use super::{eval, host::Host};
 

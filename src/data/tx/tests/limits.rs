@@ -1,4 +1,4 @@
-//! The limits of a request, and what it costs.
+//! Tests the limits of a request, and what a request costs.
 
 use std::cell::Cell;
 
@@ -19,7 +19,7 @@ use base::{
     time::{Deadline, Millis},
 };
 
-/// Whether a request gets the error for this limit, and leaves nothing.
+/// Asserts that a request gets the error for this limit, and returns whether it left no changes behind.
 fn is_refused(host: &mut Host, ask: &Ask, limit: &str) -> bool {
     let before = (host.tables.digest(), host.tables.savepoint());
     let ran = host.lead(ask);
@@ -38,7 +38,7 @@ fn with_clock() -> Host {
     host
 }
 
-/// A host with a value of a mebibyte, at which a request may write 30 MB and return 20 MB.
+/// A host with a value of 1 MiB, on which a request may write 30 MB and return 20 MB.
 fn with_large() -> Host {
     let mut host = Host::new(4, 1);
     host.limits.changes_size_max = 30_000_000;

@@ -1,4 +1,4 @@
-//! Random requests against their own changes: replay, undo and images.
+//! Tests the changes that random requests make: replay, undo and snapshots.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ use base::{
     rng::Rng,
 };
 
-/// Calls the commands in its arguments, and fails.
+/// A script that calls the commands in its arguments, and then fails.
 const FAILING: &str = "local at = 1
 while at <= #ARGV do
   redis.pcall(unpack(ARGV, at + 1, at + ARGV[at]))
@@ -29,7 +29,7 @@ while at <= #ARGV do
 end
 error('given up')";
 
-/// With many slots a flush deletes key by key.
+/// Creates a host and a generator. The number of slots varies, because with many slots a flush deletes key by key.
 fn start(seed: u64) -> (Host, Drawing) {
     let drawing = Drawing { rng: Rng::new(seed), has_recent: true, is_brief: true };
     (Host::new([1, 4, 64][seed as usize % 3], seed), drawing)
@@ -126,7 +126,8 @@ fn a_follower_answers_like_the_leader_or_leaves_it_to_the_leader() {
             for (other, answered) in others.iter().zip(&mut answered) {
                 assert!(other.changes.is_empty());
                 match other.stop {
-                    // The leader's script says that its deletions of expired keys were not written.
+                    // The error texts differ: the leader's says that nothing was written, because its script deleted
+                    // expired keys.
                     Stop::Done if led.expired > 0 && led.text().contains("given up") => {}
                     Stop::Done => assert_eq!(other.text(), led.text(), "{ask:?}"),
                     stop => assert_eq!((stop, other.reply.len()), (Stop::NeedsLeader, 0)),

@@ -1,4 +1,4 @@
-//! What a request has seen (L3), and keys that are over (L9).
+//! Tests which changes a request has seen (L3), and expired keys (L9).
 
 use super::{
     assert_caught, contents,
@@ -40,7 +40,7 @@ fn versions_begin_above_the_floor_of_the_leader() {
     assert_eq!([set(), set()], [(1 << 64) + 1, (1 << 64) + 2]);
 }
 
-/// If all that is newer than what a request saw is lost, its reply is still right.
+/// A request's reply is still correct if all changes newer than what it saw are lost.
 #[test]
 fn a_reply_depends_on_nothing_newer_than_what_its_request_saw() {
     let holds = |seed| {
@@ -62,7 +62,7 @@ fn a_reply_depends_on_nothing_newer_than_what_its_request_saw() {
     assert_caught(Flaw::AbsenceUncommitted, || (0..6).all(holds));
 }
 
-/// It has a key that has just expired.
+/// Returns a host whose key `old` has just expired.
 fn with_expired() -> Host {
     let mut host = Host::new(4, 1);
     host.tell("SET old 1 PX 10");
@@ -115,7 +115,7 @@ fn a_key_that_was_found_expired_is_absent_by_a_slower_clock_too() {
             && Change::all(&ran.changes).eq([Some(delete)])
     };
     assert_caught(Flaw::ExpiresUnlogged, || reads_of_old().iter().all(stays_absent));
-    // The error of a script tells what it has seen.
+    // A script's error can reveal what it has seen, so the expiry must survive the script's undo.
     let fails = "redis.call('DEL', 'other') error(tostring(redis.call('GET', 'old')))";
     assert!(stays_absent(&eval(fails)));
     assert!(stays_absent(&eval(&format!(

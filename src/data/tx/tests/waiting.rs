@@ -1,4 +1,4 @@
-//! Which waits are run again after a change, and what they answer then.
+//! Tests which blocked commands are run again after a change, and what they reply then.
 
 use super::{
     host::{Host, LEADER, store},
@@ -10,7 +10,7 @@ use crate::{
 };
 use base::proto::Stored;
 
-/// The waits of a leader. The number of a wait is its index.
+/// A leader with its blocked commands. The number of a blocked command is its index in `waits`.
 struct Leader {
     host: Host,
     waiters: Waiters,
@@ -24,7 +24,7 @@ impl Leader {
         leader
     }
 
-    /// The reply, or what the command waits for.
+    /// Runs a command. Returns its reply, or what it waits for if it blocks.
     fn run(&mut self, line: &str, memo: Option<&[u8]>, may_wait: bool) -> Result<String, Wait> {
         let (host, mut stored) = (&mut self.host, Stored::default());
         let (mut requests, mut changes) = (Requests::new(host.context.clone()), Vec::new());
@@ -38,7 +38,8 @@ impl Leader {
         tx.wait.take().map_or_else(|| Ok(reply()), Err)
     }
 
-    /// Runs commands that are separated by `;`. Returns the waits that they have made run again. Each must end.
+    /// Runs commands that are separated by `;`. Returns the numbers of the blocked commands that were run again as a
+    /// result, and asserts that none of those blocks again.
     fn reruns(&mut self, lines: &str) -> Vec<u64> {
         let (mut due, mut numbers) = (Due::default(), Vec::new());
         for line in lines.split(';') {

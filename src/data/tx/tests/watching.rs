@@ -1,4 +1,4 @@
-//! WATCH and EXEC, and the databases and users of transactions and scripts.
+//! Tests WATCH and EXEC, and how transactions and scripts handle databases and users.
 
 use std::sync::Arc;
 
@@ -17,7 +17,8 @@ fn takes_effect(host: &mut Host, watched: Watched) -> bool {
     is_done
 }
 
-/// Whether a transaction takes effect that watches a key during some requests. Only `a` and `brief` exist at first.
+/// Whether a transaction takes effect if it watches `key` while the requests `between` run. Only the keys `a` and
+/// `brief` exist at first.
 fn survives(slots: u32, key: &str, between: &str) -> bool {
     let mut host = Host::new(slots, 1);
     host.lead(&multi(&["SET a 1", "SET brief 1 PX 5"]));
@@ -73,7 +74,7 @@ fn other_changes_do_not() {
     assert!(survives(1, "z", "FLUSHDB"));
 }
 
-/// Whether a transaction takes effect that watches a stream during some requests, which are separated by `;`.
+/// Whether a transaction takes effect if it watches a stream while the requests `between`, separated by `;`, run.
 fn survives_in_stream(between: &str) -> bool {
     let mut host = Host::new(1, 1);
     for line in ["XADD s 1 f v", "XADD s 2 f v", "XGROUP CREATE s g 0", "XCLAIM s g c 0 1 FORCE"] {

@@ -1,7 +1,7 @@
-//! Sorted sets of both layouts.
+//! Tests sorted sets in both encodings, small and large.
 //!
-//! Ranges by name are drawn only where all scores are equal, for otherwise Redis promises nothing. Where Redis can
-//! show -0, it is taken for 0.
+//! Lexicographic ranges are generated only where all scores are equal, because Redis promises nothing otherwise. Where
+//! Redis can return -0, that is treated as 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -77,7 +77,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
     of(choices, rng)
 }
 
-/// The text of a string or of a double.
+/// Returns the text of a bulk string or of a double.
 pub(super) fn text(reply: &Reply) -> &str {
     let all = str::from_utf8(&reply.bytes).expect("text");
     all.strip_prefix(',')
@@ -85,7 +85,8 @@ pub(super) fn text(reply: &Reply) -> &str {
         .trim_end()
 }
 
-/// Redis sometimes writes a double with more digits than it needs, so only whole numbers are compared as text.
+/// Normalizes scores. Redis sometimes writes a double with more digits than it needs, so only whole numbers are
+/// compared as text.
 fn level(command: &Words, reply: &mut Reply) {
     reply.items.iter_mut().for_each(|item| level(command, item));
     if command[0] == b"ZRANDMEMBER" && !text(reply).is_empty() {
@@ -137,7 +138,7 @@ fn pairs(reply: &Reply) -> impl Iterator<Item = (String, String)> {
     reply.items.chunks(2).map(|pair| (text(&pair[0]).to_owned(), text(&pair[1]).to_owned()))
 }
 
-/// The member `m<n>` has the score `n % scores`.
+/// Returns a host with a sorted set `k` of `len` members, in which `m<n>` has the score `n % scores`.
 fn filled(len: u64, scores: u64) -> Host {
     let mut host = Host::new(4, len);
     (0..len).for_each(|n| drop(ask(&mut host, &format!("ZADD k {} m{n}", n % scores))));
@@ -216,7 +217,7 @@ fn a_set_becomes_large_where_redis_does_and_keeps_its_expiry() {
     }
 }
 
-/// Among so many members some have the same hash.
+/// Among this many members, some have the same hash.
 #[test]
 fn members_with_equal_hashes_are_told_apart() {
     const LEN: usize = 240_000;

@@ -1,4 +1,4 @@
-//! Streams against Redis, and what Redis 8 can't judge: times and waits.
+//! Tests streams against Redis, and separately what can't be compared with Redis 8: times and blocking.
 
 use std::cell::Cell;
 
@@ -16,7 +16,7 @@ use crate::{
     words,
 };
 
-/// These remove no entry, and set no count.
+/// Templates of the commands that remove no entry and set no entry counter.
 macro_rules! growing {
     () => {
         "XADD <k> <new> <fields>;XADD <k> <new> <fields>;XADD <k> <new> <fields>;XADD <k> <new> <fields>;\
@@ -46,7 +46,7 @@ const ALL: &str = concat!(
 const WHOLE: &str = "XINFO STREAM <k> FULL COUNT 0";
 
 thread_local! {
-    /// The milliseconds of the newest ids.
+    /// The milliseconds part of the newest ids.
     static CLOCK: Cell<u64> = const { Cell::new(0) };
 }
 
@@ -71,7 +71,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
         "id" => {
             of("0|0-0|007|+7|x|1-|-1|1-2-3||1-2-*|18446744073709551616|1-18446744073709551615", rng)
         }
-        // Only an entry whose time was set is idle that long.
+        // Only an entry whose delivery time was set explicitly has been idle that long.
         "idle" => of("0|0|0|-1|1000000000|1000000000|x", rng),
         "known" => {
             let back = if rng.below(4) == 0 { 200 } else { 10 };
@@ -100,7 +100,7 @@ fn word(name: &str, rng: &mut Rng) -> String {
     }
 }
 
-/// Drops the fields that only Redis has, and makes all times alike.
+/// Drops the fields that only Redis has, and makes all times equal.
 fn level_fields(reply: &mut Reply) {
     const OTHER: &str = "radix-tree-keys radix-tree-nodes idmp-duration idmp-maxsize pids-tracked iids-tracked \
         iids-added iids-duplicates nacked-count";
@@ -133,7 +133,7 @@ fn level(command: &Words, reply: &mut Reply) {
         b"XPENDING" if command.len() > 3 => {
             reply.items.iter_mut().for_each(|pending| drop(pending.items.remove(2)));
         }
-        // Redis 8 has more ids and options to name.
+        // Redis 8 has more ids and options, so its error text is longer.
         b"XREAD" | b"XREADGROUP" if reply.starts_with("-ERR Unbalanced") => {
             reply.bytes.truncate(26)
         }
@@ -151,7 +151,7 @@ fn streams_that_only_grow_are_those_of_redis() {
     check(&Forms { name: "growing", commands: growing!(), word, level, whole: WHOLE });
 }
 
-/// The values in a reply, with spaces between them.
+/// Returns the values in a reply, separated by spaces.
 fn flat(mut reply: &[u8]) -> String {
     fn add(reply: &Reply, out: &mut Vec<String>) {
         let text = String::from_utf8_lossy(&reply.bytes);
@@ -172,7 +172,8 @@ fn run(host: &mut Host, lines: &str) -> String {
     replies.fold(String::new(), |_, last| last)
 }
 
-/// Runs a blocking command as the engine does. Returns its reply, or its memo if it waits; and whether it wrote.
+/// Runs a blocking command as the engine does. Returns its reply, or its saved state (`Wait::memo`) if it blocks, and
+/// whether it wrote anything.
 fn wait(host: &mut Host, line: &str, memo: Option<&[u8]>) -> (Result<String, Vec<u8>>, bool) {
     let (mut stored, mut changes, mut out) = (Stored::default(), Vec::new(), Default::default());
     store(&words(line), &mut stored);
@@ -246,7 +247,7 @@ fn streams_are_trimmed_roughly_in_steps() {
     ] {
         assert_eq!(run(host, &format!("XTRIM a {rule}")), removed, "{rule}");
     }
-    // Large entries go one by one, so that a capped stream stays small.
+    // Large entries are trimmed one by one, so that a capped stream stays small.
     (0..9).for_each(|_| drop(run(host, &format!("XADD a MAXLEN ~ 3 * f {}", "v".repeat(5000)))));
     assert_eq!(run(host, "XLEN a"), "3");
 }
@@ -273,7 +274,7 @@ fn streams_are_trimmed_roughly_where_the_nodes_of_redis_end() {
 #[test]
 fn streams_that_are_capped_roughly_lose_a_node_soon_after_it_is_whole() {
     let (host, value) = (&mut Host::new(4, 1), "v".repeat(200));
-    // A node takes 19 of these entries. Each `period`th one trims.
+    // A stream node holds 19 of these entries. Every `period`th XADD trims.
     for (cap, period, longest) in [(5, 1, 23), (500, 1, 520), (501, 2, 521)] {
         let lens = (1..=cap + 30).map(|ms| {
             let rule = if ms % period == 0 { format!("MAXLEN ~ {cap} ") } else { String::new() };
