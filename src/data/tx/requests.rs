@@ -319,8 +319,8 @@ impl Requests {
         })
     }
 
-    /// Marks a transaction that subscribes as a write, because it must not run twice. For requests that are forwarded.
-    /// Such a transaction is always alone in its batch.
+    /// Marks a transaction that subscribes as a write, because it must not run twice. For requests that a node forwards
+    /// directly to the leader of some shard. Such a transaction is always alone in its batch.
     #[inline]
     pub fn count_subscriptions_as_writes(&mut self) {
         if self.len() == 1 && self.subscriptions(0).next().is_some() {
