@@ -199,9 +199,16 @@ impl Request {
         Self::plain(tag, Action::Multi(gets.chain(LISTS.map(Action::Range)).collect()))
     }
 
-    /// Returns the tags to which the request adds data.
+    /// Returns the tags for which the request needs free memory. As in Redis, a script needs it only if its first
+    /// write adds data.
     pub(super) fn growing(&self) -> impl Iterator<Item = usize> {
-        let parts = self.parts.iter().filter(|(_, action)| action.adds_data());
+        let is_script = matches!(self.form, Form::Eval | Form::EvalSha);
+        let parts = self.parts.iter().filter(move |(_, action)| match action {
+            Action::Multi(all) if is_script => {
+                all.iter().find(|action| action.may_write()).is_some_and(Action::adds_data)
+            }
+            _ => action.adds_data(),
+        });
         parts.map(|(tag, _)| *tag)
     }
 
