@@ -99,13 +99,14 @@ impl Hash for Request {
 }
 
 impl Context {
-    /// Like `==`, but compares users by address instead of by their rules, and ignores `all_are_strong` and `extent`.
+    /// Like `==`, but compares the user by pointer instead of by its rules, and ignores `extent`.
     #[inline]
     #[must_use]
     pub fn is(&self, other: &Self) -> bool {
         (self.db, self.style, self.reader) == (other.db, other.style, other.reader)
             && self.user.as_ref().map(Arc::as_ptr) == other.user.as_ref().map(Arc::as_ptr)
             && self.shortage == other.shortage
+            && self.all_are_strong == other.all_are_strong
     }
 }
 
