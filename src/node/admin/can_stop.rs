@@ -7,7 +7,8 @@ use crate::{
 use base::members::Votes;
 
 impl View<'_> {
-    /// Why this node must not be stopped now. None if the others have a healthy majority that can reach each other.
+    /// Returns why this node must not be stopped now, or `None` if the other members have a healthy majority that can
+    /// reach each other.
     pub(super) fn objection_to_stop(&self) -> Option<String> {
         let is_fit = |peer: &&Peer| self.weakness(peer).is_none();
         let fit = Vec::from_iter(self.peers.iter().filter(is_fit));
@@ -35,7 +36,7 @@ impl View<'_> {
         Some(text)
     }
 
-    /// Why a majority can't count on a member now, if so.
+    /// Returns why a majority can't count on this peer now, or `None` if it can.
     fn weakness(&self, peer: &Peer) -> Option<&'static str> {
         let Some(health) = peer.health.received else { return Some("is unreachable") };
         match health.condition {

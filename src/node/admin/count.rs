@@ -2,7 +2,7 @@
 
 use std::hash::{Hash, Hasher};
 
-/// A counter that is not part of a state's hash.
+/// A counter that is left out of the hash of the node's state.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Count(u64);
 

@@ -1,13 +1,15 @@
-//! SHARDS CROSSSLOT: the requests at this node that a second shard would refuse.
+//! SHARDS CROSSSLOT: reports the cross-slot requests at this node, which would be refused if the cluster had a second
+//! shard.
 
 use base::time::Instant;
 use data::crossings::{Crossings, Kind};
 use serde_json::{Value, json};
 
-/// The part of the count that is made when replies are delivered. Scripts and transactions count where they run.
+/// The cross-slot requests that are counted when replies are delivered. Scripts and transactions are counted
+/// separately, where they run.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CrossSlot {
-    /// The start of the node, or the last CONFIG RESETSTAT.
+    /// When counting started: at the start of the node, or at the last CONFIG RESETSTAT.
     since: Instant,
     pub(crate) slots: u32,
     pub(crate) found: Crossings,
@@ -18,7 +20,7 @@ impl CrossSlot {
         Self { since, slots, found: Crossings::new() }
     }
 
-    /// `all` has the other parts of the count too.
+    /// Returns the report as text or JSON. `all` is the total, including the requests that are counted elsewhere.
     pub(crate) fn report(
         &self,
         now: Instant,

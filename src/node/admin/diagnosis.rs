@@ -11,7 +11,7 @@ use crate::{
 };
 
 impl View<'_> {
-    /// `displacement` is why this node serves no data, if it is displaced.
+    /// Returns the current problems of this node. `displacement` is the reason why it serves no data, if it is fenced.
     pub(super) fn problems(&self, displacement: Option<&str>) -> Vec<Problem> {
         let displaced = displacement.map(|text| (Kind::Displaced, text.to_owned()));
         let stuck = displaced.or_else(|| Some((Kind::Stuck, self.recovery.obstacle(self.peers)?)));
@@ -38,12 +38,13 @@ impl View<'_> {
         all.chain(self.shortages()).map(|(kind, text)| Problem { kind, text }).collect()
     }
 
-    /// Why clients should use another node, if so.
+    /// Returns why clients should use another node, or `None` if this node is ready.
     pub(super) fn unready(&self, problems: &[Problem]) -> Option<String> {
         if !self.members.own().stays() {
             return Some("leaving: this node is being removed from the cluster".to_owned());
         }
-        // Where disk or memory are short, or another shard is down, all nodes are alike and must serve what they can.
+        // A shortage of disk or memory, or an outage of another shard, affects all nodes alike, so they must keep
+        // serving what they can.
         let keeps_away = |problem: &&Problem| match problem.kind {
             Kind::DiskFull => self.capacity.disk.is_cut_off && self.members.len() > 1,
             Kind::CatchingUp => true,
@@ -55,7 +56,8 @@ impl View<'_> {
         problem.map(|problem| format!("{}: {}", problem.kind.name(), problem.text))
     }
 
-    /// The shortages, a missing leader and those of shards. The other problems are logged where they are found.
+    /// Returns the problems to log: resource shortages, a missing leader and problems of shards. The other problems are
+    /// logged where they are found.
     pub(crate) fn problems_to_log(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
         let leader = self.leader_problem().filter(|_| self.strong.founding().is_done());
         self.shortages()
@@ -72,7 +74,8 @@ impl View<'_> {
             .flatten()
     }
 
-    /// A write that waits for room on a full disk has a problem of its own.
+    /// Returns the problems for a stalled disk at this node and at its peers. A write that waits for space on a full
+    /// disk is reported as a different problem.
     fn stall_problems(&self) -> [Option<(Kind, String)>; 2] {
         let is_stalled = self.capacity.stalls.is_stalled() && !self.capacity.disk.is_stalled();
         let own = is_stalled.then(|| {
@@ -237,8 +240,9 @@ impl View<'_> {
         [own, authority]
     }
 
-    /// Requests wait for an election, so one that ends before their deadline is no problem. A node that has never had a
-    /// leader is not ready from its start. One without a majority has another problem.
+    /// Describes the problem if this node has no usable leader. Requests wait for an election, so an election that ends
+    /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
+    /// missing majority is reported as a different problem.
     fn leader_problem(&self) -> Option<String> {
         let (since, is_founded) = (self.stats.leaderless_since?, self.strong.founding().is_done());
         let is_late = since + self.setup.timing.request <= self.now.mono || !is_founded;
@@ -258,7 +262,7 @@ impl View<'_> {
         Some(format!("the strong databases refuse requests here: {why}"))
     }
 
-    /// A node without a majority has another problem.
+    /// Describes the problem if this node is still catching up. A missing majority is reported as a different problem.
     fn catch_up_problem(&self) -> Option<&'static str> {
         if !self.admission.serves() {
             return Some(

@@ -1,15 +1,15 @@
-//! When certificates expire, and from when on that is worth a warning.
+//! Expiry times of certificates, and when to start warning about them.
 
 const DAY_S: u64 = 24 * 60 * 60;
-/// Less than the time at which automatic renewals begin.
+/// Number of days before expiry at which warnings start. Automatic renewals start earlier than this.
 const WARNING_DAYS: u64 = 14;
 
-/// When the first certificate in each of the operator's files expires, in Unix seconds.
+/// The earliest expiry of a certificate in each of the operator's files, in Unix seconds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct CertificateEnds {
-    /// In the file of `tls-cert`.
+    /// The earliest expiry in the `tls-cert` file.
     pub own_s: Option<u64>,
-    /// In the file of `tls-ca`.
+    /// The earliest expiry in the `tls-ca` file.
     pub authority_s: Option<u64>,
 }
 
@@ -19,7 +19,7 @@ impl CertificateEnds {
     }
 }
 
-/// Such as "expires within 3 days"; None if it is too early for a warning.
+/// Returns a phrase such as "expires within 3 days", or `None` if it is too early for a warning.
 #[must_use]
 pub fn expiry_warning(end_s: u64, now_s: u64) -> Option<String> {
     match end_s.saturating_sub(now_s).div_ceil(DAY_S) {

@@ -1,6 +1,7 @@
-//! Durations since the start, in buckets that double, as Prometheus wants them.
+//! A histogram for Prometheus of all durations since the node started. Each bucket's upper bound is twice the previous
+//! one.
 
-/// The first bucket ends at so many microseconds, and the last but one at 16 seconds.
+/// Upper bound of the first bucket, in microseconds. The second to last bucket ends at 16 seconds.
 const FIRST: u64 = 125;
 const BUCKETS: usize = 19;
 
@@ -28,7 +29,7 @@ impl Histogram {
         self.sum_us / self.count().max(1)
     }
 
-    /// Each bound in microseconds, and how many durations were at most that.
+    /// Returns each bucket's upper bound in microseconds, with the number of durations that were at most that long.
     pub(super) fn bounds(&self) -> impl Iterator<Item = (u64, u64)> {
         (0..BUCKETS - 1).map(|bucket| (FIRST << bucket, self.counts[..=bucket].iter().sum()))
     }

@@ -1,4 +1,4 @@
-//! INFO.
+//! The INFO command.
 
 use xxhash_rust::xxh3::xxh3_128_with_seed;
 
@@ -22,7 +22,7 @@ use data::messages::Topic;
 /// Writes the lines of one section.
 type Section = fn(&View<'_>, &mut String);
 
-/// Sections of `name:value` lines: the default ones if none is named.
+/// Returns the requested sections as `name:value` lines, or the default sections if none is named.
 pub(crate) fn render(view: &View<'_>, sections: Args<'_>) -> String {
     let usual: [(&str, Section); 12] = [
         ("Server", server),
@@ -70,7 +70,7 @@ fn server(view: &View<'_>, text: &mut String) {
     line(text, format_args!("redis_mode:{mode}"));
     line(text, format_args!("arch_bits:{}", usize::BITS));
     stats.load.write_process(text);
-    // A new one for each incarnation.
+    // Each incarnation gets a new `run_id`.
     let identity = [cluster, me.len() as u64, incarnation, stats.started_ms];
     let identity = identity.map(u64::to_le_bytes).concat();
     let run_id =
@@ -228,8 +228,8 @@ fn replication(view: &View<'_>, text: &mut String) {
     }
 }
 
-/// The connected members in the form of a Redis master's replicas. The offset is that of the log, less what the
-/// member has not acknowledged.
+/// Writes the connected members in the format in which a Redis master lists its replicas. A member's offset is this
+/// node's log offset minus the bytes that the member has not acknowledged.
 fn replicas(view: &View<'_>, text: &mut String) {
     let connected = || view.peers.iter().filter(|peer| peer.link().is_some() && peer.live);
     let logged = view.replica.group_commit.logged();
@@ -249,8 +249,9 @@ fn replicas(view: &View<'_>, text: &mut String) {
     line(text, format_args!("master_repl_offset:{offset}"));
 }
 
-/// Whether tombstones of databases 1 and 2 can be removed. The GC watermark does not rise while nobody writes.
-/// If it stays older than the oldest tombstone, the member in `tombstone_floor_held_by` holds it back.
+/// Writes the fields that show whether tombstones of databases 1 and 2 can be removed. The GC watermark does not rise
+/// while there are no writes. If it stays older than the oldest tombstone, the member in `tombstone_floor_held_by`
+/// holds it back.
 fn removal(view: &View<'_>, text: &mut String) {
     let View { now, members, replica, removal, .. } = view;
     let (reach, removed) = (removal.reach(), removal.removed());
@@ -318,7 +319,7 @@ fn strong(view: &View<'_>, text: &mut String) {
     line(text, format_args!("operations_parked:{}", view.strong.parked()));
 }
 
-/// Who leads, and how far this node is.
+/// Writes the fields about the Raft log: the leader, the term and this node's progress.
 fn log(view: &View<'_>, text: &mut String) {
     let View { strong, members, replica, .. } = view;
     let which = numbering::name(strong.all_are_strong);
@@ -326,7 +327,7 @@ fn log(view: &View<'_>, text: &mut String) {
     if let Some(layout) = replica.store.strong.sharded() {
         line(text, format_args!("shard_id:{}", layout.me));
     }
-    // Keyspace has no number for them then.
+    // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
     for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }

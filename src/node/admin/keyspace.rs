@@ -1,4 +1,4 @@
-//! The keys of each database that clients reach by a number.
+//! Key counts for each database that clients can select by number.
 
 use base::record::Db;
 use data::store::{Store, strong::StrongDb};
@@ -9,11 +9,11 @@ pub(super) struct Numbered {
     pub(super) level: Db,
     pub(super) keys: u64,
     pub(super) expiring: u64,
-    /// When these expire on average, in Unix milliseconds; 0 if there are none.
+    /// Average expiry time of the `expiring` keys, in Unix milliseconds; 0 if there are none.
     pub(super) average_end: u64,
 }
 
-/// Those that have keys.
+/// Returns the counts of the databases that contain keys.
 pub(super) fn numbered(store: &Store, all_are_strong: bool) -> impl Iterator<Item = Numbered> {
     let all = StrongDb::all().map(move |db| {
         let number = db.number();

@@ -1,5 +1,6 @@
-//! What a peer lacks of this node's stream and, if this node leads, of its log; and for how long. Records and entries
-//! have no time of their own, so the ends of both are noted whenever the driver has measured.
+//! Replication lag of a peer: how much of this node's stream it lacks, how much of the Raft log if this node is the
+//! leader, and for how long. Records and entries carry no timestamps, so the end positions of the stream and the log
+//! are sampled whenever the driver reports measurements.
 
 use std::collections::VecDeque;
 
@@ -7,16 +8,16 @@ use crate::{peers::Peer, strong::Engine};
 use base::time::{Instant, Millis};
 use raft::Index;
 
-/// With more, the last one stands for all later ones.
+/// Maximum number of samples. Beyond this, the last sample stands for all later ones.
 const MARKS_MAX: usize = 1024;
 
-/// What a peer has not acknowledged, of stream and log together.
+/// What a peer has not acknowledged, of the stream and the Raft log together.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Behind {
     pub(super) bytes: u64,
-    /// Of the log. Only a leader knows them.
+    /// Number of Raft log entries that the peer lacks. Only a leader knows this.
     pub(super) entries: Option<u64>,
-    /// It lacks more than `bytes`, and a repair pass or a snapshot sends it.
+    /// Whether the peer lacks more than `bytes`, so that a repair pass or a snapshot must send the rest.
     pub(super) is_far: bool,
 }
 
@@ -38,15 +39,15 @@ impl Behind {
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Lag {
-    /// The ends at each time, as far as they are not acknowledged.
+    /// Samples of the end positions that the peer has not acknowledged yet, each with the time it was taken.
     marks: VecDeque<(Ends, Instant)>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Ends {
-    /// The session, and the position in it.
+    /// The generation of the session, and the end position of the stream in that session.
     stream: (u64, u64),
-    /// 0 unless this node led.
+    /// Last index of the Raft log; 0 unless this node was the leader.
     log: Index,
 }
 

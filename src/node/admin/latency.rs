@@ -18,7 +18,7 @@ pub(crate) struct Latency {
 
 #[derive(Clone, Debug, Default)]
 struct Event {
-    /// Unix seconds, and the worst time in each in milliseconds.
+    /// Each sample is a Unix time in seconds and the worst latency during that second in milliseconds.
     samples: VecDeque<(u64, u64)>,
     worst_ms: u64,
 }
@@ -62,14 +62,14 @@ impl Latency {
         }
     }
 
-    /// LATENCY RESET. Returns the number of events.
+    /// Implements LATENCY RESET. Returns the number of events that were reset.
     pub(crate) fn reset(&mut self, named: impl Fn(&[u8]) -> bool) -> usize {
         let before = self.events.len();
         self.events.retain(|name, _| !named(name.as_bytes()));
         before - self.events.len()
     }
 
-    /// LATENCY DOCTOR.
+    /// Returns the report of LATENCY DOCTOR.
     pub(crate) fn diagnose(&self, settings: &Settings) -> String {
         if settings.latency_threshold.0 == 0 {
             return "Latency monitoring is off. To turn it on: CONFIG SET latency-monitor-threshold MILLISECONDS\n"

@@ -1,12 +1,12 @@
-//! The lines of INFO.
+//! Helpers that format the lines of INFO.
 
-/// Appends a line. They end with CRLF, as in Redis.
+/// Appends a line that ends with CRLF, as in Redis.
 pub(super) fn line(text: &mut String, content: std::fmt::Arguments<'_>) {
     text.push_str(&content.to_string());
     text.push_str("\r\n");
 }
 
-/// Bytes in the form of Redis' `..._human` fields.
+/// Formats a number of bytes like Redis' `..._human` fields.
 pub(super) fn human(bytes: u64) -> String {
     let units = [("T", 40), ("G", 30), ("M", 20), ("K", 10)];
     match units.into_iter().find(|(_, bits)| bytes >> bits > 0) {

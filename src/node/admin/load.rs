@@ -1,10 +1,10 @@
 //! The load of a node: operations by database, and their latencies.
 //!
-//! Latencies are counted from the turn that received a request to the turn that has the answer.
-//! They include peers and disks, but not the client's network. INFO shows those of the last 10 to 20 seconds, from a
-//! histogram whose buckets are at most an eighth wide.
+//! A latency is measured from the turn that received a request to the turn that has the answer. It includes waiting for
+//! peers and disks, but not the client's network. INFO shows the latencies of the last 10 to 20 seconds, from a
+//! histogram in which a bucket's width is at most an eighth of its lower bound.
 //!
-//! What only the driver can measure it hands in ([`Measured`]).
+//! The driver passes in the figures that only it can measure ([`Measured`]).
 
 use std::{
     collections::VecDeque,
@@ -27,13 +27,13 @@ use base::{
 };
 use data::command::op::Absence;
 
-/// How long a histogram is filled. INFO shows the current and the previous one.
+/// How long a histogram is filled before a new one starts. INFO shows the current and the previous one.
 const WINDOW: Millis = Millis(10_000);
 /// Latencies below this many microseconds have a bucket each.
 const EXACT: u64 = 16;
 /// Each power of two has `2^PARTS_BITS` buckets.
 const PARTS_BITS: u32 = 3;
-/// Latencies from 2^36 microseconds on, 19 hours, share the last bucket.
+/// Latencies of 2^36 microseconds (19 hours) or more share the last bucket.
 const BITS_MAX: u32 = 36;
 const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BITS) as usize;
 
@@ -41,17 +41,17 @@ const BUCKETS: usize = EXACT as usize + ((BITS_MAX - EXACT.ilog2()) << PARTS_BIT
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Measured {
     pub log_syncs: Histogram,
-    /// The number of the sync that is running in the background, if there is one.
+    /// Sequence number of the sync that is running in the background, if there is one.
     pub running_sync: Option<u64>,
     pub space: Space,
     pub certificate_ends: CertificateEnds,
-    /// Memory of the process. `None` if the system does not report it, here and below.
+    /// Resident memory of the process. This and the following figures are `None` if the system does not report them.
     pub resident_bytes: Option<u64>,
     /// The highest `resident_bytes` so far.
     pub peak_bytes: Option<u64>,
-    /// Memory of the machine.
+    /// Total memory of the machine.
     pub system_bytes: Option<u64>,
-    /// The limit for the process.
+    /// The system's memory limit for the process.
     pub allowed_bytes: Option<u64>,
     /// Processor time of the process, in user and in system mode.
     pub processor_us: Option<(u64, u64)>,
@@ -62,7 +62,7 @@ pub struct Measured {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Load {
-    /// Operations by database.
+    /// Number of operations started, by database.
     pub(super) begun: [u64; Db::COUNT],
     latencies: [Latencies; Db::COUNT],
     pub(super) measured: Option<Measured>,
@@ -75,7 +75,8 @@ impl Load {
         }
     }
 
-    /// An operation is answered. Returns how the answer says that the key does not exist, if it was a lookup.
+    /// Records the latency of an answered operation. If the operation was a lookup, returns how its answer indicates a
+    /// missing key.
     pub(crate) fn on_answered(
         &mut self,
         now: Instant,
@@ -87,7 +88,7 @@ impl Load {
         absence
     }
 
-    /// So many operations that began together are answered.
+    /// Records the latency of `count` answered operations that all started at `since`.
     #[inline]
     pub(crate) fn on_ended(&mut self, now: Instant, (since, db): (Instant, Db), count: u32) {
         if let Some(latencies) = self.latencies.get_mut(db.index()) {
@@ -95,7 +96,7 @@ impl Load {
         }
     }
 
-    /// So many operations are answered in the turn that they came in, as most are.
+    /// Records `count` operations that were answered in the turn in which they arrived, as most are.
     #[inline]
     pub(crate) fn on_instant(&mut self, now: Instant, db: Db, count: u32) {
         let latencies = &mut self.latencies[db.index()];
@@ -132,7 +133,8 @@ impl Load {
         line(text, format_args!("log_sync_us_max:{}", measured.log_syncs.max_us));
     }
 
-    /// In Redis `used_memory` is what the allocator has handed out. Here it is the memory of the process.
+    /// Writes the memory fields of INFO. In Redis `used_memory` is what the allocator has handed out. Here it is the
+    /// resident memory of the process.
     pub(crate) fn write_memory(&self, limit: u64, text: &mut String) {
         let measured = self.measured.unwrap_or_default();
         let mut figure = |name: &str, bytes: Option<u64>| {
@@ -145,7 +147,7 @@ impl Load {
         figure("used_memory_rss", measured.resident_bytes);
         figure("used_memory_peak", measured.peak_bytes);
         figure("total_system_memory", measured.system_bytes);
-        // Alerts compare the used memory with it, so without a limit it is the system's.
+        // Alerts compare the used memory with `maxmemory`, so if no limit is set it shows the system's limit.
         figure("maxmemory", measured.allowed_bytes.filter(|_| limit == 0).or(Some(limit)));
     }
 
@@ -160,7 +162,7 @@ impl Load {
         self.measured.and_then(|measured| measured.resident_bytes)
     }
 
-    /// A node has no child processes.
+    /// Writes the CPU fields of INFO. A node has no child processes, so their times are 0.
     pub(crate) fn write_processor(&self, text: &mut String) {
         let Some((user, system)) = self.measured.and_then(|measured| measured.processor_us) else {
             return;
@@ -173,7 +175,7 @@ impl Load {
     }
 }
 
-/// When an operation began, its database, and how its answer says that the key does not exist.
+/// When an operation started, its database, and how its answer indicates a missing key.
 type Begun = (Instant, Db, Option<Absence>);
 
 /// A client's operations that have no answer yet, in the order of their tickets.
@@ -182,13 +184,13 @@ pub(crate) struct Asked {
     open: VecDeque<(Ticket, Option<Begun>)>,
 }
 
-/// Statistics don't distinguish states.
+/// Statistics are left out of the hash of the node's state.
 impl Hash for Asked {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Asked {
-    /// `absence`: how the answer says that the key does not exist, if it is a lookup.
+    /// Remembers an operation that has started. For a lookup, `absence` is how the answer indicates a missing key.
     pub(crate) fn on_begun(
         &mut self,
         now: Instant,
@@ -204,7 +206,7 @@ impl Asked {
     }
 
     fn on_answered(&mut self, ticket: Ticket) -> Option<Begun> {
-        // Nearly always it is the first.
+        // The answered operation is nearly always the first in the queue.
         let first = self.open.front().is_some_and(|asked| asked.0 == ticket);
         let find = || self.open.binary_search_by_key(&ticket, |asked| asked.0).ok();
         let at = if first { 0 } else { find()? };
@@ -226,7 +228,7 @@ struct Latencies {
 
 #[derive(Clone, Debug, Default)]
 struct Counts {
-    /// By bucket; empty if there were none.
+    /// Number of latencies in each bucket; empty if none was recorded.
     buckets: Vec<u32>,
     total: u64,
     max: u64,
@@ -249,7 +251,7 @@ impl Latencies {
         Some(self.recent(now)?.map(|(name, figure)| format!("{name}={figure}")).join(","))
     }
 
-    /// `None` if there were none recently.
+    /// Returns the count, percentiles and maximum of the recent latencies, or `None` if there were none.
     fn recent(&self, now: Instant) -> Option<[(&'static str, u64); 5]> {
         let age = now.since(self.began);
         let current = (age < Millis(2 * WINDOW.0)).then_some(&self.current);
@@ -284,7 +286,7 @@ impl Counts {
     }
 }
 
-/// The highest possible value of the latency with this rank, from 1.
+/// Returns an upper bound for the latency with this rank. Ranks start at 1.
 fn quantile(counts: &[&Counts], rank: u64) -> u64 {
     let mut seen = 0;
     for bucket in 0..BUCKETS {
@@ -307,7 +309,7 @@ fn bucket(micros: u64) -> usize {
     (bucket as usize).min(BUCKETS - 1)
 }
 
-/// The highest latency in a bucket.
+/// Returns the highest latency that falls into a bucket.
 const fn highest(bucket: usize) -> u64 {
     let bucket = bucket as u64;
     if bucket < EXACT {

@@ -1,44 +1,45 @@
-//! What uses memory: MEMORY STATS, and MEMORY DOCTOR, which judges the same figures. Fields have Redis' names where
-//! they mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
+//! Memory usage: MEMORY STATS, and MEMORY DOCTOR, which evaluates the same figures. Fields have Redis' names where they
+//! mean the same. Figures that are not measured, such as the allocator's overhead, are left out.
 
 use crate::admin::{lag::Behind, view::View};
 use base::{proto::reply::ReplyWriter, record::Db};
 use data::store::{RECORD_COST, strong::StrongDb};
 
-/// Redis judges nothing below this either.
+/// Below this many bytes there is too little data to judge, as in Redis.
 const LITTLE: u64 = 5 << 20;
 /// Redis' limits for the average buffers of a client, and for what a replica has not acknowledged.
 const CLIENT_MAX: u64 = 200 << 10;
 const PEER_MAX: u64 = 10 << 20;
-/// Tombstones that are reported if there are more of them than keys.
+/// Above this number, tombstones are reported if they also outnumber the keys.
 const TOMBSTONES_MANY: u64 = 100_000;
-/// The process may use half as much again as is accounted for, and at least this much more.
+/// Memory that is not accounted for is reported if it exceeds both this and half of the accounted memory.
 const UNACCOUNTED_MIN: u64 = 100 << 20;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Account {
-    /// Memory of the process, if the system reports it.
+    /// Resident memory of the process, if the system reports it.
     resident: Option<u64>,
-    /// The streams and entries that are kept for peers, and the most that one of them has not acknowledged.
+    /// Bytes of the streams and log entries that are kept for peers. `peer_most` is the largest number of bytes that
+    /// one peer has not acknowledged.
     peers: u64,
     peer_most: u64,
-    /// Buffers of all clients, and the number of clients.
+    /// Bytes in the buffers of all clients. `clients` is the number of clients.
     buffers: u64,
     clients: u64,
-    /// Writes that the disk does not have yet.
+    /// Bytes that wait to be written to the log.
     log: u64,
-    /// Old values: for changes that are not committed, and for checkpoints and snapshots in progress.
+    /// Bytes of old values, kept for uncommitted changes and for checkpoints and snapshots in progress.
     undo: u64,
-    /// Records by the number of their database.
+    /// Number of records, indexed by database number.
     records: [u64; StrongDb::COUNT],
     keys: u64,
     tombstones: u64,
-    /// Keys, values and versions.
+    /// Bytes of keys, values and versions.
     dataset: u64,
 }
 
 impl View<'_> {
-    /// Bytes by purpose. With `other` they add up to the memory of the process.
+    /// Returns the bytes in use for each purpose. Including `other`, they add up to the memory of the process.
     pub(super) fn memory_by_purpose(&self) -> [(&'static str, u64); 8] {
         let Account { resident, peers, buffers, log, undo, .. } = self.account();
         let ((values, dead), usage) = (self.replica.store.memory(), self.capacity.usage.size());
@@ -63,7 +64,7 @@ impl View<'_> {
         for db in Db::ALL {
             records[db.index()] = store.live(db) + store.tombstones(db);
         }
-        // So far the first number has the keys of all strong databases.
+        // At this point `records[0]` counts the keys of all strong databases. Move each count to its own number.
         for (db, at) in StrongDb::all().zip(0..).skip(1) {
             let keys = store.strong.counts(db).keys;
             (records[0], records[at]) = (records[0] - keys, records[at] + keys);
@@ -96,7 +97,7 @@ impl Account {
         self.tables() + self.peers + self.buffers + self.log + self.undo
     }
 
-    /// MEMORY STATS.
+    /// Writes the reply to MEMORY STATS.
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         let used = || StrongDb::all().zip(self.records).filter(|(_, records)| *records > 0);
         let each = (self.dataset + self.tables()).checked_div(self.keys).unwrap_or(0);
@@ -123,7 +124,7 @@ impl Account {
         }
     }
 
-    /// MEMORY DOCTOR.
+    /// Returns the report of MEMORY DOCTOR.
     pub(crate) fn judge(&self) -> String {
         let accounted = self.dataset + self.overhead();
         let mut text = String::new();

@@ -9,7 +9,8 @@ use crate::{
 };
 use base::record::Db;
 
-/// Alerts see the first of these errors only if the counter was there before.
+/// Error counters that are exported even at 0, because an alert notices the first error only if the counter existed
+/// before.
 const ALERTING_ERRORS: [&str; 4] = ["INDOUBT", "MISCONF", "NOREPLICAS", "OOM"];
 
 type Labels<'a> = &'a [(&'a str, &'a str)];
@@ -22,7 +23,7 @@ struct Metrics {
 }
 
 impl Metrics {
-    /// Begins a metric. Its type follows from its name, by the conventions of Prometheus.
+    /// Starts a metric. Its type follows from its name, by the conventions of Prometheus.
     fn begin(&mut self, name: &'static str, help: &str) -> &mut Self {
         let kind = match name {
             _ if name.ends_with("_total") => "counter",
@@ -50,7 +51,7 @@ impl Metrics {
         self.sample("", &[], value);
     }
 
-    /// What is not known has no sample.
+    /// Writes a sample if the value is known.
     fn maybe(&mut self, value: Option<impl Display>) {
         value.into_iter().for_each(|value| self.is(value));
     }

@@ -1,4 +1,4 @@
-//! What operators ask for: INFO, STATUS, metrics and pages, the slow log, latencies, memory and MONITOR.
+//! Monitoring for operators: INFO, STATUS, metrics and HTTP pages, the slow log, latencies, memory and MONITOR.
 
 use crate::{
     admin::{lag::Lag, load::Measured},
@@ -32,7 +32,7 @@ mod status;
 pub(crate) mod traffic;
 pub(crate) mod view;
 
-/// What the node counts and notes about itself.
+/// The statistics and observations that a node keeps about itself.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Admin {
     pub(crate) observer: observer::Observer,
@@ -55,25 +55,27 @@ impl Admin {
         }
     }
 
-    /// Notes whether this node has a leader that could take its requests. Time without a majority does not count, for
-    /// no election can succeed in it.
+    /// Tracks since when this node has had no leader that could take its requests. Time without a majority does not
+    /// count, because no election can succeed then.
     pub(crate) fn watch_leader(&mut self, now: Instant, strong: &Engine, peers: &Peers) {
         let since = &mut self.stats.leaderless_since;
         *since =
             (!strong.is_serving()).then(|| since.filter(|_| peers.have_quorum()).unwrap_or(now));
     }
 
-    /// A member has been busy until now, so an election that was not late yet is no problem.
+    /// Restarts the time without a leader because a member has been busy until now, unless the election was already
+    /// overdue.
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
         let was_in_time = |since: &&mut Instant| self.observer.turn_at() < **since + timing.request;
         self.stats.leaderless_since.iter_mut().filter(was_in_time).for_each(|since| *since = now);
     }
 
-    /// Notes whether this node has got what was written while it was away. From then on the streams of the peers
-    /// keep its copy complete.
+    /// Tracks whether this node has received everything that was written while it was away. From then on the streams of
+    /// the peers keep its replica complete.
     ///
-    /// A node that comes back votes at once, and its reads of single keys at the levels strong and quorum are right.
-    /// But KEYS, SCAN, DBSIZE and the level eventual may read its own copy, so it is not ready before that is complete.
+    /// A node that comes back votes at once, and its reads of single keys at the levels strong and quorum are correct.
+    /// But KEYS, SCAN, DBSIZE and the level eventual may read the local replica, so the node is not ready until that is
+    /// complete.
     pub(crate) fn watch_copy(
         &mut self,
         is_lost: bool,

@@ -1,4 +1,4 @@
-//! MONITOR: shows every request before it is carried out.
+//! MONITOR: shows every request before it is executed.
 
 use crate::LinkId;
 use base::{
@@ -7,12 +7,13 @@ use base::{
 };
 use data::command::Spec;
 
-/// Words of a request that are shown, and bytes of each.
+/// Maximum number of arguments shown for a request. `WORD_SIZE_MAX` is the maximum number of bytes shown for each.
 const WORDS_MAX: usize = 64;
 const WORD_SIZE_MAX: usize = 1024;
-/// Monitors at a time. Each makes every request slower.
+/// Maximum number of simultaneous monitors. Each makes every request slower.
 const MONITORS_MAX: usize = 16;
-/// Bytes of the lines of one turn, as of a large transaction. Monitors that get so many are closed as too slow.
+/// Maximum size in bytes of the lines of one turn, which a large transaction can reach. Monitors that are sent this
+/// much are closed as too slow.
 const LINES_SIZE_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
@@ -27,7 +28,7 @@ impl Feed {
         !self.monitors.is_empty()
     }
 
-    /// MONITOR.
+    /// Implements MONITOR: registers the connection as a monitor.
     pub(crate) fn add(&mut self, link: LinkId, reply: &mut ReplyWriter<'_>) {
         if !self.is_monitor(link) {
             if self.monitors.len() == MONITORS_MAX {
@@ -48,7 +49,7 @@ impl Feed {
         self.monitors.retain(|(monitor, _)| *monitor != link);
     }
 
-    /// Adds a request that is about to be carried out.
+    /// Adds the line for a request that is about to be executed.
     pub(crate) fn note(
         &mut self,
         now: Now,
@@ -80,7 +81,7 @@ impl Feed {
         self.lines.extend(b"\r\n");
     }
 
-    /// Takes the lines of this turn, and shows them to each monitor in its style.
+    /// Takes the lines of this turn, and passes them to `show` for each monitor, in that monitor's reply style.
     #[inline]
     pub(crate) fn take_lines(&mut self, mut show: impl FnMut(LinkId, &[u8])) {
         if self.lines.is_empty() {
@@ -99,7 +100,7 @@ impl Feed {
     }
 }
 
-/// Escapes like Redis.
+/// Appends `word` with the same escapes as Redis.
 fn quote(word: &[u8], out: &mut Vec<u8>) {
     for byte in word {
         match byte {

@@ -1,11 +1,12 @@
 //! What a node records about its own work: calls by command, errors by code, slow requests, latencies, and the lines
 //! for MONITOR.
 //!
-//! A node has no clock but the time of its turns. So a request is timed from the turn that received it to the turn in
-//! which its reply may leave, including all waiting for a majority, a leader or the disk. A request that is answered
+//! A node's only clock is the time of its turns. So a request is timed from the turn that received it to the turn in
+//! which its reply may be sent, including all waiting for a majority, a leader or the disk. A request that is answered
 //! in the turn that received it took no time by this clock.
 //!
-//! Except for the settings, none of this influences what the node does, so it is not part of a state's hash.
+//! Except for the settings, none of this influences what the node does, so it is left out of the hash of the node's
+//! state.
 
 use std::{
     collections::BTreeMap,
@@ -41,13 +42,13 @@ pub(crate) struct Observer {
     pub(crate) latency: Latency,
     pub(crate) feed: Feed,
     pub(crate) reach: ReachLog,
-    /// This node has been away, and its copy may lack what was written meanwhile.
+    /// Whether this node has been away, and its replica may still lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
-    /// By [`Spec::number`].
+    /// Statistics for each command, indexed by [`Spec::number`].
     calls: Vec<Calls>,
-    /// By code.
+    /// Number of error replies for each error code.
     pub(super) errors: BTreeMap<&'static str, u64>,
-    /// When the turn began, and when the disk got the batch that it is writing.
+    /// When the turn started. `handed_at` is when the disk was given the batch that it is writing.
     turn_at: Instant,
     handed_at: Option<Instant>,
 }
@@ -82,19 +83,19 @@ impl Observer {
         }
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the counters for CONFIG RESETSTAT.
     pub(crate) fn reset(&mut self) {
         self.calls.fill(Calls::default());
         self.errors.clear();
     }
 
-    /// A request was answered in the turn that received it.
+    /// Counts a request that was answered in the turn that received it. `failed` is its error code, if any.
     #[inline]
     pub(crate) fn count(&mut self, called: &Spec, failed: Option<&'static str>) {
         self.count_many(called, failed, 1);
     }
 
-    /// The same for so many, of which at most one has failed.
+    /// Counts `times` calls of a command, of which at most one failed. `failed` is that call's error code.
     #[inline]
     pub(crate) fn count_many(&mut self, called: &Spec, failed: Option<&'static str>, times: u32) {
         if failed.is_some() {
@@ -106,7 +107,7 @@ impl Observer {
         }
     }
 
-    /// A request of a transaction was answered. It counts with the time of the transaction.
+    /// Counts an answered request of a transaction. It is charged the duration of the whole transaction.
     pub(crate) fn count_queued(
         &mut self,
         called: &Spec,
@@ -119,7 +120,7 @@ impl Observer {
         }
     }
 
-    /// A command of a script has failed.
+    /// Counts a failed command of a script.
     #[cold]
     pub(crate) fn count_failed(&mut self, call: &FailedCall) {
         self.count_error(call.code);
@@ -133,19 +134,19 @@ impl Observer {
         }
     }
 
-    /// A request was refused.
+    /// Counts a rejected request.
     pub(crate) fn refuse(&mut self, called: Option<&'static Spec>, code: Option<&'static str>) {
         self.count_error(code);
         let calls = called.and_then(|called| self.calls.get_mut(called.number));
         calls.into_iter().for_each(|calls| calls.rejected += 1);
     }
 
-    /// For ACL LOG. `client` is its line of CLIENT LIST.
+    /// Adds a denied request to ACL LOG. `client` is the client's line in CLIENT LIST.
     pub(crate) fn deny(&mut self, now: Now, denial: Denial, client: String) {
         self.acl_log.note(now.wall_ms, denial, client, self.settings.acl_log_len);
     }
 
-    /// The reply to a request may leave.
+    /// Records a request whose reply may now be sent: in the command statistics, the latency monitor and the slow log.
     pub(crate) fn end(
         &mut self,
         now: Now,
@@ -162,12 +163,12 @@ impl Observer {
         self.slow_log.note(now, micros, &self.settings, words, asker);
     }
 
-    /// A turn ends. Batches are handed to the disk at this time.
+    /// Records the time of the turn that is ending. Batches are handed to the disk at this time.
     pub(crate) const fn on_turn(&mut self, now: Now) {
         self.turn_at = now.mono;
     }
 
-    /// When the last turn began.
+    /// Returns when the last turn started.
     pub(crate) const fn turn_at(&self) -> Instant {
         self.turn_at
     }
@@ -183,7 +184,7 @@ impl Observer {
         self.latency.note(now, event, micros, &self.settings);
     }
 
-    /// INFO commandstats.
+    /// Writes the commandstats section of INFO.
     pub(crate) fn write_calls(&self, text: &mut String) {
         for spec in Spec::all() {
             let calls = self.calls.get(spec.number).copied().unwrap_or_default();
@@ -202,7 +203,7 @@ impl Observer {
         }
     }
 
-    /// Commands that were sent, with each outcome and how often it was theirs.
+    /// Returns `(command, outcome, count)` for each outcome of each command that clients have sent.
     pub(super) fn outcomes(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         let all = Spec::all().map(|spec| (spec.name, self.calls[spec.number]));
         all.filter(|(_, of)| of.calls + of.rejected > 0).flat_map(|(name, of)| {
@@ -214,7 +215,7 @@ impl Observer {
         })
     }
 
-    /// INFO errorstats.
+    /// Writes the errorstats section of INFO.
     pub(crate) fn write_errors(&self, text: &mut String) {
         for (code, count) in &self.errors {
             let _ = write!(text, "errorstat_{code}:count={count}\r\n");

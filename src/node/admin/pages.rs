@@ -1,4 +1,4 @@
-//! What HTTP serves, and STATUSJSON. Nothing here shows a key or a value.
+//! The HTTP pages, and STATUSJSON. Nothing here shows a key or a value.
 
 use serde_json::{Map, Value, json};
 
@@ -19,7 +19,8 @@ use base::{
 const SLOW_SHOWN: usize = 10;
 
 impl View<'_> {
-    /// What writes the reply to a request for a page. `is_open` says that it came to the port for HTTP.
+    /// Returns a closure that writes the reply to a request for a page. `is_open` is whether the request came to the
+    /// HTTP port.
     pub(crate) fn page(
         &self,
         get: Get,
@@ -28,7 +29,7 @@ impl View<'_> {
     ) -> impl FnOnce(&mut ReplyWriter<'_>) + use<> {
         let page = match get.page {
             Page::Health => Ok("ok\n".to_owned()),
-            // Without users nobody has logged in.
+            // While this node lacks the users, no client can have authenticated.
             _ if self.admission.refuses() && !is_open => Err(NO_USERS.to_owned()),
             Page::Home => Ok(include_str!("status.html").to_owned()),
             Page::Script => Ok(include_str!("status.js").to_owned()),

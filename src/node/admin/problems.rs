@@ -2,7 +2,7 @@
 
 use base::time::{Instant, Millis};
 
-/// A problem that comes back sooner is the same one.
+/// A problem counts as resolved when it has not been seen for this long. If it returns sooner, it is the same problem.
 const OVER_AFTER: Millis = Millis(5000);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
-    /// In the order of their declaration.
+    /// The names of the variants, in declaration order.
     pub(super) const NAMES: [&str; 23] = [
         "stuck",
         "no_majority",
@@ -64,7 +64,7 @@ impl Kind {
         Self::NAMES[self as usize]
     }
 
-    /// The first word of its line in STATUS. None if other lines show it.
+    /// Returns the first word of the problem's line in STATUS, or `None` if other lines already show the problem.
     pub(super) const fn label(self) -> Option<&'static str> {
         match self {
             Self::NoMajority | Self::MemberDown => None,
@@ -87,7 +87,7 @@ impl Kind {
         }
     }
 
-    /// Whether requests are refused because of it.
+    /// Whether this problem causes requests to be refused.
     pub(super) const fn is_critical(self) -> bool {
         matches!(
             self,
@@ -117,7 +117,7 @@ pub(super) struct Problem {
 pub(crate) struct ProblemLog(Vec<(Kind, Instant)>);
 
 impl ProblemLog {
-    /// Logs each problem once, and its end.
+    /// Logs each problem once when it appears, and once when it is resolved.
     pub(crate) fn note(&mut self, now: Instant, found: impl Iterator<Item = (Kind, String)>) {
         for (kind, text) in found {
             if let Some((_, seen)) = self.0.iter_mut().find(|(known, _)| *known == kind) {

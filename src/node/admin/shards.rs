@@ -1,4 +1,4 @@
-//! What STATUS, INFO and metrics say of shards.
+//! What STATUS, INFO and the metrics report about shards.
 
 use crate::{
     admin::{problems::Kind, view::View},
@@ -8,12 +8,12 @@ use crate::{
 use base::shards::{Layout, Phase, Plan, ShardId};
 
 impl<'a> View<'a> {
-    /// None with one shard.
+    /// Returns an overview of the shards, or `None` if there is only one.
     pub(super) fn shard_report(&self) -> Option<Report<'a>> {
         self.shards?.overview(self.now.mono)
     }
 
-    /// That this node's own shard has no leader is another problem.
+    /// Returns the problems of shards. A missing leader in this node's own shard is reported as a different problem.
     pub(super) fn shard_problems(&self) -> Vec<(Kind, String)> {
         if self.strong.is_forgotten() {
             return vec![(Kind::ShardBehind, Setback::OF_THIS_CLUSTER.to_owned())];
@@ -21,7 +21,7 @@ impl<'a> View<'a> {
         self.shard_report().map(|report| report.problems(false)).unwrap_or_default()
     }
 
-    /// Name, meaning and value of each, by the log of this node's shard.
+    /// Returns the name, description and value of each figure about shards, according to the log of this node's shard.
     pub(super) fn shard_figures(&self) -> [(&'static str, &'static str, u64); 5] {
         let alone = Layout::new(ShardId::FIRST, 0, Plan::first(0, self.setup.slots));
         let Layout { me, holding, plan, .. } =
@@ -41,7 +41,7 @@ impl<'a> View<'a> {
         ]
     }
 
-    /// Without the waits that have not ended.
+    /// Returns the number of cross-slot requests, not counting blocking commands that are still blocked.
     pub(super) const fn cross_slot_requests(&self) -> u64 {
         self.stats.cross_slot.found.count() + self.strong.lua.crossings.count()
     }

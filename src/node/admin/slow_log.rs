@@ -8,22 +8,22 @@ use base::{
 };
 use data::command::{Spec, parameters::Settings};
 
-/// Words of a request that are kept, as in Redis.
+/// Maximum number of arguments that are kept of a request, as in Redis.
 const WORDS_MAX: usize = 32;
-/// Bytes of a word that are kept, as in Redis.
+/// Maximum number of bytes that are kept of an argument, as in Redis.
 const WORD_SIZE_MAX: usize = 128;
-/// Bytes of all words that are kept. Every waiting request holds this many.
+/// Limit on the bytes that are kept of all arguments together. Every waiting request can hold this many.
 const SIZE_MAX: usize = 512;
-/// Instead of a word's size: a longer word was cut to [`WORD_SIZE_MAX`]. The number of cut bytes follows as u32, then
-/// the word.
+/// Marker in place of an argument's size: the argument was truncated to [`WORD_SIZE_MAX`]. The number of removed bytes
+/// follows as u32, then the truncated argument.
 const CUT: u8 = 254;
-/// Instead of a word's size: the number of arguments that are left out follows as u32.
+/// Marker in place of an argument's size: the number of omitted arguments follows as u32.
 const MORE: u8 = 255;
 const SECRET: &[u8] = b"(redacted)";
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SlowLog {
-    /// The newest first.
+    /// The entries, newest first.
     entries: VecDeque<Entry>,
     next_id: u64,
 }
@@ -31,7 +31,7 @@ pub(crate) struct SlowLog {
 #[derive(Clone, Debug)]
 struct Entry {
     id: u64,
-    /// Unix seconds.
+    /// When the request finished, in Unix seconds.
     at: u64,
     micros: u64,
     words: Box<[u8]>,
@@ -78,7 +78,7 @@ impl SlowLog {
         self.entries.len()
     }
 
-    /// For the status page, which shows no keys or values.
+    /// Returns the entries for the status page, newest first. They contain no keys or values.
     pub(super) fn latest(&self, hides_clients: bool) -> impl Iterator<Item = serde_json::Value> {
         self.entries.iter().map(move |entry| {
             let shown = |text: String| if hides_clients { String::new() } else { text };
@@ -114,7 +114,7 @@ pub(crate) const fn is_on(settings: &Settings) -> bool {
     settings.slower_than_us >= 0 && settings.slow_log_len > 0
 }
 
-/// Packs the words of a request that are kept. They are unpacked only when SLOWLOG shows them, which is rare.
+/// Packs the arguments that are kept of a request. They are unpacked only when SLOWLOG shows them, which is rare.
 pub(crate) fn pack(called: &'static Spec, args: Args<'_>, words: &mut Vec<u8>) {
     let secret = called.secret_from(args);
     let shown = |index: usize, word| if index >= secret { SECRET } else { word };
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn packed_words_can_be_unpacked() {
-        // Around the limits for one word, for the number of words and for all bytes.
+        // Sizes around the limits for one argument, for the number of arguments and for the total size.
         let sizes = [vec![0, 3, 40], vec![128], vec![129, 1], vec![9; 40], vec![200; 6], vec![]];
         for sizes in sizes {
             let mut given = vec!["mget".to_owned(), "k".to_owned()];
@@ -195,7 +195,7 @@ mod tests {
         assert_eq!(unpack(&[]).count(), 0);
     }
 
-    /// As SLOWLOG shows them.
+    /// Returns the arguments as SLOWLOG should show them.
     fn shown(given: &[String]) -> Vec<String> {
         let (mut shown, mut size) = (Vec::new(), 0);
         for (index, word) in given.iter().enumerate() {

@@ -15,11 +15,12 @@ pub(crate) struct Stats {
     /// Connections refused because there were too many.
     pub(crate) turned_away: u64,
     pub(crate) traffic: Traffic,
-    /// Expired values before the last CONFIG RESETSTAT.
+    /// Number of values that had expired before the last CONFIG RESETSTAT.
     pub(crate) expired_before: u64,
     /// Clients that were closed because they did not read.
     pub(crate) stalled: u64,
-    /// Clients that were closed by `client-output-buffer-limit`, and by `max-memory-clients`.
+    /// Clients that were closed by `client-output-buffer-limit`. `evicted_clients` counts those closed by
+    /// `max-memory-clients`.
     pub(crate) over_output_limit: u64,
     pub(crate) evicted_clients: u64,
     /// Disaster recovery starts that this node took part in.
@@ -30,14 +31,14 @@ pub(crate) struct Stats {
     pub(crate) ahead: u64,
     pub(crate) load: Load,
     pub(crate) cross_slot: CrossSlot,
-    /// In the order of the peers.
+    /// The replication lag of each peer, in the order of the peers.
     pub(super) lags: Vec<Lag>,
-    /// Since when this node has a majority, but no leader that could take its requests.
+    /// Since when this node has had a majority, but no leader that could take its requests.
     pub(crate) leaderless_since: Option<Instant>,
     pub(crate) problem_log: ProblemLog,
 }
 
-/// Statistics don't distinguish states.
+/// Statistics are left out of the hash of the node's state.
 impl Hash for Stats {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -48,12 +49,13 @@ impl Stats {
         Self { started: now.mono, started_ms: now.wall_ms, cross_slot, ..Self::default() }
     }
 
-    /// The peers have changed.
+    /// Drops the lag samples. Called when the set of peers changes.
     pub(crate) fn forget_lags(&mut self) {
         self.lags.clear();
     }
 
-    /// CONFIG RESETSTAT. The number of connections stays: it is the ID of the last one.
+    /// Resets the counters for CONFIG RESETSTAT. The number of connections stays, because it is also the ID of the last
+    /// connection.
     pub(crate) fn reset(&mut self, expired: u64) {
         (self.turned_away, self.stalled, self.expired_before) = (0, 0, expired);
         (self.over_output_limit, self.evicted_clients) = (0, 0);

@@ -11,18 +11,18 @@ use base::time::{Millis, Now};
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
 
-/// A node's part in the strong databases.
+/// A node's voting state in the strong databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Part {
     /// The cluster has not formed yet.
     Unformed,
-    /// It fetches writes that it may have lost.
+    /// The node is fetching writes that it may have lost.
     Recovering,
     Voting,
 }
 
 impl Part {
-    /// This node's.
+    /// Returns the state of this node.
     pub(crate) fn own(View { recovery, formation, .. }: &View<'_>) -> Self {
         if recovery.votes() {
             Self::Voting
@@ -33,7 +33,7 @@ impl Part {
         }
     }
 
-    /// A connected member's.
+    /// Returns the state of a connected peer.
     fn of(peer: &Peer, formation: &Formation) -> Self {
         if peer.votes {
             Self::Voting
@@ -54,7 +54,7 @@ impl Part {
 }
 
 impl View<'_> {
-    /// `change` says how far a change of the members is.
+    /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
     pub(crate) fn status(&self, displacement: Option<&str>, change: Option<String>) -> String {
         let (members, me) = (self.members, self.members.me());
         let (reached, count, needed) = self.peers.tally(self.recovery.votes());
@@ -123,8 +123,8 @@ impl View<'_> {
     }
 }
 
-/// How much a peer has not acknowledged. What a peer out of reach lacks is not known: other nodes write too, and it
-/// may come back with an empty disk.
+/// Describes how much a peer has not acknowledged. What an unreachable peer lacks is unknown: other nodes write too,
+/// and the peer may come back with an empty disk.
 fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far }: Behind) -> String {
     if !peer.live {
         return format!("not heard for {} s", now.mono.since(peer.heard).0 / 1000);

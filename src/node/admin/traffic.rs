@@ -1,5 +1,5 @@
-//! Counters of bytes and lookups, and the rates of INFO. Rates come from samples, which are taken whenever the driver
-//! has measured.
+//! Counters of bytes and lookups, and the rates in INFO. Rates are computed from samples, which are taken whenever the
+//! driver reports measurements.
 
 use std::collections::VecDeque;
 
@@ -10,15 +10,15 @@ use data::tx::Lookups;
 
 /// The time over which a rate is measured.
 const WINDOW: Millis = Millis(1500);
-/// Samples that are kept. The driver measures four times a second.
+/// Maximum number of samples that are kept. The driver measures four times a second.
 const LOOKS_MAX: usize = 8;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Traffic {
-    /// From and to clients.
+    /// Bytes received from clients. `sent` counts the bytes sent to them.
     pub(super) received: u64,
     pub(super) sent: u64,
-    /// From and to other nodes.
+    /// Bytes received from other nodes. `peers_sent` counts the bytes sent to them.
     peers_received: u64,
     peers_sent: u64,
     pub(super) hits: u64,
@@ -65,21 +65,21 @@ impl Traffic {
         }
     }
 
-    /// Counts these answers if they are those of lookups.
+    /// Counts the answers as hits or misses if they belong to lookups.
     pub(crate) fn on_answers(&mut self, absence: Option<Absence>, answers: &[Answer<'_>]) {
         let Some(absence) = absence else { return };
         let found = answers.iter().filter_map(|answer| absence.is_refuted(answer));
         found.for_each(|found| self.on_looked_up(found));
     }
 
-    /// CONFIG RESETSTAT.
+    /// Resets the counters for CONFIG RESETSTAT.
     pub(crate) fn reset(&mut self) {
         *self = Self::default();
     }
 
     /// Takes a sample.
     pub(crate) fn look(&mut self, now: Instant, requests: u64) {
-        // One sample from before the window stays.
+        // Keep one sample from before the window.
         while self.looks.len() >= LOOKS_MAX
             || self.looks.get(1).is_some_and(|look| look.at + WINDOW <= now)
         {
@@ -103,7 +103,7 @@ impl Traffic {
         line(text, format_args!("keyspace_misses:{misses}"));
     }
 
-    /// Per second: requests, bytes received, bytes sent.
+    /// Returns the rates per second of requests, bytes received and bytes sent.
     pub(super) fn rates(&self) -> [f64; 3] {
         let (Some(first), Some(last)) = (self.looks.front(), self.looks.back()) else {
             return [0.0; 3];

@@ -38,10 +38,11 @@ pub(crate) struct View<'a> {
     pub(crate) clients: Census,
     pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,
-    /// For INFO: the role on the port of the client that asks, and whether that is the cluster port.
+    /// For INFO: the role that this node shows on the port of the requesting client. `speaks_cluster` is whether that
+    /// is the cluster port.
     pub(crate) role: Role,
     pub(crate) speaks_cluster: bool,
-    /// None if the cluster was never given a shard, and for INFO, which goes by the log alone.
+    /// `None` if the cluster was never given a shard. Also `None` for INFO, which relies on the log alone.
     pub(crate) shards: Option<&'a Shards>,
     /// The number of operations in progress, and their bytes.
     pub(crate) in_progress: (usize, usize),
@@ -51,19 +52,21 @@ pub(crate) struct View<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Census {
     pub(crate) open: usize,
-    /// Those that wait for a key, or in WAIT.
+    /// Number of clients that are blocked on a key or in WAIT.
     pub(crate) blocked: usize,
-    /// Bytes in the buffers of all.
+    /// Bytes in the buffers of all clients.
     pub(crate) buffered: usize,
 }
 
 impl View<'_> {
-    /// The leader that this node hears, or is. One that this node's map does not have yet has no name.
+    /// Returns the current leader, which may be this node. A leader that is not yet in this node's configuration has no
+    /// name, and is returned as `None`.
     pub(super) fn leader(&self) -> Option<NodeId> {
         self.strong.raft.leader().filter(|leader| self.members.ids().any(|id| id == *leader))
     }
 
-    /// For tools that count slots: the leader leads all that its shard has.
+    /// Returns the number of slots that a member leads, for tools that count slots. The leader leads all slots of its
+    /// shard.
     pub(super) fn slots_led(&self, member: NodeId) -> u32 {
         if self.leader() == Some(member) { self.own_slots() } else { 0 }
     }

@@ -1,11 +1,11 @@
-//! A disk that fills up. The driver says how full it is.
+//! Handles a disk that fills up. The driver reports how full it is.
 //!
-//! A disk that takes nothing is only a slow one, so nothing acknowledged depends on what is decided here.
-//! But if the other members go on writing, memory would fill with what the log can't take. So the node
-//! disconnects from them, as in a partition, until there is room.
+//! A disk that accepts no writes is just a slow disk, so no acknowledged write depends on what is decided here. But if
+//! the other members keep writing, memory would fill with what can't be logged. So the node disconnects from them, as
+//! in a partition, until there is space.
 //!
-//! Only a checkpoint gives back the space of deleted keys, and it is written beside the files that it
-//! replaces. So the data may grow only as far as one still fits.
+//! Only a checkpoint frees the space of deleted keys, and it is written beside the files that it replaces. So the data
+//! may grow only as long as a checkpoint still fits.
 
 use crate::replica::{Replica, checkpoint::Checkpoint};
 use base::{
@@ -15,15 +15,15 @@ use base::{
 use data::store::Store;
 use log::ENTRY_HEAD_SIZE;
 
-/// Writes that were under way when the disk stalled have arrived after this.
+/// Time after which the writes that were in flight when the disk stalled have arrived.
 const SETTLING: Millis = Millis(1000);
-/// More bytes for the log after that show that others go on writing.
+/// If the log's backlog grows by more bytes than this after `SETTLING`, other members are still writing.
 const GROWTH_MAX: usize = 64 * 1024;
-/// After a checkpoint that found no room.
+/// Delay before retrying a checkpoint that ran out of space.
 const SAVE_PAUSE: Millis = Millis(10_000);
-/// Bytes of a checkpoint besides its records, at most.
+/// Upper bound on the bytes of a checkpoint besides its records.
 const CHECKPOINT_MIN: u64 = 64 * 1024;
-/// More bytes than clients can write between two looks at the disk.
+/// More bytes than clients can write between two measurements of the disk.
 const AMPLE: u64 = 1 << 30;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -31,33 +31,33 @@ pub enum Fullness {
     #[default]
     Fine,
     Low,
-    /// What is left is kept for elections, deletions and the writes of other members.
+    /// The remaining space is reserved for elections, deletions and the writes of other members.
     Full,
-    /// A write to the log waits for room.
+    /// A write to the log is waiting for space.
     Stalled,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Space {
     pub fullness: Fullness,
-    /// Free bytes, and all. None if the system does not tell.
+    /// Free bytes and total bytes. `None` if the system does not report them.
     pub bytes: Option<(u64, u64)>,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Disk {
     pub(crate) space: Space,
-    /// Since when, and the bytes that waited for the log after [`SETTLING`].
+    /// When the disk stalled, and the number of bytes that were waiting for the log after [`SETTLING`].
     stalled: Option<(Instant, usize)>,
-    /// The node has no links to other members.
+    /// Whether the node has disconnected from the other members because its disk is full.
     pub(crate) is_cut_off: bool,
-    /// A checkpoint has failed, and is tried again then.
+    /// When to retry a checkpoint that has failed.
     save_at: Option<Instant>,
-    /// Free bytes at the last look without a checkpoint under way, and the bytes logged by then.
+    /// Free bytes at the last measurement with no checkpoint in progress, and the bytes logged by then.
     seen: Option<(u64, u64)>,
-    /// Bytes logged so far. Between looks it is kept up only while the disk is tight.
+    /// Bytes logged so far. Between measurements this is updated only while `is_tight` is set.
     logged: u64,
-    /// It is full, or may be before the next look.
+    /// Whether the disk is full, or may become full before the next measurement.
     pub(super) is_tight: bool,
 }
 
@@ -66,9 +66,9 @@ impl Disk {
         self.stalled.is_some()
     }
 
-    /// Whether writes that add data will be refused after a tenth more.
+    /// Whether writes that add data will be refused once the data have grown by a tenth.
     pub(crate) fn is_low(&self, store: &Store) -> bool {
-        // It takes its size of the log, and more than that of a checkpoint.
+        // That tenth takes its own size in the log, and more than that in a checkpoint.
         self.space.fullness >= Fullness::Low
             || self.free() < room_kept(store) + records_size(store) / 4
     }
@@ -78,7 +78,8 @@ impl Disk {
         self.space.fullness >= Fullness::Full || self.free() < room_kept(store)
     }
 
-    /// The driver has looked at the disk, for which so many bytes wait. [`Disk::measure`] must follow.
+    /// Handles the driver's measurement of the disk. `waiting` is the number of bytes that wait to be logged.
+    /// [`Disk::measure`] must be called next.
     pub(crate) fn on_space(&mut self, now: Now, space: Space, waiting: usize, is_log_full: bool) {
         self.space = space;
         if space.fullness == Fullness::Stalled {
@@ -104,7 +105,8 @@ impl Disk {
         checkpoint.follow_size(entries_size(&replica.store));
     }
 
-    /// At the end of a turn: counts what the log takes of a tight disk. Overwrites fill it too.
+    /// Called at the end of a turn. If space is tight, accounts for what the log has used. Overwrites fill the disk
+    /// too.
     #[inline]
     pub(crate) fn watch(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
         if self.is_tight {
@@ -117,12 +119,13 @@ impl Disk {
         self.save_at = Some(now.mono + SAVE_PAUSE);
     }
 
-    /// Free bytes, as if no checkpoint were under way.
+    /// Returns the free bytes, as if no checkpoint were in progress.
     fn free(&self) -> u64 {
         self.seen.map_or(u64::MAX, |(free, logged)| free.saturating_sub(self.logged - logged))
     }
 
-    /// Allows a checkpoint only if it fits, and begins one early if that frees much of a scarce disk.
+    /// Allows a checkpoint only if it fits, and starts one early if space is scarce and the checkpoint would free much
+    /// of it.
     fn plan_checkpoint(&mut self, now: Now, replica: &Replica, checkpoint: &mut Checkpoint) {
         let store = &replica.store;
         if !checkpoint.is_idle() {
@@ -132,9 +135,9 @@ impl Disk {
         let (free, save_at) = (self.free(), &mut self.save_at);
         checkpoint.has_no_room = size > free || save_at.is_some_and(|at| now.mono < at);
         let files = checkpoint.last_size() + checkpoint.log_size(replica.group_commit.logged());
-        // Soon it would not fit any more.
+        // A checkpoint would soon not fit any more.
         let is_last_chance = free < 2 * size && files > size + size / 4;
-        // Writes are refused, and the files have much that is deleted.
+        // Writes are being refused, and the files contain much deleted data.
         let is_needed = free < room_kept(store) && files > entries + entries / 32 + CHECKPOINT_MIN;
         let pays = is_last_chance || is_needed || files > free.max(2 * size);
         if !checkpoint.has_no_room && (save_at.take().is_some() || pays) {
@@ -143,18 +146,19 @@ impl Disk {
     }
 }
 
-/// Bytes that a checkpoint would take, with some to spare.
+/// Returns the size in bytes that a checkpoint would have, with some to spare.
 pub(crate) fn checkpoint_estimate(store: &Store) -> u64 {
     let records = records_size(store);
     records + records / 8 + CHECKPOINT_MIN
 }
 
-/// Room for a checkpoint, and an eighth more for deletions and the writes of other members.
+/// Returns the bytes to keep free: enough for a checkpoint, and an eighth more for deletions and the writes of other
+/// members.
 fn room_kept(store: &Store) -> u64 {
     checkpoint_estimate(store) / 8 * 9
 }
 
-/// Bytes of all records as entries of a file.
+/// Returns the size in bytes of all records when they are written as entries of a file.
 pub(crate) fn entries_size(store: &Store) -> u64 {
     let count: u64 = Db::STORED.into_iter().map(|db| store.live(db) + store.tombstones(db)).sum();
     records_size(store) + count * ENTRY_HEAD_SIZE as u64

@@ -1,11 +1,11 @@
-//! Eviction: a cursor goes round all keys, and of each sample the worst eighth is deleted.
+//! Eviction: a cursor cycles through all keys, and the least valuable eighth of each sample is deleted.
 //!
-//! An eviction is a deletion like a client's, or repair would bring the key back. In the strong databases only
-//! the leader evicts, and followers tell it which keys their clients use. In the others the node does whose clients
-//! are active, for it knows what they read.
+//! An eviction is a deletion like a client's, or else repair would bring the key back. In the strong databases only the
+//! leader evicts, and followers tell it which keys their clients use. In databases 1 and 2 the node with active clients
+//! evicts, because it knows what they read.
 //!
-//! A key that has an expiry in an outdated copy may have none by now. So database 1 asks a majority first,
-//! and in database 2 a volatile policy waits until this node has caught up.
+//! A key that has an expiry in an outdated replica may have none by now. So database 1 asks a majority first, and in
+//! database 2 a volatile policy waits until this node has caught up.
 
 use super::{
     memory::{counted, excess},
@@ -27,41 +27,42 @@ use data::{
 
 const SAMPLE: usize = 64;
 const VICTIMS_PART: usize = 8;
-/// Records and slots that a turn looks at, a fraction of a millisecond of work; and as many more as it
-/// has written bytes, so that eviction keeps up.
+/// Number of records and slots that a turn examines, a fraction of a millisecond of work. The turn examines one more
+/// for each byte that it has written, so that eviction keeps up.
 const LOOKS_PER_TURN: u64 = 4096;
 const LOOKS_MAX: u64 = 1 << 18;
-/// After a round in which nothing could be evicted; and for the evictions of others to arrive.
+/// Pause after a full cycle in which nothing could be evicted. Also the time allowed for the evictions of other nodes
+/// to arrive.
 const PAUSE: Millis = Millis(100);
-/// A node without active clients leaves this part of the limit for others to evict.
+/// A node without active clients leaves an excess of up to the limit divided by this for other nodes to evict.
 const SLACK_PART: u64 = 16;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Eviction {
     pub(crate) evicted: u64,
-    /// A client has used a key or changed the limit in this turn.
+    /// Whether a client has used a key or changed the limit in this turn.
     pub(crate) is_asked: bool,
-    /// What that client writes has arrived by then.
+    /// Until when this node counts as having active clients. Their writes have arrived by then.
     active_until: Instant,
-    /// When to go on, while the data are above the limit.
+    /// When to continue evicting, while the data are above the limit.
     pub(crate) due_at: Option<Instant>,
-    /// Peers that have shown this node all they had, on their present link.
+    /// Peers that have completed a repair pass to this node on their current link.
     pub(crate) current: Votes,
     /// Bytes of database 1 whose eviction waits for a majority.
     pending: u64,
-    /// Bytes that counted after the last turn.
+    /// Bytes that counted against the limit after the last turn.
     counted: u64,
-    /// Records and slots that this turn may still look at.
+    /// Number of records and slots that this turn may still examine.
     looks: u64,
-    /// Counts through the databases of each slot.
+    /// Position of the cursor: `slot * Db::COUNT` plus the index of the database.
     table: usize,
-    /// Which strong database, if it is their turn.
+    /// The strong database that the cursor is in, while `table` points to the strong databases.
     strong_db: StrongDb,
     page: PageCursor,
-    /// Tables that the sample is of.
+    /// Number of tables that the current sample has covered.
     tables: usize,
     sample: Vec<Candidate>,
-    /// The worst last.
+    /// The keys chosen for eviction, with the least valuable last.
     victims: Vec<Candidate>,
 }
 
@@ -74,26 +75,26 @@ pub(crate) struct Candidate {
     version: Version,
 }
 
-/// What victims are chosen by.
+/// The state and settings by which victims are chosen.
 pub(crate) struct Cache<'a> {
     pub(crate) store: &'a Store,
     pub(crate) settings: &'a Settings,
     pub(crate) usage: &'a Usage,
     pub(crate) peers: &'a Peers,
-    /// How many members are a majority.
+    /// Number of members that make a majority.
     pub(crate) quorum: usize,
-    /// The log takes nothing now.
+    /// Whether the log currently accepts no writes.
     pub(crate) is_held_up: bool,
-    /// This node can delete keys of the strong databases now.
+    /// Whether this node can currently delete keys of the strong databases.
     pub(crate) takes_strong: bool,
-    /// It votes, and has room for more operations of database 1.
+    /// Whether this node votes, and has room for more operations of database 1.
     pub(crate) takes_quorum: bool,
-    /// Slots whose keys of databases 1 and 2 are on their way between shards. An eviction would end that attempt.
+    /// Slots whose keys of databases 1 and 2 are being moved between shards. An eviction would abort that attempt.
     pub(crate) moving: Option<&'a base::shards::Slots>,
 }
 
 impl Eviction {
-    /// Whether this turn is to evict keys. [`Eviction::next_victim`] then names them.
+    /// Returns whether this turn should evict keys. [`Eviction::next_victim`] then names them.
     pub(crate) fn begin(&mut self, now: Now, store: &Store, settings: &Settings) -> bool {
         if std::mem::take(&mut self.is_asked) {
             self.active_until = now.mono + PAUSE;
@@ -113,7 +114,8 @@ impl Eviction {
         true
     }
 
-    /// The next key to delete, and its size. None once the data are within the limit, or this turn has done its share.
+    /// Returns the next key to delete, and its size. Returns `None` once the data are within the limit, or this turn
+    /// has done its share.
     pub(crate) fn next_victim(&mut self, now: Now, cache: &Cache<'_>) -> Option<(Candidate, u32)> {
         self.due_at = loop {
             if excess(cache.store, cache.settings) <= self.pending {
@@ -134,7 +136,7 @@ impl Eviction {
         None
     }
 
-    /// A victim of database 1 waits for a majority. Returns who gets the answer.
+    /// Records that the eviction of a key of database 1 waits for a majority. Returns where to send the answer.
     pub(crate) fn expect_answer(&mut self, size: u32, settings: &Settings) -> ReplyTo {
         self.pending += u64::from(size);
         ReplyTo::Eviction { size, volatile: settings.policy.volatile }
@@ -147,8 +149,8 @@ impl Eviction {
         self.due_at = Some(if failed { now.mono + PAUSE } else { now.mono });
     }
 
-    /// Looks at the next table, and chooses victims if the sample is complete. False after a whole round
-    /// without a candidate.
+    /// Samples the next table, and chooses victims if the sample is complete. Returns false after a full cycle without
+    /// a candidate.
     fn sample(&mut self, now: Now, cache: &Cache<'_>) -> bool {
         let table = self.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
@@ -158,7 +160,7 @@ impl Eviction {
         *looks -= 1;
         let look = |record: Record<'_>| {
             *looks = looks.saturating_sub(1);
-            // Elsewhere an expired value can't be deleted; a sweep frees it.
+            // Outside the strong databases an expired value can't be deleted; a sweep frees it.
             if (db == Db::STRONG || record.visible(now.wall_ms).is_some())
                 && let Some(worth) = worth(&record, cache)
             {
@@ -217,7 +219,8 @@ impl Eviction {
         }
     }
 
-    /// The bytes that a victim frees. None if it was written or used, or the policy has changed, since it was chosen.
+    /// Returns the bytes that evicting the victim frees. Returns `None` if the key was written or used, or the policy
+    /// has changed, since it was chosen.
     fn confirm(&self, victim: &Candidate, cache: &Cache<'_>) -> Option<u32> {
         let held = cache.store.held((victim.db, victim.strong_db), &victim.key)?;
         let is_same = held.version == victim.version && worth(&held, cache)? <= victim.worth;
@@ -232,13 +235,13 @@ pub(super) fn has_candidates(store: &Store, Settings { policy, caches, .. }: &Se
     policy.order.is_some() && caches.iter().any(|db| keys(db) > 0)
 }
 
-/// Whether the policy would evict keys of a database that is not named as a cache.
+/// Whether the policy would evict keys of some database if that database were listed in `max-memory-databases`.
 pub(super) fn spares_a_database(store: &Store, Settings { policy, caches, .. }: &Settings) -> bool {
     let keys = |db| if policy.volatile { store.expiring(db) } else { store.live(db) };
     policy.order.is_some() && Db::ALL.into_iter().any(|db| !caches.has(db) && keys(db) > 0)
 }
 
-/// How much a record deserves to stay. None if it must.
+/// Returns how valuable a record is: lower values are evicted first. Returns `None` if it must not be evicted.
 fn worth(record: &Record<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Option<u64> {
     let Settings { policy, caches, .. } = settings;
     let may_go = caches.has(record.db) && (!policy.volatile || record.expires_at_ms.is_some());
@@ -249,7 +252,7 @@ fn worth(record: &Record<'_>, Cache { settings, usage, .. }: &Cache<'_>) -> Opti
             let used = usage.of(record.key);
             u64::from(used.count) << 32 | u64::from(!used.idle)
         }
-        // Tables are in the order of hashes.
+        // Tables are ordered by hash, so the sample is already random.
         Order::Random => 0,
         Order::Ttl => record.expires_at_ms?,
     })

@@ -1,5 +1,5 @@
-//! Only the leader evicts keys of the strong databases, but each node has a limit of its own. So a follower that is
-//! above its limit tells it to the leader, which keeps to it for a moment.
+//! Only the leader evicts keys of the strong databases, but each node has its own memory limit. So a follower that is
+//! above its limit sends that limit to the leader, which applies it for a short time.
 
 use super::{eviction::has_candidates, memory::excess};
 use base::{
@@ -11,19 +11,19 @@ use data::{
     store::Store,
 };
 
-/// How often a follower tells its limit, and how long a leader keeps to it.
+/// How often a follower sends its limit. `VALID` is how long a leader applies it.
 const REPEAT: Millis = Millis(100);
 const VALID: Millis = Millis(250);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lowest {
     told_at: Option<Instant>,
-    /// The last limit that was heard, and until when it holds.
+    /// The last limit received from a follower, the policy to evict by, and when both stop applying.
     heard: Option<(u64, Policy, Instant)>,
 }
 
 impl Lowest {
-    /// The limit that a follower is to tell now. It is 0 when it is no longer above it.
+    /// Returns the limit that a follower should send now, if any. It sends 0 once it is back within its limit.
     pub(crate) fn poll_untold(
         &mut self,
         now: Instant,
@@ -40,7 +40,8 @@ impl Lowest {
         is_due.then_some(settings.memory_max)
     }
 
-    /// Returns whether this node keeps to it. It does not if its own settings spare the strong databases.
+    /// Handles a follower's limit, and returns whether this node applies it. It does not if its own settings exclude
+    /// the strong databases from eviction, or already evict at least as much.
     pub(crate) fn on_heard(
         &mut self,
         now: Instant,
@@ -53,7 +54,7 @@ impl Lowest {
         counts
     }
 
-    /// The settings by which this node evicts.
+    /// Returns the settings by which this node evicts: its own, with a follower's limit and policy while those apply.
     pub(crate) fn applied_to(&self, now: Instant, own: &Settings) -> Settings {
         match self.heard {
             Some((memory_max, policy, until)) if now < until => {

@@ -39,7 +39,7 @@ const TOO_MANY_TOMBSTONES: &str = "OOM command not allowed when used memory > 'm
 const NO_DISK: &str =
     "MISCONF the disk of this node is full; not written. Free some space, or use another node";
 
-/// Eviction may fall behind the writes by an eighth of the limit, or by this.
+/// Eviction may fall behind the writes by an eighth of the limit, or by this many bytes if that is more.
 const EXCESS_MIN: u64 = 32 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -51,13 +51,13 @@ pub(crate) struct Capacity {
     pub(crate) usage: Usage,
 }
 
-/// The exhaustive search has no limits of memory or disk.
+/// Left out of the state's hash, because the exhaustive search has no memory or disk limits.
 impl Hash for Capacity {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
 impl Capacity {
-    /// See [`crate::conn::Host::admit`].
+    /// Checks that there is memory and disk space for a request. See [`crate::conn::Host::admit`].
     #[inline]
     pub(crate) fn admit(
         &mut self,
@@ -101,7 +101,7 @@ impl Capacity {
         Ok(())
     }
 
-    /// The error for writes that add data, if they are refused.
+    /// Returns the error for writes that add data, if they are currently refused.
     pub(crate) fn shortage(&self, store: &Store, settings: &Settings) -> Option<&'static str> {
         if self.disk.is_full(store) {
             return Some(NO_DISK);
@@ -127,8 +127,8 @@ impl Capacity {
     }
 }
 
-/// The error for a write of so many bytes, if it would take the data far beyond the limit. A write of at most
-/// [`EXCESS_MIN`] bytes is refused only when the limit is already passed.
+/// Returns the error for a write of `size` bytes, if it would take the data far beyond the limit. A write of at most
+/// [`EXCESS_MIN`] bytes is refused only when the limit is already exceeded.
 pub(crate) fn shortage_for(
     store: &Store,
     settings: &Settings,
@@ -142,7 +142,7 @@ pub(crate) fn shortage_for(
     (kept + size > limit).then_some(NO_MEMORY)
 }
 
-/// The same for all writes of a transaction.
+/// Like `shortage_for`, for all writes of a transaction together.
 pub(crate) fn shortage_for_all(
     store: &Store,
     settings: &Settings,
@@ -162,7 +162,8 @@ pub(crate) const fn tracks_usage(settings: &Settings) -> bool {
     settings.memory_max > 0 && matches!(settings.policy.order, Some(Order::Lru | Order::Lfu))
 }
 
-/// Whether other shards own all its keys, in every database. It is for them to say whether they have room.
+/// Whether other shards own all keys of the request, in every database. Those shards then decide whether they have
+/// room.
 fn is_for_other_shards(store: &Store, called: &Spec, args: Args<'_>) -> bool {
     let Some(Layout { me, holding, .. }) = store.strong.sharded() else { return false };
     let (keys, all_owners) = (called.keys_of(args), [&holding.owners, &holding.levels.owners]);

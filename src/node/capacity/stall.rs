@@ -1,7 +1,7 @@
-//! Notices that the disk has stalled, or that it can't keep up with the log of the cluster.
+//! Detects that the disk has stalled, or that it can't keep up with the log of the cluster.
 //!
-//! The node looks now and then at what it is waiting for. Time in which the node itself did not run, as in a long turn
-//! or while its process was stopped, counts for at most [`STEP_MAX`].
+//! The node periodically checks which disk operations it is waiting for. Time in which it could not check, as in a long
+//! turn or while its process was stopped, counts for at most [`STEP_MAX`].
 
 use base::{
     probe::{Flaw, flawed},
@@ -12,7 +12,7 @@ use raft::Index;
 
 /// One write or sync that takes this long is a stall. Clients give up after 2 or 3 seconds.
 pub(crate) const STALL: Millis = Millis(3000);
-/// The most that counts of the time between two looks.
+/// At most this much of the time between two checks counts as waiting.
 const STEP_MAX: Millis = Millis(1000);
 
 #[derive(Clone, Debug, Default)]
@@ -33,8 +33,8 @@ struct Overdue<T> {
 }
 
 impl Stalls {
-    /// `batch` is the one that the disk is writing. `commit` is the leader's commit index, and `durable` the end of the
-    /// Raft log on this node's disk.
+    /// Checks the pending disk operations. `batch` is the batch that the disk is writing, `commit` the leader's commit
+    /// index, and `durable` the end of the Raft log on this node's disk.
     pub(crate) fn look(
         &mut self,
         now: Instant,
@@ -47,7 +47,8 @@ impl Stalls {
         self.commit.look(now, awaited.or_else(|| (durable < commit).then_some(commit)));
     }
 
-    /// The driver reports the number of the sync that is running in the background, if there is one.
+    /// Handles the driver's measurement. `sync` is the sequence number of the sync that is running in the background,
+    /// if there is one.
     pub(crate) fn on_measured(&mut self, now: Instant, sync: Option<u64>) {
         self.sync.look(now, sync);
     }
@@ -64,7 +65,7 @@ impl Stalls {
 
 impl<T: PartialEq> Overdue<T> {
     fn look(&mut self, now: Instant, pending: Option<T>) {
-        // Looks may be less than a millisecond apart, so the remainder is carried over.
+        // Checks may be less than a millisecond apart, so the remainder is carried over.
         let step = now.since(self.looked_at);
         self.looked_at = self.looked_at + step;
         let is_same = pending.is_some() && pending == self.pending;
@@ -84,7 +85,8 @@ impl<T: PartialEq> Overdue<T> {
 mod tests {
     use super::*;
 
-    /// The seconds at which the disk counts as stalled, if it is writing these batches at one look per second.
+    /// Returns the seconds at which the disk counts as stalled, with one check per second. `batches` lists the batch
+    /// being written at each check, 0 for none.
     fn stalled_at(batches: &[u64]) -> Vec<usize> {
         let mut stalls = Stalls::default();
         let mut is_stalled = |second: &usize| {

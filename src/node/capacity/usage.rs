@@ -1,8 +1,8 @@
-//! How recently and how often keys were used: a count-min sketch, so that records need no room for it.
+//! Tracks how recently and how often keys were used. This is a count-min sketch, so that records need no extra space.
 //!
-//! A key has two cells in one cache line, which it shares with others. So it may seem to be used more
-//! than it is, but never less. Time is counted in uses, and counts are halved as it passes, as in TinyLFU
-//! (Einziger, Friedman and Manes 2017).
+//! A key has two cells in one cache line, which it shares with other keys. So its usage may be overestimated, but never
+//! underestimated. Time is counted in uses, and counts are halved as it passes, as in TinyLFU (Einziger, Friedman and
+//! Manes 2017).
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -10,18 +10,19 @@ use crate::wire::{self, Frame};
 use base::record::{Db, Record};
 use data::store::Store;
 
-/// Bytes of hashes that a leader is told in one turn. A key beyond that counts as unused there.
+/// Maximum bytes of key hashes that are sent to the leader in one turn. The leader does not learn of further uses in
+/// that turn.
 const UNTOLD_SIZE_MAX: usize = 256 * 1024;
-/// The sketch grows one shard at a time.
+/// Number of parts of the sketch. The sketch grows one part at a time.
 const SHARDS: usize = 256;
 const LINE: usize = 16;
-/// Between two and four cells for each key.
+/// Gives between two and four cells for each key.
 const KEYS_PER_LINE: usize = LINE / 2;
-/// So many ticks pass in as many uses as there are keys.
+/// Number of ticks that pass during as many uses as there are keys.
 const TICKS_PER_ROUND: usize = 64;
-/// Counts are halved each 2^10 ticks.
+/// Counts are halved every 2^10 ticks.
 const PERIOD_BITS: u32 = 10;
-/// A cell has the tick of its last use above a count of so many bits.
+/// Number of low bits of a cell that hold its count. The bits above hold the tick of its last use.
 const COUNT_BITS: u32 = 8;
 const COUNT_MAX: u32 = (1 << COUNT_BITS) - 1;
 const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
@@ -30,13 +31,13 @@ const TICK_MAX: u32 = u32::MAX >> COUNT_BITS;
 pub(crate) struct Usage {
     shards: Vec<Vec<[u32; LINE]>>,
     tick: u32,
-    /// Since the last tick.
+    /// Number of uses since the last tick.
     uses: usize,
-    /// The hashes of the keys that clients have used in this turn, for the leader.
+    /// Hashes of the keys that clients have used in this turn, not yet sent to the leader.
     untold: Vec<u8>,
 }
 
-/// What is known of a key.
+/// The estimated usage of a key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Used {
     /// Ticks since the last use.
@@ -49,7 +50,7 @@ impl Usage {
         self.touch_hashed(store, xxh3_64(key));
     }
 
-    /// The same for a key that the leader may evict.
+    /// Records a use of a key that the leader may evict, and queues its hash to be sent to the leader.
     pub(crate) fn touch_and_tell(&mut self, store: &Store, key: &[u8]) {
         let hash = xxh3_64(key);
         self.touch_hashed(store, hash);
@@ -58,7 +59,7 @@ impl Usage {
         }
     }
 
-    /// Notes which keys the clients of a peer use, as far as a frame shows it.
+    /// Records which keys the clients of a peer use, as far as a frame shows it.
     pub(crate) fn on_frame(&mut self, store: &Store, frame: &Frame<'_>) {
         let touch = |key| self.touch(store, key);
         match *frame {
@@ -78,7 +79,7 @@ impl Usage {
         }
     }
 
-    /// What a follower's [`Usage::take_untold`] has shown.
+    /// Records the uses that a follower has sent. `hashes` comes from its [`Usage::take_untold`].
     pub(crate) fn on_told(&mut self, store: &Store, hashes: &[u8]) {
         hashes
             .as_chunks()
@@ -117,13 +118,14 @@ impl Usage {
         Used { idle: a.idle.max(b.idle), count: a.count.min(b.count) }
     }
 
-    /// In bytes.
+    /// Returns the size of the sketch in bytes.
     pub(crate) fn size(&self) -> u64 {
         self.shards.iter().map(|shard| size_of_val(&shard[..]) as u64).sum()
     }
 }
 
-/// The shard of a key, its line modulo their number, and its cells.
+/// Returns a key's position in the sketch: its shard, its line (to be taken modulo the number of lines), and its two
+/// cells.
 fn place(hash: u64) -> (usize, usize, [usize; 2]) {
     let [shard, a, b, ..] = hash.to_le_bytes().map(usize::from);
     (shard % SHARDS, (hash >> 32) as usize, [a % LINE, b % LINE])

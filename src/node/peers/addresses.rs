@@ -1,7 +1,9 @@
-//! Where members are that have moved, until the map says so (`docs/members.md#another-address`).
+//! Tracks the addresses of members that have moved, until the configuration contains them
+//! (`docs/members.md#another-address`).
 //!
-//! A move needs a quorum to become part of the map. If all members have moved, they must find each other
-//! first. So a node passes on the addresses at which it reaches members, if the map has others.
+//! A move needs a quorum to become part of the configuration. If all members have moved, they must find each other
+//! first. So a node passes on the addresses at which it reaches members, if they differ from those in the
+//! configuration.
 
 use crate::{
     peers::{Dialing, Peers},
@@ -14,8 +16,8 @@ use base::{
 };
 
 impl Peers {
-    /// A member is said to be at this address. That counts only if there is no link with it. Returns
-    /// whether `members` has changed.
+    /// Handles a report that a member is at this address. The report is ignored if this node has a link with that
+    /// member. Returns whether `members` has changed.
     pub(crate) fn on_address(
         &mut self,
         now: Now,
@@ -35,7 +37,7 @@ impl Peers {
         is_new
     }
 
-    /// A peer has come into reach: tells all peers where those in reach are that have moved.
+    /// Sends all peers the addresses of the reachable members that have moved. Called when a peer becomes reachable.
     pub(crate) fn tell_addresses(&mut self, members: &Members) {
         let reached =
             members.map().members.iter().filter(|member| self.in_reach().contains(member.id));
@@ -49,8 +51,9 @@ impl Peers {
         }
     }
 
-    /// The members under a new map, if that lists this node. The map may bring an address that a connected
-    /// member has left again, and no hello would correct it.
+    /// Returns the members under a new configuration, if it lists this node. Connected members keep their current
+    /// addresses: the configuration may contain an address that a member has already left, and no hello would correct
+    /// it.
     pub(crate) fn members_under(&self, before: &Members, map: &Map) -> Option<Members> {
         let mut members = before.under(map.clone())?;
         for peer in self.iter().filter(|peer| peer.live || peer.inbound.is_some()) {
@@ -60,7 +63,7 @@ impl Peers {
     }
 }
 
-/// Whether this node is not where the map has it.
+/// Whether this node's address differs from its address in the configuration.
 pub(crate) fn has_moved(members: &Members) -> bool {
     *members.address(members.me()) != members.own().address
 }
