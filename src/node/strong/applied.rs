@@ -1,8 +1,8 @@
-//! How far the tables are.
+//! Tracks which log entries have been applied to the tables.
 //!
-//! A leader's tables are its whole log, committed or not, and it keeps the undo of what is not committed. A
-//! follower's are what is committed (L2). So are a leader's until the [founding](super::founding) is done: old records
-//! have low versions, so an image could not tell those that are not committed from the others.
+//! A leader applies its whole log, committed or not, and keeps undo information for the uncommitted part. A follower
+//! applies only committed entries (L2). So does a leader until the initial import ([founding](super::founding)) is
+//! done: imported records have low versions, so a snapshot could not tell the uncommitted ones from the others.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -17,24 +17,24 @@ use raft::{Index, Payload, Position, Raft, Term};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Applied {
-    /// The last committed entry that the tables have, and their state after it.
+    /// The last committed entry that has been applied. `savepoint` is the state of the tables after it.
     committed: Position,
     savepoint: Savepoint,
-    /// The same for each later entry that they have.
+    /// The position and savepoint of each later entry that has been applied but is not committed yet.
     open: VecDeque<(Position, Savepoint)>,
-    /// The term for which the tables are a leader's.
+    /// The term in which this node applies entries as a leader, without waiting for their commit.
     leads: Option<Term>,
     pub(super) founding: Founding,
-    /// How many committed changes no checkpoint has.
+    /// Number of committed changes that are not in a checkpoint yet.
     pub(super) unsaved: u64,
 }
 
-/// An entry whose changes can't be read.
+/// The position of an entry whose changes can't be decoded.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Unreadable(pub(super) Position);
 
 impl Applied {
-    /// The tables are a snapshot.
+    /// Returns the state for tables that hold a snapshot ending at entry `last`.
     pub(super) fn at(last: Position, tables: &Tables, founding: Founding) -> Self {
         Self { committed: last, savepoint: tables.savepoint(), founding, ..Self::default() }
     }
@@ -43,18 +43,18 @@ impl Applied {
         self.committed
     }
 
-    /// All changes up to this version are committed.
+    /// Returns the version up to which all changes are committed.
     pub(super) const fn committed_version(&self) -> Version {
         self.savepoint.version
     }
 
-    /// The versions of a leader are above this one.
+    /// Returns the version above which the leader of `term` assigns its versions.
     pub(super) const fn floor(&self, term: Term) -> Version {
         Version::from_bits((self.founding.version_base.saturating_add(term.0) as u128) << 64)
     }
 
-    /// Makes the tables what the role and the commit index ask for. `on_note` gets the notes of each entry that is
-    /// applied, at their places among its changes.
+    /// Applies or undoes entries until the tables match this node's role and commit index. Calls `on_note` for each
+    /// note of an applied entry, at the note's position among the changes.
     pub(super) fn follow(
         &mut self,
         raft: &Raft,
@@ -103,26 +103,28 @@ impl Applied {
         Ok(())
     }
 
-    /// The leader has made an entry of the changes since the last one.
+    /// Records that the leader has proposed the changes since its last entry as a new entry at `at`.
     pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables) {
         debug_assert!(at.index > self.last());
         self.open.push_back((at, tables.savepoint()));
     }
 
-    /// Begins an image of what is committed. A leader takes the rest back for a moment, so that no image ever has to
-    /// be given up.
+    /// Starts a snapshot of the committed state. A leader briefly undoes its uncommitted entries for this, so that no
+    /// snapshot ever has to be aborted.
     pub(super) fn begin_image(&mut self, raft: &Raft, tables: &mut Tables) -> ImageId {
         self.with_committed(raft, tables, Tables::begin_image)
     }
 
-    /// The same for the keys of some slots. It returns the layout, which is no part of such an image.
+    /// Starts a snapshot of the committed keys in `slots`. Also returns the shard layout, which such a snapshot does
+    /// not contain.
     pub(super) fn begin_image_of(
         &mut self,
         slots: Slots,
         raft: &Raft,
         tables: &mut Tables,
     ) -> (ImageId, Option<Arc<Layout>>) {
-        // Before the open entries are applied again, which hand the image the old records of their keys.
+        // Narrow the snapshot before the uncommitted entries are reapplied, since applying them hands it the old
+        // records of their keys.
         self.with_committed(raft, tables, |tables| {
             let image = tables.begin_image();
             (image, tables.narrow_image(image, slots))
@@ -152,7 +154,8 @@ impl Applied {
     }
 }
 
-/// The number of changes in an entry, by the versions before and after it. Each term counts them from its floor on.
+/// Returns the number of changes in an entry, given the versions before and after it. The counter in the low half of a
+/// version restarts with each term.
 const fn changes_between(before: Version, after: Version) -> u64 {
     let (before, after) = (before.to_bits(), after.to_bits());
     if before >> 64 == after >> 64 { after.saturating_sub(before) as u64 } else { after as u64 }

@@ -1,7 +1,7 @@
-//! Snapshots for followers that lack entries which the leader no longer has in memory.
+//! Snapshots for followers that need entries which the leader has dropped from memory.
 //!
-//! The leader sends an image of its tables. The follower drops its keys and loads those, so it never holds two
-//! copies. It keeps its files, and votes by its old log, until a checkpoint of the new keys is durable.
+//! The leader sends a snapshot of its tables. The follower drops its own keys before it loads the snapshot, so it never
+//! holds two copies. It keeps its files, and votes based on its old log, until a checkpoint of the new keys is durable.
 
 use super::{
     message::Message,
@@ -15,23 +15,24 @@ use base::{
 use data::store::strong::Tables;
 use raft::{Index, Raft};
 
-/// Bytes of a snapshot that are sent ahead of the follower's word.
+/// Maximum bytes of a snapshot that are sent but not yet acknowledged by the follower.
 const WINDOW: u64 = 4 * 1024 * 1024;
-/// Parts for one follower in a turn.
+/// Maximum number of snapshot parts sent to one follower per turn.
 const PARTS_PER_TURN: usize = 4;
-/// After a follower has declined: it may be writing a checkpoint.
+/// Delay before retrying when a follower has declined a snapshot. The follower may be writing a checkpoint.
 const RETRY: Millis = Millis(200);
 
-/// Whether this node's tables are those of its log.
+/// Whether this node's tables match its log.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) enum Content {
     #[default]
     Whole,
-    /// They are damaged, or a snapshot has broken off.
+    /// The tables are damaged, or a snapshot transfer was interrupted.
     Missing,
-    /// They fill with the snapshot of this leader and number, of which so many bytes have come.
+    /// A snapshot is being loaded. `from` is the leader and the snapshot's number, and `size` the bytes received so
+    /// far.
     Loading { from: (NodeId, u64), size: u64, reader: ImageReader },
-    /// They have a whole snapshot that the disk lacks.
+    /// The tables hold a complete snapshot that is not on disk yet.
     Loaded(Head),
 }
 
@@ -41,7 +42,7 @@ impl Content {
     }
 }
 
-/// The snapshots that a leader sends.
+/// The snapshot transfers that a leader has in progress.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Copies {
     all: Vec<Copy>,
@@ -54,10 +55,10 @@ struct Copy {
     number: u64,
     index: Index,
     writer: ImageWriter,
-    /// Bytes.
+    /// Bytes sent to the follower. `received` is how many of them it has acknowledged.
     sent: u64,
     received: u64,
-    /// It was declined, and ends then.
+    /// When this transfer ends. Set once the follower has declined it.
     ends_at: Option<Instant>,
 }
 
@@ -107,7 +108,7 @@ impl Copies {
             .min()
     }
 
-    /// Ends those that Raft no longer wants, and sends parts of `size` bytes of the others.
+    /// Ends the transfers that Raft has stopped asking for, and sends the next parts of the others, `size` bytes each.
     pub(super) fn run(
         &mut self,
         now: Instant,

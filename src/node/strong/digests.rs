@@ -1,7 +1,7 @@
-//! Members check that their tables are equal, a few slots at a time.
+//! Checks that all members have equal tables, a few slots at a time.
 //!
-//! Now and then the leader ends an entry with the digest of some slots. A member that applies the entry has the same
-//! state at that place, so it must find the same digest. A difference is reported, and never mended in silence.
+//! The leader periodically ends an entry with the digest of some slots. A member that applies the entry has the same
+//! state at that point, so it must compute the same digest. A difference is reported, and never silently repaired.
 
 use base::{
     record::fields::{Body, Fields},
@@ -10,14 +10,15 @@ use base::{
 use data::store::strong::{StrongDb, Tables};
 use raft::Position;
 
-/// The least time between two digests. One that has gone through `SIZE` several times is followed by as many pauses.
+/// Minimum time between two digests. A digest that has covered a multiple of `SIZE` is followed by the same multiple of
+/// this pause.
 const PAUSE: Millis = Millis(100);
-/// A digest takes no more slots once it has gone through so many bytes: a tenth of a millisecond of work.
+/// No more slots are added to a digest once it has covered this many bytes: a tenth of a millisecond of work.
 const SIZE: usize = 256 * 1024;
-/// A slot with more bytes is left out, for it would hold up the turn.
+/// Slots larger than this many bytes are skipped, because hashing them would stall the turn.
 const SLOT_SIZE_MAX: usize = 32 * 1024 * 1024;
 
-/// The digest of the slots of a database from `first` up to `end`.
+/// The digest of the slots `first..end` of a database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Digest {
     db: StrongDb,
@@ -28,10 +29,10 @@ pub(super) struct Digest {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Digests {
-    /// In a leader: the database and slot at which the next digest begins, and when.
+    /// On a leader: the database and slot at which the next digest starts. `due` is its earliest time.
     next: (StrongDb, u32),
     due: Instant,
-    /// How many of the leader's digests this node has checked, and how many of those were not its own.
+    /// Number of the leader's digests that this node has checked. `differed` counts those that did not match.
     pub(crate) checked: u64,
     pub(crate) differed: u64,
 }
@@ -48,7 +49,7 @@ impl Digest {
 }
 
 impl Digests {
-    /// In a leader: the next digest, if one is due.
+    /// On a leader: returns the next digest, if one is due.
     pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<Digest> {
         if now < self.due {
             return None;
@@ -68,7 +69,7 @@ impl Digests {
         Some(digest)
     }
 
-    /// The entry that is being applied has a digest at this place.
+    /// Compares a digest from the entry being applied with this node's tables, and counts and logs a mismatch.
     pub(super) fn check(
         &mut self,
         at: Position,
@@ -81,7 +82,7 @@ impl Digests {
         self.checked += 1;
         if (first..end.min(filled)).try_fold(0, add) != Some(sum) {
             self.differed += 1;
-            // The same slots differ again in each pass.
+            // The same slots differ again in each pass, so not every mismatch is logged.
             if self.differed.is_power_of_two() {
                 let (database, slots) = (db.number(), first..end);
                 tracing::error!(entry = %at, database, ?slots, "keys of this node differ from the leader's");
@@ -95,7 +96,7 @@ mod tests {
     use super::*;
     use base::record::{Db, Record, Version};
 
-    /// All keys are in one slot, as those of a queue with a hash tag are.
+    /// Returns tables whose keys are all in one slot, like those of a queue with a hash tag.
     fn tables(keys: usize, value: &[u8]) -> Tables {
         let mut tables = Tables::new(4, 1);
         for key in (0..keys).map(|at| format!("{{jobs}}{at}")) {

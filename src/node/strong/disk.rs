@@ -1,4 +1,4 @@
-//! The engine and its disk: what a start replays, what goes to the log, and checkpoints.
+//! The engine's persistence: replay at startup, log writes and checkpoints.
 
 use std::collections::VecDeque;
 
@@ -20,10 +20,11 @@ use data::store::strong::{Change, Tables};
 use log::Entry;
 use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
 
-/// Bytes of entries that the disk is given at a time, unless one entry is larger. They are copied for that.
+/// Maximum bytes of entries in one disk write, unless a single entry is larger. The entries are copied for the write.
 const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
 
-/// Other shards act on a layout, so no power failure may take it back (S5).
+/// Returns whether the record changes the shard layout. Other shards act on a layout, so it must survive a power
+/// failure (S5).
 #[cold]
 fn changes_layout(record: &Record, cluster: u64) -> bool {
     let Record::Entry { entry, .. } = record else { return false };
@@ -31,10 +32,10 @@ fn changes_layout(record: &Record, cluster: u64) -> bool {
     Change::has_layout(changes.whole(), cluster)
 }
 
-/// A start.
+/// Replay at startup.
 impl Engine {
-    /// Replays a part of the checkpoint or the log. Only a repair leaves gaps. A member then keeps the log before the
-    /// first one, and gets the rest from a leader. A node alone keeps all that it can.
+    /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
+    /// keeps the log before the first gap, and gets the rest from a leader. A single node keeps all that it can.
     pub(crate) fn recover(&mut self, part: &[u8], tables: &mut Tables) {
         let is_alone = self.raft.map().members.len() == 1;
         match (Part::decode(part), &mut self.content) {
@@ -76,13 +77,14 @@ impl Engine {
         }
     }
 
-    /// The cluster forms for the first time, so the backup that this directory has may become its data.
+    /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster forms for the first
+    /// time.
     pub(crate) fn adopt_backup(&mut self, tables: &Tables) {
         self.adopts |= self.backup.is_some();
         self.restore_backup(tables);
     }
 
-    /// The cluster has data of its own.
+    /// Discards a backup that has not been adopted, because the cluster has data of its own.
     pub(super) fn drop_backup(&mut self, tables: &mut Tables) {
         if self.backup.take().is_some() {
             tables.reset(Version::NONE);
@@ -90,7 +92,8 @@ impl Engine {
         }
     }
 
-    /// The backup stands for a log that ends at its version. So of several backups the newest one wins the election.
+    /// Treats the backup as a log that ends at the backup's version, so that the newest of several backups wins the
+    /// election.
     fn restore_backup(&mut self, tables: &Tables) {
         let Some(bits) = self.backup.take().map(Version::to_bits) else { return };
         let last = Position {
@@ -113,7 +116,7 @@ impl Engine {
         }
     }
 
-    /// Goes on behind a gap in the log, as if the missing entries had no changes.
+    /// Continues the replay after a gap in the log, as if the missing entries had no changes.
     fn leap_to(&mut self, record: Record, tables: &mut Tables) {
         if let Record::Entry { previous: last, .. } = record {
             let _ = self.raft.restore(Record::Commit(self.raft.last()));
@@ -143,24 +146,25 @@ impl Engine {
             || self.must_write()
     }
 
-    /// Whether the log has entries that releases before protocol 19 can't read.
+    /// Whether the log contains entries that releases before protocol 19 can't read.
     pub(crate) const fn has_logged_pieces(&self) -> bool {
         self.raft.has_had_pieces()
     }
 
-    /// Before its start it writes only what must not be forgotten.
+    /// Whether there is state that must not be lost. Before the engine has started, only such state is written.
     fn must_write(&self) -> bool {
         self.adopts || (self.backup.is_none() && self.raft.has_unwritten(Instant::ZERO))
     }
 
-    /// Appends what the log lacks, with entries of at most `room` bytes. Returns whether it must be synced.
-    /// [`Engine::on_written`] comes before the next call.
+    /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Returns whether the write must
+    /// be synced. [`Engine::on_written`] must be called before the next call.
     pub(crate) fn write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
         if std::mem::take(&mut self.adopts) {
             Entry::encode_strong(out, Part::encode_adopted);
         }
         self.write_numbering(out);
-        // A cluster without shards is spared the search. Its first layout moves no slot, so that needs no sync.
+        // A cluster without shards skips the search for layout changes. Its first layout moves no slot, so that one
+        // needs no sync.
         let cluster = self.committed_layout().map(|layout| layout.plan.cluster);
         let mut has_layout = false;
         let first = self.raft.entry(self.raft.durable().next()).map_or(0, raft::Entry::size);
@@ -181,31 +185,32 @@ impl Engine {
         }
     }
 
-    /// This node stops, so its disk gets each commit index at once.
+    /// Makes every new commit index due for writing at once. Called when this node is stopping.
     pub(crate) const fn write_all(&mut self) {
         self.writes_due = Instant::FAR;
     }
 
-    /// The disk has all that it was given.
+    /// Handles the completion of all writes that were handed to the disk.
     pub(crate) fn on_written(&mut self, now: Instant, rng: &mut Rng) {
         if std::mem::take(&mut self.is_writing) {
             self.raft.on_written(now, rng);
         }
     }
 
-    /// The disk has read a part of the log for a follower.
+    /// Handles a chunk of the log that was read from disk for a follower.
     pub(crate) fn on_log_read(&mut self, chunk: &log::Chunk) {
         self.follow_role();
         self.log_reader.on_read(&mut self.raft, chunk);
         self.work.is_left = true;
     }
 
-    /// Whether only a checkpoint is missing for a snapshot to count.
+    /// Whether a received snapshot only needs a checkpoint to take effect.
     pub(crate) const fn needs_checkpoint(&self) -> bool {
         matches!(self.content, Content::Loaded(_))
     }
 
-    /// While a snapshot comes in, the old files are all that this node has.
+    /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
+    /// this node's only complete data.
     pub(crate) fn may_begin_checkpoint(&self) -> bool {
         match self.content {
             Content::Loaded(_) => self.raft.durable() == self.raft.last().index,
@@ -218,8 +223,8 @@ impl Engine {
         self.checkpoint.is_some()
     }
 
-    /// A checkpoint begins, together with a new segment of the log. It has what is committed now, and the entries after
-    /// that: some of them are only in the segments that it replaces.
+    /// Starts a checkpoint, together with a new log segment. The checkpoint contains the committed state and the
+    /// entries after it, because some of those are only in the segments that it replaces.
     pub(crate) fn begin_checkpoint(&mut self, tables: &mut Tables) {
         let mut records = VecDeque::from([Record::Promise(self.raft.promise())]);
         let image = if let Content::Loaded(head) = &self.content {
@@ -239,7 +244,7 @@ impl Engine {
         self.checkpoint = Some(Checkpoint { image, records, changes: self.applied.unsaved });
     }
 
-    /// Appends about `size` bytes of the checkpoint. Returns false if it has all.
+    /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
     pub(crate) fn write_checkpoint(
         &mut self,
         tables: &mut Tables,
@@ -262,7 +267,7 @@ impl Engine {
         !out.is_empty()
     }
 
-    /// The checkpoint is durable, or has failed.
+    /// Ends the checkpoint. `is_saved` is true if it is durable, and false if it has failed.
     pub(crate) fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
         let Some(mut checkpoint) = self.checkpoint.take() else { return };
         checkpoint.image.abandon(tables);

@@ -1,4 +1,4 @@
-//! The parts of the strong databases together: their start, the end of a turn, and their disk.
+//! The `Engine`, which ties together the parts of the strong databases: startup, the end of a turn, and disk state.
 
 use std::collections::VecDeque;
 
@@ -39,19 +39,19 @@ use data::{
 };
 use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
 
-/// Requests of more bytes get room for all their changes in advance.
+/// For requests larger than this many bytes, space for all their changes is reserved in advance.
 const LARGE_REQUEST: usize = 4 * 1024 * 1024;
 
-/// Each member waits so much longer than the one before it until it stands.
+/// Added to the election timeout for each position in the member list, to avoid split votes.
 const STAGGER: Millis = Millis(20);
 
-/// A member that has missed more terms than this, and entries that are no longer in memory, gets a snapshot.
+/// A member gets a snapshot if it has missed more terms than this and needs entries that were dropped from memory.
 const TERMS_KEPT: usize = 1024;
 
-/// A member whose disk has taken no entry for so long should not lead: its entries pile up in memory, and then writes
-/// have to wait although a majority could take them.
+/// A member whose disk has stored no entry for this long should not lead: its entries pile up in memory, and then
+/// writes have to wait although a majority could accept them.
 const SLOW_DISK: Millis = Millis(2000);
-/// Elections that have gone on for so many times the silence are not about to succeed.
+/// An election counts as stuck after this many failure-detection timeouts.
 const SILENCES_UNTIL_STUCK: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
@@ -60,22 +60,23 @@ pub(crate) struct Engine {
     pub(crate) lua: lua::Engine,
     pub(crate) hooks: Hooks,
     pub(super) deadlines: Deadlines,
-    /// The numbers 1 and 2 name strong databases too.
+    /// Whether databases 1 and 2 are strong databases too.
     pub(crate) all_are_strong: bool,
-    /// Keys that this node has deleted because they were over.
+    /// Number of expired keys that this node has deleted.
     pub(crate) expired: u64,
-    /// Elections that this node has begun, without pre-votes, and the term of the last one.
+    /// Number of elections that this node has started, not counting pre-votes, and the term of the last one.
     pub(crate) elections: (Count, Term),
     pub(crate) digests: Digests,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) news: News,
-    /// The founding is not done, and this node neither has keys nor has lost any. So its empty tables are a copy.
+    /// Whether the initial import (founding) is not done, and this node neither has keys nor has lost any. Its empty
+    /// tables are then valid for local reads.
     pub(crate) is_new: bool,
-    /// The tables are a backup of this version, which the cluster has not adopted.
+    /// The version of the backup in the tables, as long as the cluster has not adopted that backup.
     pub(super) backup: Option<Version>,
-    /// It has, and the log does not say so yet.
+    /// Whether the cluster has adopted the backup, but that is not logged yet.
     pub(super) adopts: bool,
-    /// An entry could not be read, and Raft has no mark for that yet.
+    /// Whether an entry could not be decoded, and Raft has not been given `Mark::Lost` for that yet.
     is_unreadable: bool,
     pub(super) me: NodeId,
     pub(super) incarnation: u64,
@@ -90,91 +91,93 @@ pub(crate) struct Engine {
     pub(crate) log_reader: LogReader,
     pub(super) guests: Guests,
     pub(super) moves: Moves,
-    /// The clients whose attempt the router has yet to look at.
+    /// The clients whose requests were handed to the shard router, which has not looked at them yet.
     pub(super) routed: VecDeque<LinkId>,
     pub(super) post: Post,
     pub(super) work: Work,
-    /// The members to which this node's own link is live.
+    /// The members to which this node's outgoing link is up.
     pub(crate) connected: Votes,
-    /// The term that the inbox is for.
+    /// The term that this node leads, as last seen by `follow_role`. The inbox belongs to this term.
     pub(super) led: Option<Term>,
     pub(super) checkpoint: Option<Checkpoint>,
-    /// The disk has records of Raft that are not durable yet.
+    /// Whether Raft records were handed to the disk and are not durable yet.
     pub(super) is_writing: bool,
-    /// What the log last said of `all_are_strong`.
+    /// The last value of `all_are_strong` in the log.
     pub(super) were_all_strong: bool,
     /// The time of the last turn.
     pub(super) now: Instant,
-    /// The durable index, and since when later entries, or the term and the vote, wait for the disk.
+    /// The durable index, and the time since which later entries, or the term and vote, have been waiting for the disk.
     pub(super) unwritten_since: Option<(Index, Instant)>,
-    /// Since when this node knows no leader, although it reaches a quorum of the committed map.
+    /// The time since which this node has had no leader, although it is connected to a quorum of the committed
+    /// configuration.
     leaderless_since: Option<Instant>,
     /// The last term in which this node had a leader that served requests.
     served_term: Option<Term>,
-    /// The disk gets what is due by this time: that of the last turn, or the end of time if this node stops.
+    /// Writes that are due by this time go to the disk. It is the time of the last turn, or `Instant::FAR` if this node
+    /// is stopping.
     pub(super) writes_due: Instant,
-    /// Joins the large changes of the checkpoint while a node without peers starts.
+    /// Reassembles the large changes of the checkpoint while a single node starts.
     pub(super) joiner: Joiner,
 }
 
-/// What a checkpoint has yet to get.
+/// The data that remains to be written to a checkpoint in progress.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Checkpoint {
     pub(super) image: ImageWriter,
     pub(super) records: VecDeque<Record>,
-    /// How many changes it has that the last one lacks.
+    /// Number of changes in this checkpoint that are not in the previous one.
     pub(super) changes: u64,
 }
 
-/// What the engine works on in a turn.
+/// The inputs and borrowed state that the engine works with during a turn.
 #[derive(Debug)]
 pub(crate) struct Turn<'a> {
     pub(crate) now: Now,
     pub(crate) tables: &'a mut Tables,
     pub(crate) rng: &'a mut Rng,
-    /// This node should not lead: it stops, or its clock or its disk is not in order.
+    /// Whether this node should avoid leading: it is stopping, or has a problem with its clock or disk.
     pub(crate) is_reluctant: bool,
-    /// No member runs a release that knows only strings.
+    /// Whether all members support collections, that is, none runs a release that has only strings.
     pub(crate) has_types: bool,
-    /// All members understand [`Message::Subscriptions`].
+    /// Whether all members understand [`Message::Subscriptions`].
     pub(crate) all_are_upgraded: bool,
     pub(crate) all_know_shards: bool,
-    /// A member, or a node of another shard, runs protocol 18: see [`super::upgrade`].
+    /// Whether a member, or a node of another shard, runs protocol 18: see [`super::upgrade`].
     pub(crate) is_mixed: bool,
     pub(crate) limits: RequestLimits,
     pub(crate) clock: Option<Clock>,
     pub(crate) events: Events,
 }
 
-/// What is under way between turns.
+/// Work in progress and timers that carry over between turns.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Work {
     /// The changes of the next entry. Empty between turns.
     pub(super) changes: Vec<u8>,
-    /// The followers whose requests are in that entry.
+    /// The followers that are waiting for the commit of the next entry, such as those whose requests are in it.
     pub(super) awaiting: Votes,
     pub(super) notice: Option<Notice>,
     pub(super) announced: Option<Millis>,
     /// [`Turn::is_mixed`] of the last turn.
     pub(super) is_mixed: bool,
-    /// The last turn has left something that can go on at once.
+    /// Whether work is left over that can continue at once, in another turn.
     pub(super) is_left: bool,
     /// No request is overdue before this time.
     pub(super) deadline: Option<Instant>,
-    /// When a leader looks for keys that are over.
+    /// When a leader next looks for expired keys.
     pub(super) sweep_at: Option<Instant>,
-    /// The version of the tables when it last asked whether any key expires.
+    /// The version of the tables when the leader last checked whether any key has an expiry.
     pub(super) swept: Option<Version>,
     pub(super) last_number: u64,
-    /// The term in which the waits of this node's clients began.
+    /// The term in which this node's blocked clients started to block.
     pub(super) parked_in: Term,
-    /// Where a leader goes on with the founding.
+    /// A leader's cursor in the initial import (founding).
     pub(super) founding: Option<Place>,
-    /// Bytes of the next entry that the last one suggests.
+    /// Expected size of the next entry in bytes, based on the last one.
     pub(super) size_hint: usize,
 }
 
-/// Starting.
+/// Startup and status.
 impl Engine {
     pub(crate) fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
         let config = Config {
@@ -231,7 +234,7 @@ impl Engine {
         }
     }
 
-    /// Takes part from now on, or goes on under a higher incarnation.
+    /// Starts taking part in Raft, or continues under a higher incarnation.
     pub(crate) fn start(&mut self, turn: &mut Turn<'_>, incarnation: u64) {
         self.drop_backup(turn.tables);
         if self.incarnation == 0 && !self.content.is_whole() {
@@ -264,56 +267,57 @@ impl Engine {
         self.incarnation > 0
     }
 
-    /// Whether the tables are those of the log.
+    /// Whether the tables match the log.
     pub(crate) const fn is_whole(&self) -> bool {
         self.content.is_whole()
     }
 
-    /// The last committed entry that the tables have.
+    /// Returns the last committed entry that has been applied to the tables.
     pub(crate) const fn applied(&self) -> raft::Position {
         self.applied.committed()
     }
 
-    /// Whether the numbers 1 and 2 are about to name other databases than when this directory was last used.
+    /// Whether databases 1 and 2 are about to become strong databases, which they were not when this directory was last
+    /// used.
     pub(crate) const fn hides_levels(&self) -> bool {
         self.all_are_strong && !self.were_all_strong
     }
 
-    /// Whether the numbers 1 and 2 named strong databases according to the log.
+    /// Whether databases 1 and 2 were strong databases according to the log.
     pub(crate) const fn were_all_strong(&self) -> bool {
         self.were_all_strong
     }
 
-    /// Whether this node leads, and another one could.
+    /// Whether this node is the leader, and another member could take over.
     pub(crate) fn can_hand_over(&self) -> bool {
         self.raft.successor(self.now).is_some()
     }
 
-    /// Whether this node has all that the cluster began with, and counts for a quorum.
+    /// Whether this node has all of the cluster's initial data, and counts toward a quorum.
     pub(crate) fn has_recovered(&self) -> bool {
         self.is_started() && self.raft.promise().mark == Mark::None && self.has_copy()
     }
 
-    /// Whether the tables have what a leader had committed when it was last heard.
+    /// Whether the tables contain everything that the leader had committed as of its last message.
     pub(crate) fn has_caught_up(&self) -> bool {
         let is_current = self.applied().term == self.raft.term()
             && self.applied().index >= self.raft.leader_commit();
         self.has_recovered() && self.is_serving() && is_current
     }
 
-    /// Whether elections have failed for long. They may although a majority of the adopted map votes: Raft counts by a
-    /// joint map as soon as a log has it.
+    /// Whether elections have been failing for a long time. That can happen although a majority of the adopted
+    /// configuration votes, because Raft uses a joint configuration as soon as it is in a log.
     pub(crate) fn finds_no_leader(&self) -> bool {
         let patience = Millis(SILENCES_UNTIL_STUCK * self.timing.silence.0);
         self.leaderless_since.is_some_and(|since| since + patience <= self.now)
     }
 
-    /// How many clients wait for a leader.
+    /// Returns the number of clients that are waiting for a leader.
     pub(crate) fn parked(&self) -> usize {
         if self.is_serving() { 0 } else { self.sessions.queued().len() }
     }
 
-    /// Term and leader, in the form of the ballots of earlier releases.
+    /// Formats the term and leader like the ballots of earlier releases.
     pub(crate) fn ballot(&self) -> String {
         format!(
             "{}@{}",
@@ -322,14 +326,15 @@ impl Engine {
         )
     }
 
-    /// This node may lack what it has acknowledged (L10), or takes part in a disaster recovery start (L12).
+    /// Sets the Raft mark, which says that this node may have lost data that it acknowledged (L10), or takes part in a
+    /// disaster recovery start (L12).
     pub(crate) fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
         self.drop_backup(turn.tables);
         self.raft.set_mark(turn.now.mono, mark, turn.rng);
     }
 }
 
-/// Clients.
+/// Client requests.
 impl Engine {
     #[inline(always)]
     pub(crate) fn submit(&mut self, now: Instant, link: LinkId, request: &Submission<'_>) {
@@ -337,7 +342,7 @@ impl Engine {
         self.work.deadline.get_or_insert(now + self.timing.request);
     }
 
-    /// A connection is gone.
+    /// Drops the session and any blocked command of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
         self.work.is_left |= self.is_waiting(link);
         self.work.is_left |= self.subscriptions.has_untold();
@@ -345,17 +350,19 @@ impl Engine {
         self.sessions.remove(link, tables);
     }
 
-    /// The requests of a client that are not answered yet, oldest first.
+    /// Returns a client's unanswered batches of requests, oldest first.
     pub(crate) fn open_batches(&mut self, link: LinkId) -> impl Iterator<Item = &mut Batch> {
         self.sessions.get_mut(link).into_iter().flat_map(|session| &mut session.batches)
     }
 
-    /// The next requests whose attempt is over. [`Engine::on_delivered`] must follow.
+    /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
+    /// [`Engine::on_delivered`] must be called next.
     pub(crate) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         self.sessions.poll_over()
     }
 
-    /// `is_blocked` says that the client must read before it gets more.
+    /// Records that the replies from `poll_over` were delivered. `is_blocked` means that the client must read its
+    /// output before it gets more.
     pub(crate) fn on_delivered(&mut self, now: Instant, link: LinkId, is_blocked: bool) {
         self.sessions.on_delivered(now, link, is_blocked);
         if let Some(since) = self.sessions.get(link).and_then(Session::waits_since) {
@@ -365,7 +372,7 @@ impl Engine {
         }
     }
 
-    /// A client has read enough of its replies.
+    /// Resumes a client that has read enough of its pending replies.
     pub(crate) fn unblock(&mut self, link: LinkId) {
         if self.sessions.get(link).is_some_and(|session| session.is_blocked) {
             self.sessions.set_blocked(link, false);
@@ -373,17 +380,17 @@ impl Engine {
         }
     }
 
-    /// The next excerpt of a reply that was delivered or dropped.
+    /// Returns the next `Excerpt` that belonged to a delivered or dropped reply.
     pub(crate) fn poll_dropped(&mut self) -> Option<Excerpt> {
         self.sessions.dropped.pop()
     }
 
-    /// Bytes that are counted wrongly.
+    /// Returns the error in the accounting of request bytes, which should be 0.
     pub(crate) fn left_over(&self) -> usize {
         self.sessions.left_over()
     }
 
-    /// How many clients wait, and the bytes of their requests.
+    /// Returns the number of clients with requests in progress, and the size of those requests in bytes.
     pub(crate) fn load(&self) -> (usize, usize) {
         (self.sessions.busy(), self.sessions.size())
     }
@@ -407,7 +414,7 @@ impl Engine {
         self.raft.end_turn(turn.now.mono, turn.rng);
         self.follow_log(turn);
         self.watch_majority(turn.now.mono);
-        // Nothing else may happen that would bring the turn for this work.
+        // Ask for another turn, because no other event may trigger one for this work.
         self.work.is_left |=
             (self.founds() && !was_founding) || (self.is_serving() && !was_serving);
         self.end_attempts(turn);
@@ -429,7 +436,7 @@ impl Engine {
         self.log_reader.plan(&self.raft, self.limits.log_read_size);
     }
 
-    /// Shows the frames for each member, and whether they are answers.
+    /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers.
     pub(crate) fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         self.post.take(show);
     }
@@ -475,7 +482,7 @@ impl Engine {
         self.unwritten_since = waits.then(|| earlier.unwrap_or((durable, self.now)));
     }
 
-    /// Whether this node's disk has taken nothing for `span`, although something waits for it.
+    /// Whether this node's disk has stored nothing for `span`, although writes are pending.
     pub(super) fn is_disk_stuck_for(&self, span: Millis) -> bool {
         self.unwritten_since.is_some_and(|(_, since)| since + span <= self.now)
     }
@@ -491,8 +498,8 @@ impl Engine {
             self.is_started() && Quorums::of(self.raft.committed_map()).is_met(in_reach);
         let is_leaderless = could_elect && self.raft.leader().is_none();
         self.leaderless_since = is_leaderless.then(|| self.leaderless_since.unwrap_or(self.now));
-        // A new term begins only after a pre-vote or a hand-over, so a majority was there. The election waits for
-        // several disks in turn, which may all be slow.
+        // A new term starts only after a pre-vote or a leadership transfer, so a majority was reachable. The election
+        // waits for several disks in sequence, which may all be slow.
         let is_electing = could_elect && self.served_term.is_some_and(|served| served < term);
         self.deadlines.observe(now, is_electing, self.raft.progress());
     }
@@ -506,7 +513,7 @@ impl Engine {
         }
     }
 
-    /// Makes the tables and the inbox what the role and the commit index ask for.
+    /// Brings the tables and the inbox in line with this node's role and commit index.
     pub(super) fn follow_log(&mut self, turn: &mut Turn<'_>) {
         self.follow_role();
         if self.content.is_whole() {
@@ -516,7 +523,7 @@ impl Engine {
             self.on_applied(outcome);
         }
         if std::mem::take(&mut self.is_unreadable) {
-            // A snapshot will replace entries that it has acknowledged.
+            // A snapshot will replace entries that this node has acknowledged.
             self.raft.set_mark(turn.now.mono, Mark::Lost, turn.rng);
         }
     }
@@ -586,8 +593,8 @@ impl Engine {
 }
 
 impl Work {
-    /// Makes room for the changes of requests of `size` bytes. A large buffer that had to grow would be in memory
-    /// twice, whereas unused room is never resident.
+    /// Reserves space for the changes of requests of `size` bytes. A large buffer that had to grow would be in memory
+    /// twice, whereas unused capacity is never resident.
     #[inline]
     pub(super) fn make_room(&mut self, size: usize) {
         let usual = self.size_hint.saturating_sub(self.changes.len());

@@ -1,11 +1,12 @@
-//! RECORDS and SNAPSHOT, by which a backup copies the strong databases.
+//! The commands RECORDS and SNAPSHOT, which a backup uses to copy the strong databases.
 //!
-//! SNAPSHOT shows all of them at one moment. Its first call on a connection begins an image, and each call answers
-//! with the next [part](super::stored) of that. RECORDS shows a page of one database as it is now, if
-//! that has only strings.
+//! SNAPSHOT returns all strong databases as of one moment. Its first call on a connection starts a snapshot, and each
+//! call returns the next [part](super::stored) of it. RECORDS returns a page of one database in its current state,
+//! provided that it contains only strings.
 //!
-//! A shard that is one of several shows an image only to a client that names slots, and so knows that it gets a part.
-//! The first answer is then the layout at the moment of the image, which tells for which of its slots the image counts.
+//! In a cluster with several shards, SNAPSHOT requires a slot range, so that the client knows that it gets only some of
+//! the keys. The first reply is then the shard layout at the time of the snapshot, which tells for which of those slots
+//! the snapshot is valid.
 
 use super::{
     applied::Applied,
@@ -25,15 +26,15 @@ use data::{command::Command, store::strong::Tables};
 use raft::{Raft, Round};
 use std::sync::Arc;
 
-/// Bytes of an answer to SNAPSHOT.
+/// Target size of a reply to SNAPSHOT, in bytes.
 const PART_SIZE: usize = 256 * 1024;
-/// Each image can come to hold as much memory as all keys.
+/// Maximum number of concurrent SNAPSHOT exports. Each can grow to hold as much memory as all keys.
 const IMAGES_MAX: usize = 4;
 const ONE_OF_SEVERAL: &str = "ERR this node has only one of several shards, so its copy would lack keys; \
     use quorate backup of this release";
 
 impl Engine {
-    /// Waits until this node has all that was acknowledged before the request, and then answers it.
+    /// Answers RECORDS or SNAPSHOT once this node has all writes that were acknowledged before the request.
     pub(super) fn export(&mut self, turn: &mut Turn<'_>, link: LinkId) {
         let (is_serving, leads) = (self.is_serving(), self.raft.leads());
         let has_copy = self.has_copy();
@@ -111,14 +112,15 @@ impl Engine {
     }
 }
 
-/// Whoever may read all keys need not be allowed to see the hashes of passwords.
+/// Returns the layout without its users. A client that may read all keys is not necessarily allowed to see password
+/// hashes.
 fn without_users(layout: &Layout) -> Layout {
     let mut shown = layout.clone();
     shown.plan.roster = Arc::default();
     shown
 }
 
-/// An image of what is committed in these slots, and the layout of that moment.
+/// Starts a snapshot of the committed keys in `slots`. Returns its writer and the shard layout at that moment.
 fn begin(
     (applied, raft): (&mut Applied, &Raft),
     tables: &mut Tables,

@@ -1,4 +1,5 @@
-//! How a leader appends the [first entries](super::founding) of a log.
+//! How a leader appends the [first entries](super::founding) of a log, which import the keys of a release before Raft
+//! (the founding).
 
 use super::{
     engine::Engine,
@@ -9,12 +10,12 @@ use base::{members::Votes, record::Version, rng::Rng};
 use data::store::Store;
 
 impl Engine {
-    /// The founding, as far as it is committed.
+    /// Returns the committed progress of the import.
     pub(crate) const fn founding(&self) -> Founding {
         self.applied.founding
     }
 
-    /// Whether this node leads, and has entries of the founding to append.
+    /// Whether this node is the leader and still has import entries to append.
     pub(crate) fn founds(&self) -> bool {
         let is_left = self.work.founding.is_none_or(|place| place.slot < u32::MAX);
         !self.applied.founding.is_done()
@@ -24,7 +25,8 @@ impl Engine {
             && is_left
     }
 
-    /// The followers that have answered this leader. They can't go back to a release before Raft.
+    /// Returns the followers that have acknowledged entries to this leader. They can't be downgraded to a release
+    /// before Raft.
     pub(crate) fn followers_heard(&self) -> Votes {
         self.raft
             .followers()
@@ -33,8 +35,8 @@ impl Engine {
             .collect()
     }
 
-    /// Appends the next entry of the founding, if there is room. `highest` is a version above all
-    /// that this node has promised.
+    /// Appends the next import entry, unless too much of the log is uncommitted or not durable. `highest` is a version
+    /// above all that this node has promised.
     pub(crate) fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
         if self.raft.size_after(self.raft.commit().min(self.raft.durable()))
             > self.limits.entries_window

@@ -1,9 +1,9 @@
-//! The first entries of a log, which come before any request.
+//! The *founding*: the first entries of a log, which import existing keys and come before any request.
 //!
 //! A directory of a release before Raft, or of a backup that such a release made, has an *old table*: the records of
-//! database 0 with their versions. A leader that has merged the old tables of enough members appends the result,
-//! slot by slot. The next leader goes on with the first slot that is not committed. The last of these entries chooses
-//! the base of all versions. A new cluster has only that one.
+//! database 0 with their versions. A leader that has merged the old tables of enough members appends the result, slot
+//! by slot. The next leader continues with the first slot that is not committed. The last of these entries sets the
+//! base of all versions. A new cluster has only that last entry.
 
 use base::{
     record::{
@@ -17,30 +17,31 @@ use data::store::{
     strong::{Change, StrongDb},
 };
 
-/// Bytes of records after which an entry ends.
+/// An import entry is closed once it has this many bytes of records.
 const ENTRY_SIZE: usize = 256 * 1024;
-/// The versions of an old table are below those of the log by so much in their high half. Ballots that no disk knows
-/// may have been used, and clients may hold fencing tokens of theirs.
+/// The gap between the versions of an old table and those of the log, in the high half of a version. Ballots that no
+/// disk has recorded may have been used, and clients may hold fencing tokens from them.
 const ABOVE_OLD: u64 = 1 << 48;
-/// The base has so many values to choose from, so that two clusters don't give one version to different data.
+/// Number of values from which the version base is randomly chosen, so that two clusters don't give the same version to
+/// different data.
 pub(super) const BASES: u64 = 1 << 32;
 
-/// How far these entries are.
+/// The progress of the import.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Founding {
-    /// The log has the old records of all slots before this one.
+    /// The log contains the old records of all slots before this one.
     pub(crate) next_slot: u32,
-    /// The high half of a version is this plus the term of its leader, so versions leap when terms do (L12). It is 0
-    /// before the last entry.
+    /// Added to the leader's term to form the high half of a version, so versions jump when terms do (L12). It is 0
+    /// before the last import entry.
     pub(super) version_base: u64,
 }
 
-/// Where a leader goes on in its old table.
+/// A leader's cursor in its old table.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Place {
     pub(super) slot: u32,
     page: PageCursor,
-    /// Of all versions that the old tables know.
+    /// The highest version known to the old tables.
     highest: Version,
 }
 
@@ -63,7 +64,7 @@ impl Place {
         Self { slot, page: PageCursor::default(), highest }
     }
 
-    /// Appends the puts of the next entry.
+    /// Appends the puts of the next entry to `changes`, and advances the cursor.
     pub(super) fn take(&mut self, old: &Store, changes: &mut Vec<u8>) {
         while self.slot < old.slots() && changes.len() < ENTRY_SIZE {
             let rest = old.page(Db::STRONG, Slot(self.slot), self.page, |record| {
@@ -78,7 +79,7 @@ impl Place {
         }
     }
 
-    /// The base of versions, for a leader of this term. `chance` is below [`BASES`].
+    /// Returns the version base for a leader of `term`. `chance` is a random number below [`BASES`].
     pub(super) const fn version_base(&self, term: u64, chance: u64) -> u64 {
         let highest = (self.highest.to_bits() >> 64) as u64;
         let above = if highest < term { 0 } else { highest.saturating_add(ABOVE_OLD) };

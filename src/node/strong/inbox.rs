@@ -1,5 +1,5 @@
-//! What a leader has of the requests that followers forward: those that wait for their turn, and replies that wait
-//! for their commit.
+//! A leader's queues for forwarded requests: the requests that wait to be run, and the replies that wait for their
+//! commit.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -15,20 +15,21 @@ use base::{
 use data::{acl::User, tx::Requests};
 use raft::Index;
 
-/// Bytes that may wait: four of the largest requests. Nodes stop reading from their clients long before that. Beyond it
-/// the link of a follower is closed, and a node of another shard is refused, so that both send their requests again.
+/// Maximum bytes of queued requests: four of the largest. Nodes stop reading from their clients long before that.
+/// Beyond it, a follower's link is closed and a node of another shard is refused, so that both resend their requests.
 const SIZE_MAX: usize = 4 << 30;
-/// Users whose permissions stay parsed.
+/// Maximum number of users whose parsed permissions are cached.
 const USERS_MAX: usize = 16;
 
-/// It is for one term.
+/// The forwarded requests and pending replies of one term.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Inbox {
     waiting: VecDeque<Forwarded>,
     size: usize,
-    /// By member: the incarnation and the number of the last requests that were taken.
+    /// For each member, the incarnation and number of the last batch that was accepted.
     taken: BTreeMap<NodeId, (u64, u64)>,
-    /// Encoded messages for members that are behind, each with the entry that must be committed first.
+    /// Encoded reply messages for lagging members: the entry that must be committed first, the receiver, and the
+    /// message.
     replies: VecDeque<(Index, NodeId, Vec<u8>)>,
     users: VecDeque<(Box<[u8]>, Arc<User>)>,
 }
@@ -36,23 +37,23 @@ pub(super) struct Inbox {
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Forwarded {
     pub(super) tag: Tag,
-    /// Its member can't wait for its own log, and gets the replies in a message.
+    /// Whether the sender can't wait for its own log, and so gets the replies in a message.
     pub(super) is_behind: bool,
     pub(super) requests: Requests,
-    /// If it is a blocking command.
+    /// The timeout state, if the request is a blocking command.
     pub(super) patience: Option<Patience>,
-    /// It is a blocking command whose link is gone, and its member has not named it since.
+    /// Whether this is a blocking command whose sender's link has closed, and which has not been resent since.
     pub(super) is_suspended: bool,
 }
 
-/// Requests that a leader carries out together.
+/// A batch of requests that a leader runs together.
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Job {
     Forwarded(Box<Forwarded>),
     Own(LinkId),
 }
 
-/// Names a job.
+/// Identifies a job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum Owner {
     Member(Tag),
@@ -60,7 +61,7 @@ pub(super) enum Owner {
 }
 
 impl Forwarded {
-    /// The link of a member is gone.
+    /// Suspends this request if it is a blocking command from `member`, whose link has closed.
     pub(super) fn on_silenced(&mut self, member: NodeId) {
         self.is_suspended |= self.tag.member == member && self.patience.is_some();
     }
@@ -76,13 +77,15 @@ impl Job {
 }
 
 impl Inbox {
-    /// It takes each number once (L6). A member sends its numbers in order, on each new link from the lowest open one.
+    /// Whether this batch has not been accepted before: each number is accepted once (L6). A member sends its numbers
+    /// in order, and starts from the lowest unanswered one on each new link.
     pub(super) fn is_new(&self, tag: Tag) -> bool {
         let last = self.taken.get(&tag.member).copied().unwrap_or_default();
         (tag.incarnation, tag.number) > last || planted(Mutant::ForwardedTwice)
     }
 
-    /// Takes a new number. Returns false if the bytes are no requests, or there is no room for them.
+    /// Queues a new batch and records its number. Returns false if the bytes are not valid requests, or the inbox is
+    /// full.
     pub(super) fn take(
         &mut self,
         tag: Tag,
@@ -100,7 +103,8 @@ impl Inbox {
         self.size > SIZE_MAX
     }
 
-    /// The same for requests that come only once.
+    /// Queues a batch without recording its number, for requests that are sent only once. Returns false if the bytes
+    /// are not valid requests.
     pub(super) fn push(
         &mut self,
         tag: Tag,
@@ -135,7 +139,7 @@ impl Inbox {
         self.waiting.iter_mut().find(|forwarded| forwarded.tag == tag)
     }
 
-    /// Its client is gone.
+    /// Removes a queued batch whose client is gone.
     pub(super) fn remove(&mut self, tag: Tag) {
         let at = self.waiting.iter().position(|forwarded| forwarded.tag == tag);
         self.size -=
@@ -146,7 +150,7 @@ impl Inbox {
         self.waiting.iter_mut().for_each(|forwarded| forwarded.on_silenced(member));
     }
 
-    /// Drops the blocking commands that a member has not named on its new link.
+    /// Drops the blocking commands that a member has not resent on its new link.
     pub(super) fn remove_suspended(&mut self, member: NodeId) {
         self.remove_those(|forwarded| forwarded.is_suspended && forwarded.tag.member == member);
     }
@@ -171,7 +175,7 @@ impl Inbox {
         self.replies.push_back((index, to, message));
     }
 
-    /// The next message whose entry is committed.
+    /// Returns the next reply message whose entry is committed, with its receiver.
     pub(super) fn poll_reply(&mut self, commit: Index) -> Option<(NodeId, Vec<u8>)> {
         self.replies
             .pop_front_if(|(index, ..)| *index <= commit)

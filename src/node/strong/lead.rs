@@ -1,4 +1,4 @@
-//! How a leader carries out requests: those of its own clients, and those that followers have forwarded.
+//! How a leader runs requests: those of its own clients, and those that followers have forwarded.
 
 use super::{
     engine::{Engine, Turn},
@@ -22,25 +22,25 @@ use data::{
 };
 use raft::{Position, Round};
 
-/// An entry takes no more requests once it has so many bytes.
+/// No more requests are added to an entry once it has this many bytes.
 pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 
-/// A longer reply to a forwarded read is never logged. The follower makes it again.
+/// A reply to a forwarded read is never logged if it is longer than this. The follower recomputes it.
 const LOGGED_REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
 
-/// What became of the first request of a job.
+/// The outcome of the first request of a job.
 #[derive(Debug)]
 pub(super) enum Ran {
-    /// It has its reply, and perhaps later ones have theirs.
+    /// The request has its reply. Later requests of the job may have theirs too.
     Done,
-    /// This shard does not serve it. Its node will know that.
+    /// This shard does not serve the request. The client's node will be informed.
     Elsewhere,
 
     Waits(Wait),
 }
 
 impl Ran {
-    /// For a request without a reply.
+    /// Returns the outcome of a request that stopped without a reply.
     pub(super) fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
         match tx.wait.take() {
             Some(wait) => Self::Waits(wait),
@@ -64,7 +64,7 @@ pub(super) fn begin<'a>(
         (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
     (tx.limits, tx.clock) = (turn.limits, turn.clock);
     tx.knows_shards = turn.all_know_shards;
-    // Without patience it was forwarded by a member that knows no waits.
+    // `patience` is None for a blocking command that was forwarded by a member that does not support blocking.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());
     tx
@@ -83,7 +83,7 @@ impl Engine {
         }
     }
 
-    /// Their changes all go into the entry that is being made.
+    /// Runs the requests of a job. All their changes go into the entry that is being built.
     pub(super) fn run_requests(
         &mut self,
         turn: &mut Turn<'_>,
@@ -108,7 +108,8 @@ impl Engine {
         ran
     }
 
-    /// Whether the requests behind one that has made a key ready can go on: all who waited for it are served.
+    /// Serves the clients blocked on a key that a request has made ready. Returns whether all were served, so that the
+    /// following requests can run.
     pub(super) fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
         flawed(Flaw::WakesLate) || self.wake(turn, Instant::ZERO, spent)
     }
@@ -180,7 +181,7 @@ impl Engine {
         Ran::Done
     }
 
-    /// The requests of a follower are logged even if they change nothing (L6).
+    /// Runs a follower's requests. They are logged even if they change nothing (L6).
     fn run_forwarded(
         &mut self,
         turn: &mut Turn<'_>,
@@ -205,7 +206,7 @@ impl Engine {
             self.moves.refuse_growth(tx);
             tx.lookups = replies.lookups;
             if !is_behind {
-                // The follower makes such a reply again, so the leader never writes it.
+                // The follower recomputes a reply above this size, so the leader never builds it.
                 tx.whole_size_max = self.limits.reply_slice();
             }
             let stop = requests.run(
@@ -215,7 +216,8 @@ impl Engine {
                 |tx, replies, at| {
                     let reply = replies.bytes(at, at + 1);
                     let is_leaders = std::mem::take(&mut tx.has_seen_audience);
-                    // The follower would not find the same, or would be held up for as long as the leader was.
+                    // Log a longer reply if the follower would compute a different one, or would be stalled for as long
+                    // as the leader was.
                     let is_worth_it = is_leaders || patience.is_some() || tx.has_done_enough();
                     let logged_max =
                         if is_worth_it { LOGGED_REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
@@ -234,7 +236,8 @@ impl Engine {
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
                 break;
             }
-            // Or the follower takes the changes of the waits for those of the next request, and NOLOOP hides them.
+            // Without this note the follower would attribute the changes of the unblocked commands to the next request,
+            // and NOLOOP would hide them.
             if replies.len() < requests.len() {
                 Note::Served.encode(&mut self.work.changes);
             }
@@ -250,7 +253,7 @@ impl Engine {
     }
 }
 
-/// The message that carries the replies to a follower that can't take them from its log.
+/// Encodes the message that carries the replies to a follower that can't read them from its log.
 fn replies_message(Tag { incarnation, number, .. }: Tag, replies: &Replies) -> Vec<u8> {
     let mut message = Vec::new();
     Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);

@@ -1,7 +1,7 @@
-//! Finds entries in the leader's log on disk, for followers that lack more than the leader has in memory.
+//! Finds entries in the leader's log on disk, for followers that need entries which the leader has dropped from memory.
 //!
-//! The disk has no index of the entries. So the first search of a term begins at the oldest segment, and each chunk
-//! that is read leaves a bookmark at which later searches can begin. One chunk is read at a time.
+//! The disk has no index of the entries. So the first search of a term starts at the oldest segment, and each chunk
+//! that is read leaves a bookmark at which later searches can start. One chunk is read at a time.
 
 use std::collections::BTreeMap;
 
@@ -14,12 +14,12 @@ use base::{
 use log::{Chunk, Cursor};
 use raft::{Index, Position, Raft, Record};
 
-/// Bookmarks that are kept: those of the last 4 GiB that were read.
+/// Maximum number of bookmarks: enough for the last 4 GiB that were read.
 const BOOKMARKS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct LogReader {
-    /// No entry of the log with this index or a higher one is before the cursor.
+    /// Maps an index to a cursor on disk. No log entry with that index or a higher one comes before the cursor.
     bookmarks: BTreeMap<Index, Cursor>,
     state: State,
 }
@@ -28,7 +28,7 @@ pub(crate) struct LogReader {
 enum State {
     #[default]
     Idle,
-    /// The disk has yet to be asked.
+    /// A read is planned, but has not been handed to the disk yet.
     Wanted(Search, LogRead),
     /// The disk is reading. The search is None if the term has ended since.
     Reading(Option<Search>),
@@ -44,7 +44,7 @@ struct Search {
 }
 
 impl LogReader {
-    /// Plans a read of `size` bytes if a follower waits for one. The one that lacks least comes first.
+    /// Plans a read of `size` bytes if a follower is waiting for one. The follower that is least behind goes first.
     #[inline]
     pub(super) fn plan(&mut self, raft: &Raft, size: usize) {
         if let Some((member, wanted)) = raft.wanted_from_disk().max_by_key(|(_, wanted)| *wanted)
@@ -63,7 +63,8 @@ impl LogReader {
         Some(read)
     }
 
-    /// Bookmarks depend on which entries on the disk are part of the log, and that can change with the leader.
+    /// Drops the bookmarks and the current search. Bookmarks depend on which entries on disk are part of the log, and
+    /// that can change with the leader.
     pub(super) fn on_new_term(&mut self) {
         self.bookmarks.clear();
         self.state = match self.state {
@@ -72,8 +73,8 @@ impl LogReader {
         };
     }
 
-    /// Gives Raft the wanted entries of a chunk, or tells it that the disk lacks them. If the chunk ends before them,
-    /// the next [`LogReader::plan`] goes on from there.
+    /// Passes the wanted entries in a chunk to Raft, or tells Raft that they are not on disk. If the chunk ends before
+    /// them, the next [`LogReader::plan`] continues from there.
     pub(super) fn on_read(&mut self, raft: &mut Raft, chunk: &Chunk) {
         let State::Reading(Some(search)) = std::mem::take(&mut self.state) else { return };
         let (mut rest, mut found, mut end) = (&chunk.entries[..], Vec::new(), search.bookmark);

@@ -1,4 +1,4 @@
-//! What members say to each other about the strong databases. Each message is its kind, u8, and then its fields in
+//! The messages between members about the strong databases. Each is encoded as its kind (u8), followed by its fields in
 //! order. Integers are little-endian.
 
 use base::record::{
@@ -16,7 +16,7 @@ use raft::Term;
 pub(super) enum Message<'a> {
     /// An encoded [`raft::Message`].
     Raft(&'a [u8]),
-    /// Encoded requests for the leader of this term, and no other (L6).
+    /// Encoded requests that only the leader of `term` may run (L6).
     Forward {
         term: Term,
         incarnation: u64,
@@ -25,39 +25,40 @@ pub(super) enum Message<'a> {
         wait: Option<Waited<'a>>,
         requests: &'a [u8],
     },
-    /// A forwarded blocking command waits at the leader, and has noted this.
+    /// A forwarded blocking command is blocked at the leader. `memo` is the state that it saved when it blocked.
     Waits { incarnation: u64, number: u64, memo: &'a [u8] },
-    /// Nobody wants its reply any more.
+    /// The reply to a forwarded blocking command is not wanted any more.
     Gone { incarnation: u64, number: u64 },
-    /// What became of them, for a member that is behind: see [`encode_replies`].
+    /// The replies to forwarded requests, for a lagging member: see [`encode_replies`].
     Replies { incarnation: u64, number: u64, replies: &'a [u8] },
     /// A leader of protocol 18 will be silent for a while: see [`super::upgrade`].
     Busy { term: Term },
     /// The leader may be silent for `span`. This replaces its earlier notices: see [`super::upgrade`].
     Holds { term: Term, span: Millis },
-    /// The leader is receiving many bytes of requests, behind which the pings of their sender may wait.
-    /// It came with version 19.
+    /// The leader is receiving many bytes of requests, which may delay the pings of their sender. Added in protocol 19.
     Receiving,
-    /// A map that the leader should append.
+    /// An encoded configuration that the leader should append.
     Suggest(&'a [u8]),
-    /// An operator wants the leader of this term to hand over to that member, or to any. It came with version 19.
+    /// An operator asks the leader of `term` to transfer leadership to `to`, or to any member if that is None. Added in
+    /// protocol 19.
     Transfer { term: Term, to: Option<NodeId> },
-    /// The next part of the leader's snapshot with this number, as a checkpoint has it.
+    /// The next part of the leader's snapshot with this number, in the format of a checkpoint.
     Copy { term: Term, number: u64, part: &'a [u8] },
-    /// A follower has so many bytes of that snapshot.
+    /// The follower has received `size` bytes of the snapshot with this number.
     Copied { number: u64, size: u64 },
-    /// It has no use for it, or not now.
+    /// The follower does not need the snapshot with this number, or can't load it at the moment.
     Declined { number: u64 },
     /// The hashes of keys that the clients of a follower have used, u64 each.
     Used(&'a [u8]),
-    /// How many of the sender's clients have [subscribed](super::subscriptions) to some names, or to all.
+    /// The number of the sender's clients that have [subscribed](super::subscriptions) to each channel or pattern.
+    /// Covers all names if `is_whole`, and otherwise only the changed counts.
     Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] },
-    /// The limit of memory that a follower is above, and the name of its policy. It came with version 16.
+    /// The memory limit that a follower exceeds, and the name of its eviction policy. Added in protocol 16.
     Limit { size: u64, policy: Policy },
 }
 
-/// How far the wait of a blocking command is. A message with this has a kind of its own, which came with version 14 of
-/// the protocol.
+/// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved when
+/// it blocked. A message that carries this has its own kind, added in protocol 14.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Waited<'a> {
     pub(crate) ms: u64,
@@ -81,7 +82,7 @@ impl<'a> Waited<'a> {
 }
 
 impl<'a> Message<'a> {
-    /// Whether it goes back on the link that the receiver has dialed. Such messages are short.
+    /// Whether the message is sent back on the link that its receiver has dialed. Such messages are short.
     pub(super) const fn is_answer(&self) -> bool {
         matches!(self, Self::Copied { .. } | Self::Declined { .. } | Self::Receiving)
     }
@@ -179,8 +180,8 @@ impl<'a> Message<'a> {
     }
 }
 
-/// The name of the message that the parts of some [`Frame::Strong`](crate::wire::Frame::Strong) make together, for
-/// traces. No frame has one of these names. None if it can't be read.
+/// Returns the name, for traces, of a message reassembled from [`Frame::Strong`](crate::wire::Frame::Strong) parts, or
+/// None if it can't be decoded. No frame has one of these names.
 #[must_use]
 pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
     Some(match Message::decode(bytes)? {
@@ -215,7 +216,7 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
     })
 }
 
-/// Hits u32, misses u32, and each reply after its size u32.
+/// Encodes hits (u32), misses (u32), and then each reply preceded by its size (u32).
 pub(crate) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
     let head = Body::of(out).u32(replies.lookups.hits).u32(replies.lookups.misses);
     (0..replies.len()).fold(head, |out, at| out.long(replies.bytes(at, at + 1)));

@@ -1,38 +1,38 @@
-//! The strong databases on one Raft log (`docs/protocol.md`).
+//! The strong databases, which share one Raft log (`docs/protocol.md`).
 //!
-//! The leader carries out requests, the log carries their changes, and replies wait for the commit. A follower
-//! forwards writes, and answers reads itself once it has a read index.
+//! The leader runs requests, the log carries their changes, and replies wait for the commit. A follower forwards
+//! writes, and answers reads itself once it has a read index.
 //!
-//! This part knows no connection, link or file. The node hands it requests, messages and the tables, and takes
-//! replies, messages and records from it at the end of each turn.
+//! This module knows nothing of connections, links or files. The node hands it requests, messages and the tables, and
+//! takes replies, messages and records from it at the end of each turn.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `session`, `sessions` | the requests of each client until they are answered |
-//! | `applied` | how far the tables are, and the undo of a leader |
-//! | `notes` | the replies in an entry, by which a follower learns what became of its requests |
+//! | `applied` | which entries are applied to the tables, and a leader's undo information |
+//! | `notes` | the replies in an entry, from which a follower learns the outcome of its requests |
 //! | `inbox` | the requests that followers have forwarded to a leader |
-//! | `waits` | the blocking commands that wait at a leader |
+//! | `waits` | the commands that are blocked at a leader |
 //! | `suspect` | the error for a request that may have stopped its leader |
-//! | `upgrade` | the limits and notices that nodes of the last release need |
-//! | `subscriptions` | how many clients of each member have subscribed to what |
-//! | `news` | committed entries on their way to subscribers, and to clients that cache keys |
+//! | `upgrade` | the limits and notices that nodes of the previous release need |
+//! | `subscriptions` | the subscriber counts of each member |
+//! | `news` | committed entries for Pub/Sub subscribers and client-side caching |
 //! | `copies` | snapshots for followers that are far behind |
 //! | `digests` | the check that all members have the same keys |
-//! | `founding`, `founder` | the first entries, which bring the keys of a release before Raft |
+//! | `founding`, `founder` | the first entries, which import the keys of a release before Raft |
 //! | `hooks` | the clock and the callback that a driver provides for long requests |
 //! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
-//! | `log_reader` | the search for entries on the disk, for followers that are far behind |
-//! | `stored` | what is in the log and in checkpoints |
-//! | `saved`, `replay` | the image in a backup, and the keys of a directory without its node |
-//! | `report` | what operators are told of the log |
-//! | `message`, `post` | what members say, and its way in frames |
-//! | `shard` | what it takes to be one of several shards |
-//! | `engine` | all of these together |
-//! | `serve`, `settle` | the engine's methods that begin attempts, and that end them |
-//! | `lead`, `waking` | those that carry out requests at a leader, and that begin and end waits |
-//! | `telling` | those that tell of subscriptions, and hand out the news |
-//! | `talk`, `disk`, `export` | those that take messages, replay and write the log, and serve backups |
+//! | `log_reader` | the search for entries on disk, for followers that are far behind |
+//! | `stored` | the format of the log and of checkpoints |
+//! | `saved`, `replay` | the snapshot in a backup; reading a directory without a node |
+//! | `report` | log statistics for operators |
+//! | `message`, `post` | the messages between members, and their framing |
+//! | `shard` | support for being one of several shards |
+//! | `engine` | the `Engine`, which ties all of these together |
+//! | `serve`, `settle` | engine methods that start attempts to run requests, and that end them |
+//! | `lead`, `waking` | engine methods that run requests at a leader, and that block and unblock clients |
+//! | `telling` | engine methods that send subscriber counts and hand out committed entries |
+//! | `talk`, `disk`, `export` | engine methods that handle messages, replay and write the log, and serve backups |
 
 mod applied;
 mod copies;

@@ -1,4 +1,4 @@
-//! The entries that were committed in this turn, for the subscribers of this node and the clients that cache keys.
+//! The entries that were committed in this turn, for this node's Pub/Sub subscribers and the clients that cache keys.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -22,46 +22,47 @@ use raft::{Index, Payload, Raft};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct News {
-    /// How the leaders of all shards know this node, once there are any.
+    /// The id under which the leaders of all shards know this node, once there are shards.
     pub(crate) guest: Option<Guest>,
-    /// Whether any client listens, and whether any wants to know which changes are its own.
+    /// Whether any client needs committed entries. `wants_authors` is whether any needs to know which changes are its
+    /// own.
     is_wanted: bool,
     wants_authors: bool,
-    /// The last entry that was looked at.
+    /// The last entry that was examined.
     last: Index,
     entries: Vec<Arc<Vec<u8>>>,
-    /// Some entries before those will never be seen here.
+    /// Whether some entries before `entries` were skipped, and will never be seen on this node.
     has_gap: bool,
-    /// By the last version of some changes in a row: the version before them, and the client that has made them.
+    /// Maps the last version of a run of changes to the version before the run and the client that made the changes.
     authors: BTreeMap<Version, (Version, LinkId)>,
-    /// The clients that have got replies of another shard in this turn.
+    /// The clients that have received replies from another shard in this turn.
     relayed: Vec<LinkId>,
 }
 
-/// One thing that a committed entry says.
+/// One event in a committed entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Item<'a> {
-    /// With the client of this node that has made it, if that is known.
+    /// A change, with the client of this node that made it, if known.
     Change(Change<'a>, Option<LinkId>),
     /// See [`Listening::Flushes`].
     Flushes(bool),
     Released(Released),
     Succession(Succession),
-    /// The changes of this node's subscriptions take effect, up to this number.
+    /// This node's subscription changes up to this number take effect.
     Heard(u64),
     Message(Message<'a>),
-    /// The script of a client of this node has read a key.
+    /// A script run by this client of this node has read this key.
     Reads(LinkId, &'a [u8]),
-    /// What follows comes from relayed requests of this client of this node, or no longer does.
+    /// The following items come from relayed requests of this client of this node. None ends that.
     Relayed(Option<Reader>),
-    /// The script of whoever has relayed it has read a key.
+    /// A relayed script has read this key. The preceding `Relayed` item identifies its client.
     RelayedReads(&'a [u8]),
-    /// The transaction of a client of this node has come to its next SUBSCRIBE, or one of its kin. See
-    /// [`Address::name_of`] and [`Place`] for its name.
+    /// A transaction of this client of this node has reached its next SUBSCRIBE or related command. The bytes identify
+    /// the transaction: see [`Address::name_of`] and [`Place`].
     Subscribes(LinkId, &'a [u8]),
 }
 
-/// How the log names a client. A later one may have the same address.
+/// Identifies a client in the log. A later client may have the same address.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Address {
     pub(crate) member: NodeId,
@@ -73,12 +74,13 @@ impl Address {
         u64::from(self.member.0) << 32 | u64::from(self.link.0)
     }
 
-    /// That of the client in such a name, or in that of a [`Place`].
+    /// Returns the client's link from a name made by `name_of`, or from the name of a [`Place`].
     pub(crate) fn link_in(name: &[u8]) -> Option<LinkId> {
         Fields::of(name).u32().map(LinkId)
     }
 
-    /// How it names a transaction of that client. No other one of its node has this incarnation and number.
+    /// Returns the name that identifies a transaction of this client in the log. No other transaction of its node has
+    /// the same incarnation and number.
     pub(crate) fn name_of(self, incarnation: u64, number: u64) -> Vec<u8> {
         let mut name = Vec::new();
         let serial = if flawed(Flaw::TakesEarlierPlaces) { (0, 0) } else { (incarnation, number) };
@@ -88,7 +90,7 @@ impl Address {
 }
 
 impl<'a> Item<'a> {
-    /// None if it concerns the client of another member.
+    /// Converts a note to an item. Returns None if the note concerns a client of another member.
     fn of_listening(note: Listening<'a>, member: NodeId, guest: Option<Guest>) -> Option<Self> {
         let is_own = |other: u64| guest == Some(Guest(other));
         let link = |bits: u64| (bits >> 32 == u64::from(member.0)).then_some(LinkId(bits as u32));
@@ -121,7 +123,8 @@ impl News {
         self.is_wanted
     }
 
-    /// A client may have read keys whose changes this node does not see.
+    /// Records that a client has received a relayed reply, so it may have read keys whose changes this node does not
+    /// see.
     pub(crate) fn on_relayed(&mut self, link: LinkId) {
         self.relayed.extend(self.is_wanted.then_some(link));
     }
@@ -135,7 +138,7 @@ impl News {
         std::mem::take(&mut self.has_gap)
     }
 
-    /// Takes the entries so far, whose changes end at this version.
+    /// Removes and returns the entries collected so far. `committed` is the version of their last change.
     pub(super) fn take(&mut self, committed: Version) -> Self {
         let later = self.authors.split_off(&Version::from_bits(committed.to_bits() + 1));
         let authors = std::mem::replace(&mut self.authors, later);
@@ -143,7 +146,7 @@ impl News {
         Self { guest: self.guest, entries, authors, ..Self::default() }
     }
 
-    /// What they say, in order, to the node with this id and incarnation.
+    /// Returns the events in the entries, in order, as seen by the node with this id and incarnation.
     pub(crate) fn items(&self, own: (NodeId, u64)) -> impl Iterator<Item = Item<'_>> {
         let changes = self.entries.iter().flat_map(|entry| Change::all(entry).flatten());
         changes.filter_map(move |change| {
@@ -165,7 +168,7 @@ impl News {
         })
     }
 
-    /// Keeps the entries up to this one, before they leave Raft's memory.
+    /// Collects the entries up to `committed`, before Raft drops them from memory.
     #[inline]
     pub(super) fn follow(&mut self, raft: &Raft, committed: Index) {
         let is_hasty = flawed(Flaw::DeliversUncommitted) && raft.leads().is_some();
@@ -182,13 +185,13 @@ impl News {
         self.last = committed;
     }
 
-    /// The tables are a snapshot that ends at this entry.
+    /// Drops the collected entries and skips to entry `last`, as when a snapshot replaces the tables.
     pub(super) fn skip_to(&mut self, last: Index) {
         self.entries.clear();
         (self.last, self.has_gap) = (last, self.is_wanted);
     }
 
-    /// A client of this node has made the changes after the first of these versions, up to the second.
+    /// Records that a client of this node made the changes with versions above `before`, up to and including `last`.
     #[inline]
     pub(super) fn on_changed(&mut self, link: LinkId, (before, last): (Version, Version)) {
         if self.wants_authors && before < last {
@@ -196,7 +199,7 @@ impl News {
         }
     }
 
-    /// What a leader has done and not committed is undone.
+    /// Forgets which clients made which changes, because a leader's uncommitted changes are undone.
     pub(super) fn on_new_term(&mut self) {
         self.authors.clear();
     }

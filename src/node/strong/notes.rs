@@ -28,10 +28,10 @@ const DIGEST: u8 = 6;
 const HEARD: u8 = MESSAGE_NOTE + 1;
 const FAILED: u8 = 12;
 const SERVED: u8 = 13;
-/// A longer reply to a read is not worth its place in the log of every member.
+/// Longer replies to reads are normally not logged: they are not worth the space in every member's log.
 pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
 
-/// Names some forwarded requests, or a change of subscriptions.
+/// Identifies a forwarded batch of requests, or a change of subscriptions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Tag {
     pub(super) member: NodeId,

@@ -1,13 +1,13 @@
-//! Images in slices of bounded size, whatever the size of their values.
+//! Writes snapshots in slices of bounded size, however large their values are.
 //!
-//! A slice has whole changes, or one piece of a [large](Change::is_large) change. Checkpoints, snapshots, backups and
-//! slot moves all use these pieces:
+//! A slice contains whole changes, or one piece of a [large](Change::is_large) change. Checkpoints, snapshots, backups
+//! and slot moves all use this format for pieces:
 //!
 //! ```text
 //!   size of the whole change u32, offset of the piece in it u32, bytes
 //! ```
-//! The pieces of one change follow each other directly. Only the changes that releases before protocol 19 could not
-//! take are cut into pieces, so those releases can read all other images.
+//! The pieces of one change are consecutive. Only changes that are too large for releases before protocol 19 are split
+//! into pieces, so those releases can read all other snapshots.
 
 use base::record::{
     STRONG_VALUE_SIZE_MAX,
@@ -15,15 +15,15 @@ use base::record::{
 };
 use data::store::strong::{Change, ImageId, LargeChange, Tables};
 
-/// Bytes of a change in pieces. The changes of one request are limited to this size.
+/// Maximum bytes of a change that is split into pieces. The changes of one request are limited to this size.
 pub const CHANGE_SIZE_MAX: usize = 5 * STRONG_VALUE_SIZE_MAX;
-/// Bytes of a piece at least, unless it is the last one, so that its head takes a small share of it.
+/// Minimum bytes of a piece other than the last one, so that the header is a small share of it.
 const PIECE_SIZE_MIN: usize = 64;
 
-/// Some bytes of an encoded change.
+/// A byte range of an encoded change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ChangePiece<'a> {
-    /// Bytes of the whole change.
+    /// Size of the whole change in bytes.
     size: usize,
     offset: usize,
     bytes: &'a [u8],
@@ -55,7 +55,7 @@ impl Splitter {
         Self::new(LargeChange::copy_of(change))
     }
 
-    /// Bytes of the change that are not written yet.
+    /// Returns the number of bytes of the change that are not written yet.
     pub(super) fn left(&self) -> usize {
         self.change.size() - self.offset
     }
@@ -73,21 +73,21 @@ impl Splitter {
     }
 }
 
-/// A piece does not continue the change before it, so one is missing.
+/// The error for a piece that does not continue the current change, which means that a piece is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct MissingPiece;
 
-/// Joins pieces to changes. It allocates memory for the bytes that have come, and not for the announced size.
+/// Reassembles changes from pieces. Allocates memory according to the bytes received, and not the announced size.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Joiner {
-    /// Bytes of the whole change.
+    /// Size of the whole change in bytes.
     size: usize,
     begun: Vec<u8>,
 }
 
 impl Joiner {
-    /// Takes the next piece, and returns the encoded change if that is complete now. The first piece of a change
-    /// replaces an incomplete one, so a reader must also check [`Joiner::is_empty`] or count the pieces.
+    /// Adds the next piece, and returns the encoded change if that completes it. The first piece of a change replaces
+    /// an incomplete change, so a reader must also check [`Joiner::is_empty`] or count the pieces.
     pub(super) fn take(&mut self, piece: ChangePiece<'_>) -> Result<Option<Vec<u8>>, MissingPiece> {
         if piece.offset == 0 {
             *self = Self { size: piece.size, begun: Vec::new() };
@@ -97,7 +97,8 @@ impl Joiner {
         }
         let end = piece.offset + piece.bytes.len();
         if end > self.begun.capacity() {
-            // The buffer grows through the halves of the whole size. So the last step copies only half of the change.
+            // The capacities are the whole size halved repeatedly, so the last reallocation copies only half of the
+            // change.
             let halves = std::iter::successors(Some(self.size), |size| Some(size / 2));
             let room = halves.take_while(|room| *room >= end).last().unwrap_or(end);
             self.begun.reserve_exact(room - self.begun.len());
@@ -106,7 +107,7 @@ impl Joiner {
         Ok((end == self.size).then(|| std::mem::take(self).begun))
     }
 
-    /// Whether no change has begun and not ended.
+    /// Whether no change is partly assembled.
     pub(super) const fn is_empty(&self) -> bool {
         self.begun.is_empty()
     }
@@ -118,19 +119,20 @@ pub(super) enum SliceKind {
     Piece,
 }
 
-/// Reads an image of the tables slice by slice.
+/// Reads a snapshot of the tables slice by slice.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Slices {
-    /// The image, until all its keys are written.
+    /// The snapshot, until all its keys are written.
     image: Option<ImageId>,
-    /// The image has shown all but its large changes.
+    /// Whether the whole snapshot has been read, except for its large changes.
     is_read: bool,
     /// The large change that is being written.
     large: Option<Splitter>,
 }
 
 impl Slices {
-    /// The image must have just begun. A change that is large for `value_size_max` is cut into pieces.
+    /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
+    /// pieces.
     pub(super) fn new(image: ImageId, value_size_max: usize, tables: &mut Tables) -> Self {
         tables.set_large_changes_aside(image, value_size_max);
         Self { image: Some(image), is_read: false, large: None }
@@ -140,7 +142,7 @@ impl Slices {
         self.image.is_none()
     }
 
-    /// What the next call of [`Slices::write`] appends.
+    /// Returns the kind of slice that the next call of [`Slices::write`] appends.
     pub(super) const fn next_kind(&self) -> SliceKind {
         if self.large.is_some() { SliceKind::Piece } else { SliceKind::Changes }
     }
@@ -160,7 +162,7 @@ impl Slices {
         }
     }
 
-    /// Frees what the image holds.
+    /// Ends the snapshot and frees its memory.
     pub(super) fn abandon(&mut self, tables: &mut Tables) {
         self.large = None;
         self.image.take().into_iter().for_each(|image| tables.end_image(image));
@@ -189,7 +191,8 @@ mod tests {
         (0..size).map(|at| (at % 251) as u8).collect()
     }
 
-    /// Strings and elements on both sides of the limit, in cells and in allocations of their own.
+    /// Returns tables with strings and list elements on both sides of the size limit, stored both in cells and in
+    /// separate allocations.
     fn filled() -> Tables {
         let (mut tables, mut edit) = (Tables::new(4, 1), Edit::new());
         for (number, size) in [10, 1000, 1001, 5000, 70_000].into_iter().enumerate() {

@@ -1,4 +1,5 @@
-//! Messages on their way in frames. A long one spans several, each of which shows that its sender is alive.
+//! Splits outgoing messages into frames and reassembles incoming ones. A long message spans several frames, each of
+//! which shows that its sender is alive.
 
 use std::collections::BTreeMap;
 
@@ -6,25 +7,26 @@ use super::message::Message;
 use crate::wire::{FRAME_HEAD, Frame};
 use base::{buffer::make_room, limits::RequestLimits, record::NodeId};
 
-/// Bytes of a message in one frame: what a slow link carries well within a heartbeat.
+/// Maximum message bytes in one frame: what a slow link carries well within a heartbeat.
 const PART_SIZE_MAX: usize = 64 * 1024;
-/// The longest message is one with the largest reply.
+/// Maximum size of a message. The longest one carries the largest reply.
 const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
-/// What the buffers keep allocated: enough for the writes of a turn.
+/// Capacity that the buffers keep between uses: enough for the writes of a turn.
 const KEPT_SIZE_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Post {
-    /// Frames, by receiver and by whether they are answers.
+    /// Outgoing frames, keyed by receiver and by whether they are answers.
     frames: BTreeMap<(NodeId, bool), Vec<u8>>,
     encoded: Vec<u8>,
-    /// By sender: bytes that have come since [`Post::has_received_much`] last returned true.
+    /// For each sender, the bytes received since [`Post::has_received_much`] last returned true.
     received: BTreeMap<NodeId, usize>,
-    /// By sender: the beginning of a message. Only those on the sender's own link are long.
+    /// For each sender, the partly received message. Only messages on the link that the sender has dialed span several
+    /// frames.
     begun: BTreeMap<NodeId, Vec<u8>>,
 }
 
-/// The exhaustive search sends too little for the counts of received bytes to have an effect.
+/// Leaves out `received`: the exhaustive search sends too little for those counts to have an effect.
 impl std::hash::Hash for Post {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         (&self.frames, &self.begun).hash(state);
@@ -36,7 +38,7 @@ impl Post {
         self.send_with(to, message, |_| {});
     }
 
-    /// `rest` appends the last field, which `message` leaves empty.
+    /// Sends a message whose last field is left empty in `message` and appended by `rest`.
     pub(super) fn send_with(
         &mut self,
         to: NodeId,
@@ -66,7 +68,8 @@ impl Post {
         self.encoded.shrink_to(KEPT_SIZE_MAX);
     }
 
-    /// Shows the frames for each member, and whether they are answers. They are gone afterwards.
+    /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers, and then clears
+    /// them.
     pub(super) fn take(&mut self, mut show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         for (&(to, is_answer), frames) in
             self.frames.iter_mut().filter(|(_, frames)| !frames.is_empty())
@@ -77,26 +80,28 @@ impl Post {
         }
     }
 
-    /// Counts bytes from a member. Returns true each time that they add up to the size of a full frame.
+    /// Counts bytes received from a member. Returns true each time they add up to a full frame.
     pub(super) fn has_received_much(&mut self, from: NodeId, size: usize) -> bool {
         let received = self.received.entry(from).or_default();
         *received += size;
         *received >= PART_SIZE_MAX && std::mem::take(received) > 0
     }
 
-    /// A part of a message that is not its last. Returns false if the message is too long.
+    /// Buffers a part of a message other than the last. Returns false if the message is too long.
     pub(super) fn on_part(&mut self, from: NodeId, part: &[u8]) -> bool {
         let begun = self.begun.entry(from).or_default();
         begun.extend_from_slice(part);
         begun.len() <= MESSAGE_SIZE_MAX
     }
 
-    /// The parts that have come before the last one. The link that brought them is gone, or that one has come.
+    /// Removes and returns the buffered parts from a member. Called when the last part arrives, or when the link
+    /// closes.
     pub(super) fn take_begun(&mut self, from: NodeId) -> Option<Vec<u8>> {
         self.begun.remove(&from)
     }
 
-    /// The link that this node has dialed is gone, with the beginning of whatever was on it.
+    /// Drops the frames queued for the link that this node had dialed, which has closed. The start of their message may
+    /// have been lost with it.
     pub(super) fn on_disconnected(&mut self, to: NodeId) {
         self.frames.remove(&(to, false));
     }

@@ -1,7 +1,8 @@
 //! Reads the strong databases of a directory without a node, for `backup` and `verify`.
 //!
-//! It judges the [parts](super::stored) as a [start](super::disk) does, but has no tables: it passes on the keys of the
-//! image and the changes that the log knows to be committed. Only the entries after those stay in memory.
+//! The [parts](super::stored) are interpreted as at [startup](super::disk), but without tables: the keys of the
+//! snapshot, and the changes that the log shows to be committed, are passed to a callback. Only the uncommitted entries
+//! stay in memory.
 
 use std::collections::VecDeque;
 
@@ -15,25 +16,26 @@ use raft::{Entry, Index, Payload, Position, Record, Term};
 
 type Visit<'a> = &'a mut dyn FnMut(Change<'_>);
 
-/// What the parts so far say.
+/// The state after replaying the parts so far.
 #[derive(Clone, Debug, Default)]
 pub struct Replay {
-    /// It keeps all that a repair has left, for no leader can give it the rest.
+    /// Whether the node is the only member. It then keeps all that a repair has left, since no leader can supply the
+    /// rest.
     is_alone: bool,
     committed: Position,
-    /// The entries after that one.
+    /// The entries after `committed`.
     open: VecDeque<Entry>,
     promised: Term,
-    /// That of the image or the last committed change.
+    /// The version of the snapshot, or of the last committed change.
     version: Version,
     founding: Founding,
-    /// The parts with keys so far, while an image has not ended.
+    /// Number of parts with keys read so far, while a snapshot has started and not ended.
     loading: Option<u64>,
-    /// Joins the pieces of the large changes of an image.
+    /// Reassembles the large changes of a snapshot from their pieces.
     joiner: Joiner,
-    /// The keys are of a backup that no cluster has adopted.
+    /// Whether the keys come from a backup that no cluster has adopted.
     is_backup: bool,
-    /// Some keys are not of an old table.
+    /// Whether some keys do not come from an old table, the data of a release before Raft.
     has_own_keys: bool,
     has_gap: bool,
     all_are_strong: bool,
@@ -41,28 +43,28 @@ pub struct Replay {
     counts: ChangeCounts,
 }
 
-/// Of the image and the committed changes.
+/// Statistics of the snapshot and the committed changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChangeCounts {
-    /// Changes of one key, deletions included.
+    /// Number of single-key changes, including deletions.
     pub records: u64,
     pub deletions: u64,
     pub flushes: u64,
-    /// The lowest and the highest one of these records.
+    /// The lowest and highest version among the changes counted in `records`.
     pub versions: Option<(Version, Version)>,
 }
 
 impl Replay {
-    /// `is_alone` says that the directory's node is the only member.
+    /// Starts a replay. `is_alone` means that the directory's node is the only member.
     #[must_use]
     pub fn new(is_alone: bool) -> Self {
         Self { is_alone, ..Self::default() }
     }
 
-    /// Takes the next part of the checkpoint or the log, and shows the changes that count from now on.
+    /// Replays the next part of the checkpoint or the log, and calls `visit` for each change that takes effect with it.
     ///
     /// # Errors
-    /// If the part, or an entry that it commits, can't be read.
+    /// If the part, or an entry that it commits, can't be decoded.
     pub fn take(&mut self, part: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
         match Part::decode(part).ok_or(MalformedPart::UNREADABLE)? {
             Part::Adopted => self.adopt(),
@@ -97,24 +99,25 @@ impl Replay {
         Ok(())
     }
 
-    /// The version of a backup of these keys, as SNAPSHOT would give it. None before the end of the founding in a
-    /// directory of so many `slots`: the keys are then a part of the old table.
+    /// Returns the version for a backup of these keys, as SNAPSHOT would give it. Returns None until the initial import
+    /// (founding) of all `slots` has ended, because the keys are then only a part of the old table.
     #[must_use]
     pub fn version(&self, slots: u32) -> Option<Version> {
         let Founding { next_slot, version_base } = self.founding;
-        // A cluster that has adopted a backup takes no slot of an old table.
+        // A cluster that has adopted a backup imports no slot from an old table.
         let is_image = self.has_own_keys || self.founding.is_done() || next_slot >= slots.max(1);
         let floor = u128::from(version_base.saturating_add(self.committed.term.0)) << 64;
         is_image.then(|| self.version.max(Version::from_bits(floor)))
     }
 
-    /// The log has taken the keys of all slots before this one from the old tables, so their old records are void.
+    /// Returns the first slot that the log has not imported from the old tables. The old records of earlier slots are
+    /// obsolete.
     #[must_use]
     pub const fn next_old_slot(&self) -> u32 {
         self.founding.next_slot
     }
 
-    /// The highest one that the node has promised or has an entry of.
+    /// Returns the highest term in the node's stored vote or its entries.
     #[must_use]
     pub fn term(&self) -> u64 {
         self.promised.max(self.last().term).0
@@ -125,26 +128,26 @@ impl Replay {
         self.committed.index.0
     }
 
-    /// How many entries follow the commit index.
+    /// Returns the number of entries after the commit index.
     #[must_use]
     pub fn open_entries(&self) -> u64 {
         self.open.len() as u64
     }
 
-    /// Whether a repair has left out a part of the image or, at a node alone, of the log.
+    /// Whether a repair has removed a part of the snapshot or, on a single node, of the log.
     #[must_use]
     pub const fn has_gap(&self) -> bool {
         self.has_gap || self.loading.is_some()
     }
 
-    /// Whether the numbers 1 and 2 name strong databases.
+    /// Whether databases 1 and 2 are strong databases.
     #[must_use]
     pub const fn all_are_strong(&self) -> bool {
         self.all_are_strong
     }
 
-    /// The last committed layout, if the directory is of one of several shards. The changes that were shown include
-    /// those of slots that it does not own.
+    /// Returns the last committed layout, if the directory belongs to one of several shards. The visited changes
+    /// include those of slots that the shard does not own.
     #[must_use]
     pub fn sharded(&self) -> Option<&Layout> {
         self.layout.as_ref().filter(|layout| layout.is_sharded())
@@ -163,7 +166,7 @@ impl Replay {
         }
     }
 
-    /// An image begins, in place of all earlier keys.
+    /// Starts a snapshot, which replaces all earlier keys.
     fn begin(&mut self, version: Version, last: Position, founding: Founding, visit: Visit<'_>) {
         if self.counts.records > 0 {
             StrongDb::all().for_each(|db| visit(Change::Flush { db, version }));
@@ -173,7 +176,7 @@ impl Replay {
         *self = Self { committed: last, version, founding, loading: Some(0), ..kept };
     }
 
-    /// The backup stands for a log that ends at its version.
+    /// Adopts the backup, which counts as a log that ends at the backup's version.
     fn adopt(&mut self) {
         if std::mem::take(&mut self.is_backup) {
             let bits = self.version.to_bits();
@@ -210,7 +213,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Whether this is the last committed entry, or one after it.
+    /// Whether `at` is the last committed entry, or one of the stored entries after it.
     fn has(&self, at: Position) -> bool {
         let place = at.index.0.checked_sub(self.committed.index.0).and_then(|n| n.checked_sub(1));
         let entry = place.and_then(|place| self.open.get(usize::try_from(place).ok()?));
@@ -223,7 +226,7 @@ impl Replay {
     }
 
     fn commit(&mut self, index: Index, visit: Visit<'_>) -> Result<(), MalformedPart> {
-        // Pieces at the end stay open, for the entry that completes them may follow.
+        // Trailing pieces stay uncommitted, because the entry that completes them may follow.
         let count = index.0.saturating_sub(self.committed.index.0) as usize;
         let pieces = self.open.iter().take(count).rev().take_while(|entry| entry.is_piece());
         let index = Index(index.0 - pieces.count() as u64);
@@ -258,7 +261,7 @@ impl Replay {
                 _ => change.version().ok_or(unreadable)?,
             };
             self.version = self.version.max(version);
-            // The edits of an image only carry the elements of a key that is counted already.
+            // The edits in a snapshot only carry the elements of a key that is already counted.
             if self.loading.is_none() || !matches!(change, Change::Edit { .. }) {
                 self.counts.add(&change, version);
             }
@@ -287,7 +290,7 @@ mod tests {
 
     const SLOTS: u32 = 8;
 
-    /// A directory, and the tables that its changes make.
+    /// A replay of a directory, and the tables built from its changes.
     struct Read(Replay, Tables);
 
     const fn at(term: u64, index: u64) -> Position {
@@ -317,7 +320,7 @@ mod tests {
             Self(Replay::new(is_alone), Tables::new(SLOTS, 1))
         }
 
-        /// With the key `saved`.
+        /// Returns a directory restored from a backup that contains the key `saved`.
         fn restored(version: u128) -> Self {
             let mut read = Self::new(false);
             let mut take = |part: &[u8]| read.take(part);
@@ -344,7 +347,7 @@ mod tests {
             self.log(&Record::Entry { previous, entry }).unwrap();
         }
 
-        /// The keys after a commit.
+        /// Commits up to `at`, and returns the sorted keys.
         fn commit(&mut self, at: Position) -> Vec<String> {
             self.log(&Record::Commit(at)).unwrap();
             let name = |key| String::from_utf8_lossy(key).into_owned();

@@ -1,27 +1,28 @@
-//! What operators and WAIT are told of the log.
+//! Log statistics for operators and for WAIT.
 
 use super::engine::Engine;
 use base::record::NodeId;
 use data::crossings::Crossings;
 use raft::Index;
 
-/// What a follower lacks of the leader's log.
+/// How far a follower lags behind the leader's log.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Lacks {
     pub(crate) entries: u64,
-    /// Of those that are in memory.
+    /// Size of the missing entries that the leader has in memory.
     pub(crate) bytes: u64,
-    /// Some are not, so it needs a snapshot. A new leader thinks so until the follower has answered.
+    /// Whether some missing entries are not in the leader's memory, so that the follower needs them from disk or a
+    /// snapshot. A new leader assumes this until the follower has answered.
     pub(crate) is_far: bool,
 }
 
 impl Engine {
-    /// In a leader: the index up to which a follower has the log.
+    /// On a leader: returns the index up to which a follower's log is known to match.
     pub(crate) fn matched(&self, member: NodeId) -> Option<Index> {
         self.raft.followers().find(|(id, ..)| *id == member).map(|(_, matched, _)| matched)
     }
 
-    /// Only a leader knows that.
+    /// Returns how far a follower lags, or None if this node is not its leader.
     pub(crate) fn lacks(&self, member: NodeId) -> Option<Lacks> {
         let matched = self.matched(member)?;
         let entries = self.raft.last().index.0.saturating_sub(matched.0);
@@ -29,22 +30,24 @@ impl Engine {
         Some(Lacks { entries, bytes: self.raft.size_after(matched), is_far })
     }
 
-    /// How many entries this node knows to be committed, and has not applied.
+    /// Returns the number of entries that this node knows to be committed but has not applied.
     pub(crate) fn unapplied(&self) -> u64 {
         self.raft.leader_commit().0.saturating_sub(self.applied().index.0)
     }
 
-    /// In a leader that has committed in its term: no write that was acknowledged is after this entry.
+    /// Returns an index that no acknowledged write comes after. None unless this node is a leader that has committed in
+    /// its term.
     pub(crate) fn acknowledged(&self) -> Option<Index> {
         (self.raft.leads() == Some(self.applied().term)).then(|| self.raft.commit())
     }
 
-    /// How many committed changes are only in the log, and in no checkpoint.
+    /// Returns the number of committed changes that are not in a checkpoint yet.
     pub(crate) const fn unsaved(&self) -> u64 {
         self.applied.unsaved
     }
 
-    /// The scripts and transactions that have needed several slots, and the waits for several that have not ended.
+    /// Returns the cross-slot requests: the scripts and transactions that have needed several slots, and the commands
+    /// that are still blocked on several.
     pub(crate) fn crossings(&self, slots: u32) -> Crossings {
         let mut found = self.lua.crossings.clone();
         for batch in self.sessions.waiting().filter_map(|session| session.batches.front()) {
@@ -53,7 +56,7 @@ impl Engine {
         found
     }
 
-    /// Bytes of the entries in memory.
+    /// Returns the size in bytes of the entries in memory.
     pub(crate) fn entries_size(&self) -> u64 {
         self.raft.size_after(Index(0))
     }

@@ -1,11 +1,11 @@
-//! The strong databases in a backup: an image in [parts](super::stored), from `backup` to `end`.
+//! The strong databases in a backup: a snapshot in [parts](super::stored), from `backup` to `end`.
 //!
-//! An image that has no end is void if another one begins. So a backup can go on with another node, though it is
-//! written in one pass. `numbers` may follow the image.
+//! An unfinished snapshot is discarded if another one starts. So a backup can continue with another node, although it
+//! is written in one pass. A `numbers` part may follow the snapshot.
 //!
 //! A string or a small collection is one put. A large collection is the put of an empty one, and edits that push its
-//! elements. Other puts may come between these, but the next large collection begins only after the last of them.
-//! A put or an edit with a large value comes in [pieces](super::pieces).
+//! elements. Other puts may come between these, but the next large collection starts only after the last of them. A put
+//! or an edit with a large value is split into [pieces](super::pieces).
 
 use std::fmt;
 
@@ -21,22 +21,24 @@ use data::store::{
     strong::{Base, Change, StrongDb, is_empty_collection},
 };
 
-/// Bytes of a part that [`BackupWriter`] makes, unless one whole change takes more.
+/// Maximum bytes of a part from [`BackupWriter`], unless a single unsplit change is larger.
 const PART_SIZE: usize = 32 * 1024;
-/// An answer to SNAPSHOT may have the largest whole element and two of the largest whole records, besides small ones.
+/// Maximum bytes of a part. A reply to SNAPSHOT may contain the largest unsplit element and two of the largest unsplit
+/// records, besides small ones.
 const PART_SIZE_MAX: usize = 5 * RECORD_SIZE_MAX;
 
-/// What a part of a backup says.
+/// The decoded content of one part of a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Piece<'a> {
-    /// Whether the numbers 1 and 2 named strong databases.
+    /// Whether databases 1 and 2 were strong databases.
     AllAreStrong(bool),
-    /// An image begins, and all earlier keys are void. No key has a higher version. Of two backups of one cluster the
-    /// newer one has the higher version.
+    /// A snapshot starts, and all earlier keys are discarded. No key has a higher version than this. Of two backups of
+    /// one cluster, the newer one has the higher version.
     Begin(Version),
-    /// The image is whole.
+    /// The snapshot is complete.
     End,
-    /// A key may come again, with the same content. Of the pieces of a large change only the last one has keys.
+    /// Keys of the snapshot. A key may be repeated with the same content. Of the pieces of a large change, only the
+    /// last one yields keys.
     Keys(Keys<'a>),
 }
 
@@ -45,18 +47,19 @@ pub enum Piece<'a> {
 pub struct Keys<'a>(&'a [u8]);
 
 impl<'a> Keys<'a> {
-    /// Those of a part that a [`BackupReader`] has accepted. Other parts, pieces included, have none.
+    /// Returns the keys of a part that a [`BackupReader`] has accepted. Other kinds of parts, including pieces, have
+    /// none.
     #[must_use]
     pub fn of(part: &'a [u8]) -> Self {
         Self(part.strip_prefix(&[KEYS]).unwrap_or_default())
     }
 
-    /// Each record has a value. That of a large collection lacks the elements.
+    /// Returns the records, each of which has a value. The value of a large collection lacks the elements.
     pub fn iter(self) -> impl Iterator<Item = (StrongDb, Record<'a>)> {
         Change::all(self.0).filter_map(put)
     }
 
-    /// The puts, and the edits that fill large collections.
+    /// Returns the puts, and the edits that fill large collections.
     pub fn changes(self) -> impl Iterator<Item = Change<'a>> {
         Change::all(self.0).flatten()
     }
@@ -67,7 +70,7 @@ fn put(change: Option<Change<'_>>) -> Option<(StrongDb, Record<'_>)> {
     (record.db == Db::STRONG).then_some((db, record))
 }
 
-/// What is wrong with the strong databases in a backup or a directory.
+/// An error in the strong databases of a backup or a directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MalformedPart(pub(super) &'static str);
 
@@ -85,7 +88,7 @@ impl fmt::Display for MalformedPart {
 
 impl std::error::Error for MalformedPart {}
 
-/// Checks the parts of a backup, or the answers to SNAPSHOT, in their order. It keeps one large change at most.
+/// Validates the parts of a backup, or the replies to SNAPSHOT, in order. Buffers at most one large change.
 #[derive(Clone, Debug, Default)]
 pub struct BackupReader {
     stage: Stage,
@@ -102,17 +105,17 @@ enum Stage {
     Within {
         version: Version,
         parts: u64,
-        /// The [`mark`] of the large collection that edits may fill.
+        /// The hash ([`mark`]) of the large collection that edits may currently fill.
         open: Option<u64>,
     },
     After,
 }
 
 impl BackupReader {
-    /// Takes the next part.
+    /// Validates and decodes the next part.
     ///
     /// # Errors
-    /// If it is malformed, or can't come here.
+    /// If the part is malformed or out of order.
     pub fn take<'a>(&'a mut self, part: &'a [u8]) -> Result<Piece<'a>, MalformedPart> {
         let decoded = Part::decode(part).filter(|_| part.len() <= PART_SIZE_MAX);
         self.joined = Vec::new();
@@ -148,16 +151,16 @@ impl BackupReader {
         }
     }
 
-    /// Whether a part so far was a piece, which releases before protocol 19 can't read.
+    /// Whether any part so far was a piece, which releases before protocol 19 can't read.
     #[must_use]
     pub const fn has_pieces(&self) -> bool {
         self.has_pieces
     }
 
-    /// There are no more parts.
+    /// Checks that the input may end here.
     ///
     /// # Errors
-    /// If an image has begun and not ended.
+    /// If a snapshot has started and not ended.
     pub const fn finish(&self) -> Result<(), MalformedPart> {
         if matches!(self.stage, Stage::Within { .. }) {
             Err(MalformedPart::MISSING)
@@ -167,7 +170,7 @@ impl BackupReader {
     }
 }
 
-/// Whether a change can come next in an image of this version.
+/// Checks that a change may come next in a snapshot whose version is `image`, and updates `open`.
 fn check(
     change: Option<Change<'_>>,
     image: Version,
@@ -188,22 +191,23 @@ fn check(
     Ok(())
 }
 
-/// A hash of all that the put and the edits of a large collection have in common.
+/// Returns a hash of the fields that the put and the edits of a large collection have in common.
 fn mark((db, key): (StrongDb, &[u8]), version: Version, expires_at_ms: Option<u64>) -> u64 {
     let parts = [key, &version.to_bits().to_le_bytes(), &expires_at_ms.unwrap_or(0).to_le_bytes()];
     parts.iter().fold(db.number().into(), |seed, part| xxh3_64_with_seed(part, seed))
 }
 
-/// Makes the parts of a backup, each small enough for a block of its file. `write` takes them.
+/// Produces the parts of a backup, each small enough for a block of its file. The methods pass finished parts to
+/// `write`.
 #[derive(Clone, Debug)]
 pub struct BackupWriter {
-    /// Until it is full.
+    /// The part that is being filled.
     part: Vec<u8>,
     parts: u64,
 }
 
 impl BackupWriter {
-    /// Begins an image. No key may have a higher version.
+    /// Starts a snapshot. No key may have a version above `version`.
     pub fn begin<E>(
         version: Version,
         write: impl FnOnce(&[u8]) -> Result<(), E>,
@@ -266,7 +270,7 @@ impl BackupWriter {
         write(&part)
     }
 
-    /// The part which says that the numbers 1 and 2 named strong databases.
+    /// Returns the part which says that databases 1 and 2 were strong databases.
     #[must_use]
     pub fn all_are_strong() -> Vec<u8> {
         let mut part = Vec::new();
@@ -294,7 +298,7 @@ mod tests {
         }
     }
 
-    /// An image with one key in each database. That of database 5 is in pieces.
+    /// Returns the parts of a snapshot with one key in each database. The key of database 5 is split into pieces.
     fn image(version: Version) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
         let mut write = |part: &[u8]| {

@@ -1,4 +1,4 @@
-//! How the attempt of some requests begins: at a leader, at a follower, or on this node's copy.
+//! Starts the attempt to run a batch of requests: at a leader, at a follower, or on this node's local data.
 
 use super::{
     engine::{Engine, Turn},
@@ -25,12 +25,12 @@ use data::{
 };
 use raft::Round;
 
-/// How often a leader looks for keys that are over, and at how many records in a turn.
+/// How often a leader looks for expired keys. It examines at most `SWEPT_PER_TURN` records per turn.
 const SWEEP: Millis = Millis(100);
 const SWEPT_PER_TURN: usize = 2048;
 
 impl Engine {
-    /// Begins the attempts that can begin.
+    /// Starts the attempts of the queued batches, as far as the turn's budget allows.
     pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
         let mut spent = Spent::default();
         let may_run = !(turn.is_mixed || self.work.notice.is_some()) || self.has_given_notice(turn);
@@ -65,8 +65,8 @@ impl Engine {
         self.propose(turn.tables);
     }
 
-    /// Waits come first. Until those of a changed key are served, nothing else may see that key. Returns false if some
-    /// are left for the next turn.
+    /// Serves the blocked clients that are due. They come first: no other request may see a changed key before the
+    /// clients blocked on it are served. Returns false if some are left for the next turn.
     #[inline]
     fn serve_due_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
         let is_done = self.waits.next_timer().is_none_or(|due| due > turn.now.mono)
@@ -76,7 +76,8 @@ impl Engine {
         is_done
     }
 
-    /// Deletes a key to make room. Returns false if this node can't now. [`Engine::propose`] must follow.
+    /// Evicts a key. Returns false if this node can't do so at the moment. [`Engine::propose`] must be called
+    /// afterwards.
     pub(crate) fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
         self.follow_log(turn);
         let is_served =
@@ -105,12 +106,12 @@ impl Engine {
         behind <= self.limits.log_gathered_max as u64
     }
 
-    /// Whether a new request has a good chance.
+    /// Whether there is a leader ready to serve, so that a new request is likely to succeed.
     pub(crate) fn is_serving(&self) -> bool {
         self.raft.is_serving() && (self.raft.leads().is_none() || self.applied.founding.is_done())
     }
 
-    /// Whether the tables are those of the log, with all keys that the cluster began with.
+    /// Whether the tables match the log, and include all keys of the initial import (founding).
     pub(crate) const fn has_copy(&self) -> bool {
         self.content.is_whole() && self.applied.founding.is_done()
     }
@@ -120,7 +121,8 @@ impl Engine {
         Some(Mode::Leader { floor: self.applied.floor(term) })
     }
 
-    /// Clients without pipelines have one request each, so their keys are loaded together.
+    /// Prefetches the first key of each queued client. Clients without pipelines have one request each, so their keys
+    /// are loaded together.
     fn prefetch(&self, tables: &Tables) {
         let first =
             self.sessions.queued().filter_map(|link| self.sessions.get(link)?.batches.front());
@@ -133,7 +135,7 @@ impl Engine {
         let (is_serving, leads) = (self.is_serving(), self.raft.leads().is_some());
         let is_full = leads && !self.has_room();
         let has_copy = self.has_copy();
-        // This node can't wait for its own log.
+        // `is_behind` means that this node can't wait for its own log to deliver the replies.
         let is_behind =
             !has_copy || self.raft.leader_commit() > self.raft.commit() || self.is_held_by_disk();
         let has_majority = self.raft.leader().is_some() || self.raft.reaches_quorum();
@@ -191,7 +193,7 @@ impl Engine {
             && (self.raft.holds_messages() || self.raft.leader_commit() > self.raft.commit())
     }
 
-    /// Carries out requests without a change, on what this node has.
+    /// Runs requests that change nothing on this node's own tables.
     fn run_here(&mut self, turn: &mut Turn<'_>, link: LinkId, mode: Mode, spent: &mut Spent) {
         let Some(session) = self.sessions.get_mut(link) else { return };
         let leads = self.raft.leads().map(|term| Confirmation {
@@ -203,7 +205,8 @@ impl Engine {
         self.work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
     }
 
-    /// Begins KEYS at a leader.
+    /// Starts KEYS on a leader's committed keys. With `confirms`, the reply waits until a majority has confirmed the
+    /// leader.
     fn list_committed(&mut self, turn: &mut Turn<'_>, link: LinkId, confirms: bool) {
         self.propose(turn.tables);
         let wait = confirms.then(|| Confirmation {
@@ -217,7 +220,7 @@ impl Engine {
         session.attempt = Attempt::Listing(Box::new(listing), wait);
     }
 
-    /// Deletes keys that are over and that no request has met (L9).
+    /// Deletes expired keys that no request has touched (L9).
     fn sweep(&mut self, turn: &mut Turn<'_>) {
         let Some(mode) = self.leader_mode() else { return };
         let is_due = self.work.sweep_at.take_if(|at| *at <= turn.now.mono).is_some();
@@ -242,7 +245,7 @@ impl Engine {
         }
     }
 
-    /// Makes an entry of the changes so far.
+    /// Proposes the changes collected so far as one Raft entry.
     pub(crate) fn propose(&mut self, tables: &Tables) {
         if self.work.changes.is_empty() {
             return;
@@ -257,7 +260,7 @@ impl Engine {
         let is_whole = changes.len() <= 4 * self.limits.entry_piece || self.work.is_mixed;
         let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
         if is_whole {
-            // The entry may stay in memory for a while, and counts by its length.
+            // The entry may stay in memory for a while, and is accounted by its length, not its capacity.
             changes.shrink_to(changes.len() + changes.len() / 4);
         }
         let awaiting = std::mem::take(&mut self.work.awaiting).with(self.listening_to(&changes));
@@ -285,7 +288,8 @@ impl Engine {
         self.send_attempt(leader, link, is_behind);
     }
 
-    /// There is a new link to the leader, so what was forwarded in its term may not have arrived.
+    /// Resends the batches forwarded in the leader's term. Called for a new link to the leader, since they may not have
+    /// arrived.
     pub(super) fn forward_again(&mut self, leader: NodeId) {
         let waits =
             |link| self.sessions.get(link).is_some_and(|session| session.patience.is_some());
