@@ -119,7 +119,7 @@ use std::process::ExitCode;
 
 use mimalloc::MiMalloc;
 
-/// Requests allocate small blocks of ever changing sizes, which the system's allocator is slow at.
+/// Requests allocate many small blocks of varying sizes, which the system allocator handles slowly.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 

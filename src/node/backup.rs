@@ -1,23 +1,23 @@
-//! What a backup is made of, without I/O.
+//! Collects the contents of a backup, without doing I/O.
 //!
-//! The strong databases are one image. A node shows its parts by SNAPSHOT, which [`BackupReader`] checks. [`Replay`]
-//! finds the keys in a directory instead, and [`BackupWriter`] makes the parts of a file.
+//! The strong databases are saved as one snapshot. A node returns its parts in replies to SNAPSHOT, which
+//! [`BackupReader`] checks. [`Replay`] reads the keys from a data directory instead, and [`BackupWriter`] produces the
+//! parts of a backup file.
 //!
-//! [`ClusterCopy`] copies the other databases, with every write that was acknowledged before the copy
-//! began. The nodes show their records by RECORDS. A majority has every write that database 1 has
-//! acknowledged, and so it is with database 0 in a release before Raft. One of database 2 may be on
-//! a single node. So the copies of a majority that votes, or of all nodes, are merged by the
-//! highest version of each key.
+//! [`ClusterCopy`] copies the other databases, including every write that was acknowledged before the copy began. The
+//! nodes return their records in replies to RECORDS. Any majority has every acknowledged write of database 1, and of
+//! database 0 in a release before Raft. A write of database 2 may be on a single node. So the records of a voting
+//! majority, or of all nodes for database 2, are merged, and the highest version of each key wins.
 //!
-//! A deletion that all nodes have is forgotten. So a node that is asked late may know nothing of a
-//! key that another node still showed when it was asked. By then that node has forgotten the key,
-//! too. So where copies differ all nodes are asked once more, and only what is still shown counts.
+//! A tombstone is removed once all nodes have it. So a node that is queried late may have no trace of a key that an
+//! earlier node still returned. By then the earlier node has dropped the key too. So the slots in which the replicas
+//! differ are read from all queried nodes a second time, and only the records that are returned again are kept.
 //!
-//! A node that was away for long may still show such a key. It is left out if another node lacks it and
-//! has a horizon at or above its version.
+//! A node that was away for a long time may still return such a deleted key. The key is left out if another node lacks
+//! it and has a horizon at or above its version.
 //!
-//! All this holds for each key alone. So a database is copied in ranges of slots, and only one range
-//! need be in memory.
+//! These rules apply to each key independently. So a database is copied in ranges of slots, and only one range has to
+//! be in memory.
 
 use std::{collections::VecDeque, fmt, ops::Range};
 
@@ -34,27 +34,27 @@ use base::{
 use data::store::{PageCursor, Store};
 use log::Entry;
 
-/// A range ends with the slot in which its first node has shown this many bytes. Each node sends up to
-/// a page beyond it in vain.
+/// A range ends with the slot in which the first node has returned this many bytes. Each node may send up to one page
+/// beyond the end of the range, which is discarded.
 const RANGE_SIZE: usize = 4 * 1024 * 1024;
 
-/// What a copy needs to go on.
+/// What a `ClusterCopy` needs in order to continue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The answer of a node to RECORDS.
+    /// A node's reply to RECORDS.
     Answer {
         node: usize,
         db: Db,
         /// The arguments of RECORDS.
         at: [u64; 3],
     },
-    /// More nodes that answer.
+    /// More reachable nodes: copying `db` takes `needed` of them.
     Nodes { db: Db, needed: usize },
-    /// It is complete.
+    /// The copy is complete.
     Nothing,
 }
 
-/// An answer that no node gives to RECORDS.
+/// The error for an invalid reply to RECORDS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MalformedAnswer;
 
@@ -66,44 +66,44 @@ impl fmt::Display for MalformedAnswer {
 
 impl std::error::Error for MalformedAnswer {}
 
-/// A copy of a cluster. Its user talks to the nodes.
+/// Merges the records of a cluster's nodes into one store. The caller sends the requests to the nodes.
 #[derive(Debug)]
 pub struct ClusterCopy {
     store: Store,
-    /// Nobody knows it, so nobody can choose keys that make different records pass the same.
+    /// The hash seed. It is secret, so that nobody can choose keys that make different records hash the same.
     seed: u64,
     members: usize,
     quorum: usize,
     nodes: Vec<usize>,
     /// The databases that are not complete yet.
     wanted: VecDeque<Db>,
-    /// The slots that are being copied. Its end comes closer when they prove too large.
+    /// The slots that are being copied. The range is shortened if they turn out to hold too much data.
     range: Range<u32>,
     pass: Pass,
-    /// The range that the last answer has completed.
+    /// The database and slot range that the last reply completed, if any.
     complete: Option<(Db, Range<u32>)>,
 }
 
-/// One pass over the copies of a range, node by node.
+/// One pass over a range of slots, which reads it from one node after another.
 #[derive(Debug, Default)]
 struct Pass {
     slots: Vec<bool>,
-    /// The position in `nodes` of the one that is asked, and where to go on.
+    /// The index in `nodes` of the node that is being queried. `at` is the cursor for its next request.
     turn: usize,
     at: [u64; 3],
-    /// Bytes that this node has shown.
+    /// Number of bytes that the current node has returned.
     bytes: usize,
-    /// In the first pass: the sum of the hashes that each node has shown of each slot.
+    /// In the first pass: the sum of the record hashes, by node and slot.
     sums: Vec<Vec<u64>>,
-    /// In the second pass: the hashes of all that was shown.
+    /// In the second pass: the hashes of all returned records. `None` in the first pass.
     shown: Option<Vec<u64>>,
-    /// In the second pass, by node: its lowest horizon, and the hashes of its keys if that is not 0.
+    /// In the second pass, by node: the lowest horizon that it reported and, unless that is 0, the hashes of its keys.
     horizons: Vec<(u64, Vec<u64>)>,
 }
 
 impl ClusterCopy {
-    /// Copies the databases `wanted` into an empty store. Of so many `members` these `nodes`
-    /// answer.
+    /// Prepares to copy the `wanted` databases into an empty store. `members` is the size of the cluster, `quorum` the
+    /// size of a majority, and `nodes` lists the members that respond.
     pub fn new(
         store: Store,
         seed: u64,
@@ -117,7 +117,7 @@ impl ClusterCopy {
         Self { store, seed, members, quorum, nodes, wanted, range, pass, complete: None }
     }
 
-    /// What is needed now.
+    /// Returns what the copy needs next.
     pub fn next(&self) -> Next {
         let Some(db) = self.wanted.front().copied() else { return Next::Nothing };
         let needed = self.needed(db);
@@ -129,7 +129,7 @@ impl ClusterCopy {
         }
     }
 
-    /// How many nodes together have all of a database.
+    /// Returns how many nodes must be read to get every acknowledged write of a database.
     fn needed(&self, db: Db) -> usize {
         match db {
             Db::EVENTUAL => self.members,
@@ -138,13 +138,13 @@ impl ClusterCopy {
         }
     }
 
-    /// A node does not answer any more. Another one may take its place.
+    /// Drops a node that has stopped responding, and restarts the current range. Another node may take its place.
     pub fn lose(&mut self, node: usize) {
         self.nodes.retain(|other| *other != node);
         self.pass = Pass::over(&self.range);
     }
 
-    /// Takes the answer of the node that was to be asked: where to go on, and entries.
+    /// Merges a reply from the node that `next()` named. The argument `next` is the cursor for the following request.
     pub fn take(&mut self, next: [u64; 3], mut entries: &[u8]) -> Result<(), MalformedAnswer> {
         let Next::Answer { db, at, .. } = self.next() else { return Err(MalformedAnswer) };
         if next == at {
@@ -174,7 +174,8 @@ impl ClusterCopy {
             }
         }
         self.pass.at = next;
-        // Later nodes end it only if they have much more, for what was read beyond the end is lost.
+        // Later nodes shorten the range only if they have much more data, because that wastes what earlier nodes
+        // returned beyond the new end.
         let size_max = if self.pass.turn == 0 { RANGE_SIZE } else { 2 * RANGE_SIZE };
         if let Ok(slot) = u32::try_from(next[0])
             && self.range.contains(&slot)
@@ -192,7 +193,8 @@ impl ClusterCopy {
         Ok(())
     }
 
-    /// All nodes have shown their copies.
+    /// Finishes a pass after all required nodes were read. Starts a second pass over the slots that differ, or else
+    /// completes the range.
     fn end_pass(&mut self, db: Db) {
         let slots = self.store.slots();
         if let Some(mut shown) = self.pass.shown.take() {
@@ -233,13 +235,13 @@ impl ClusterCopy {
         self.complete = Some((db, std::mem::replace(&mut self.range, next)));
     }
 
-    /// The slots that [`ClusterCopy::drain`] would pass on.
+    /// Returns the slots whose entries [`ClusterCopy::drain`] would visit.
     pub fn completed(&self) -> Option<Range<u32>> {
         self.complete.as_ref().map(|(_, range)| range.clone())
     }
 
-    /// If the last answer has completed a range, passes on its entries and forgets them. To be called
-    /// after each answer, or never. A flush also covers the records of earlier ranges.
+    /// If the last reply completed a range, passes its entries to `visit` and drops them. Call this either after every
+    /// reply or never. A flush entry also applies to the records of earlier ranges.
     pub fn drain<E>(&mut self, mut visit: impl FnMut(Entry<'_>) -> Result<(), E>) -> Result<(), E> {
         let Some((db, range)) = self.complete.take() else { return Ok(()) };
         let (slots, version) = (self.store.slots(), self.store.flushed(db));
@@ -263,7 +265,7 @@ impl ClusterCopy {
         versions
     }
 
-    /// All of a copy that was never drained.
+    /// Returns the merged records, which are complete only if `drain` was never called.
     pub fn into_store(self) -> Store {
         self.store
     }
@@ -306,7 +308,7 @@ impl Pass {
         }
     }
 
-    /// Moves on to the next slot that is to be read. Returns false if there is none.
+    /// Advances the cursor to the next slot that is to be read. Returns false if there is none.
     fn go_on(&mut self) -> bool {
         let from = usize::try_from(self.at[0]).unwrap_or(usize::MAX);
         let next = self.slots.iter().skip(from).position(|wanted| *wanted);
@@ -317,7 +319,7 @@ impl Pass {
     }
 
     fn next_node(&mut self) {
-        // A node that has shown nothing has a sum, too.
+        // A node that returned no records needs its row of sums too.
         if self.shown.is_none() {
             self.sums.resize(self.turn + 1, vec![0; self.slots.len()]);
         }
@@ -337,7 +339,7 @@ mod tests {
 
     const SLOTS: u32 = 4;
 
-    /// What a node shows that holds these versions of keys; all in one answer.
+    /// Encodes the single reply of a node that holds these keys, each given with the clock of its version.
     fn entries(held: &[(&str, u64)]) -> Vec<u8> {
         let mut entries = Vec::new();
         for (key, hlc) in held {
@@ -360,7 +362,7 @@ mod tests {
         ClusterCopy::new(Store::new(SLOTS, 0, 1), 2, (members, members / 2 + 1), nodes, &[db])
     }
 
-    /// Answers of one node after the other, each whole. Who was asked.
+    /// Feeds the copy one complete reply per node. Returns the nodes that it queried, in order.
     fn play(copy: &mut ClusterCopy, answers: &[&[(&str, u64)]]) -> Vec<usize> {
         let mut asked = Vec::new();
         for answer in answers {
@@ -415,7 +417,7 @@ mod tests {
         assert_eq!(held(whole), [("kept".to_owned(), 1), ("new".to_owned(), 6)]);
     }
 
-    /// The first node lacks most keys, the second is lost on the way, and the third has old versions.
+    /// The first node lacks most keys, the second stops responding midway, and the third has some old versions.
     #[test]
     fn ranges_bound_the_memory_and_have_each_key_once() {
         let (db, slots, value) = (Db::QUORUM, 256, vec![7; 32 * 1024]);

@@ -1,8 +1,8 @@
-//! How a busy node is told from a dead one (`docs/protocol.md#busy-nodes`).
+//! Distinguishes a busy node from a dead one (`docs/protocol.md#busy-nodes`).
 //!
 //! A turn of the event loop lasts as long as the request that it runs, and the node sends nothing meanwhile. So the
-//! driver sends [`Busy`] frames for it, on connections of their own. They delay elections and deadlines at the nodes
-//! that receive them. They confirm no read and commit nothing, so safety never depends on them.
+//! driver sends [`Busy`] frames on its behalf, on separate connections. The frames delay elections and deadlines at the
+//! nodes that receive them. They confirm no read and commit nothing, so safety never depends on them.
 
 use crate::{
     Node,
@@ -15,21 +15,21 @@ use base::{
     time::{Clock, Millis, Now},
 };
 
-/// Says that its sender is alive, and in the middle of a long turn.
+/// A frame which says that its sender is alive, and in the middle of a long turn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Busy {
-    /// The hash of the founders of the sender's shard.
+    /// The hash of the founding members of the sender's shard.
     pub cluster: u64,
     pub member: NodeId,
     pub incarnation: u64,
-    /// The name under which the sender dials other shards, or 0 if it knows of none.
+    /// The id with which the sender dials other shards, or 0 if it knows of no other shard.
     pub guest: u64,
     /// The request of another node that the sender has been running for at least a heartbeat.
     pub request: Option<RequestId>,
 }
 
 impl Node {
-    /// The frame that the driver is to send if the next turn is long, without its request.
+    /// Returns the frame that the driver should send if the next turn is long. Its `request` is left empty.
     #[must_use]
     pub fn busy_frame(&self) -> Busy {
         Busy {
@@ -41,10 +41,11 @@ impl Node {
         }
     }
 
-    /// For how long the driver sends [`Busy`] frames during one turn. A node that needs longer counts as dead.
+    /// Returns how long the driver keeps sending [`Busy`] frames during one turn. A node whose turn takes longer counts
+    /// as dead.
     #[must_use]
     pub fn busy_max(&self) -> Millis {
-        /// The time for one command on whole collections, which no setting limits.
+        /// The time allowed for a single command on whole collections, which no setting limits.
         const COMMAND_MAX: Millis = Millis(260_000);
         // A request that reaches its time limit may need as long again to be undone.
         Millis(COMMAND_MAX.0 + self.settings().requests.time_max.0.saturating_mul(2))
@@ -55,13 +56,14 @@ impl Node {
         self.strong.hooks.watcher = Some(watcher);
     }
 
-    /// Limits scripts and transactions by this clock. Without one, scripts are limited by their instructions, and a run
-    /// can be repeated exactly.
+    /// Sets the clock that enforces the time limit of scripts and transactions. Without one, scripts are limited by
+    /// instruction count, so that a run can be replayed exactly.
     pub fn set_clock(&mut self, clock: Clock) {
         self.strong.hooks.clock = Some(clock);
     }
 
-    /// A [`Busy`] frame has come. `route` is what was dialed, if this node has dialed the connection.
+    /// Handles a received [`Busy`] frame. If this node dialed the connection, `route` is the member or shard route that
+    /// it dialed.
     pub fn handle_busy(&mut self, now: Now, route: Option<NodeId>, busy: &Busy) {
         let now = self.peers.clock.read(now);
         let is_member = busy.cluster == self.members.cluster_id()
@@ -84,7 +86,7 @@ impl Node {
         }
     }
 
-    /// The turn that has just ended took longer than a heartbeat. The driver calls this first in the next turn.
+    /// Reports that the previous turn took longer than a heartbeat. The driver calls this first in the next turn.
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         let until = self.with_strong(now, Engine::on_long_turn);
@@ -96,7 +98,8 @@ impl Node {
         self.postpone_deadlines(now);
     }
 
-    /// This node, or one that it may be waiting for, has been busy until now. That time counts toward no deadline.
+    /// Postpones deadlines because this node, or one that it may be waiting for, has been busy until now. Busy time
+    /// counts toward no deadline.
     fn postpone_deadlines(&mut self, now: Now) {
         self.strong.postpone(now.mono);
         self.postpone_for_any_node(now);

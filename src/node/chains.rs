@@ -1,8 +1,8 @@
-//! The last operation in progress of each key, for the next one to wait for.
+//! Tracks the latest operation in progress on each key, so that the next operation can wait for it.
 //!
-//! Clients pipeline: a GET behind a SET of the same connection must show it, though the SET is not
-//! answered yet. In database 1 an operation therefore reads this node's copy, or is assigned its
-//! version, after those before it on its key. Keys with the same hash wait for each other, too.
+//! Clients pipeline: a GET that follows a SET on the same connection must see it, even though the SET has no reply yet.
+//! In database 1 an operation therefore reads the local replica, or is assigned its version, only after the earlier
+//! operations on its key. Keys with the same hash also wait for each other.
 
 use std::hash::{Hash, Hasher};
 
@@ -16,7 +16,7 @@ pub(crate) struct Chains {
 }
 
 impl Chains {
-    /// An operation begins. Returns the one in progress before it on its key.
+    /// Registers an operation. Returns the previous operation on its key, if that is still in progress.
     pub(crate) fn begin(&mut self, key_hash: u64, task: Number) -> Option<Number> {
         let hash = |(hash, _): &(u64, Number)| *hash;
         match self.last.entry(key_hash, |(hash, _)| *hash == key_hash, hash) {
@@ -35,7 +35,7 @@ impl Chains {
     }
 }
 
-/// A sum, for the order of entries in the table means nothing.
+/// Hashes a sum of the entries, because their order in the table is arbitrary.
 impl Hash for Chains {
     fn hash<H: Hasher>(&self, state: &mut H) {
         let sum = |sum: u64, (hash, number): &(u64, Number)| {

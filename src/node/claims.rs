@@ -1,4 +1,4 @@
-//! What simulations and their checks read from a node between turns.
+//! The state that simulations and their invariant checks read from a node between turns.
 
 use crate::{
     LinkId,
@@ -11,7 +11,7 @@ use crate::{
 };
 use base::record::{Db, NodeId};
 
-/// A read-only view of the parts that the checks know.
+/// A read-only view of the components of a node that the checks inspect.
 #[derive(Clone, Copy, Debug)]
 pub struct Claims<'a> {
     pub(crate) replica: &'a Replica,
@@ -25,7 +25,7 @@ pub struct Claims<'a> {
 }
 
 impl Claims<'_> {
-    /// A contradiction between parts of this node, if there is one.
+    /// Returns a description of an inconsistency within this node, if there is one.
     #[must_use]
     pub fn audit(&self) -> Option<&'static str> {
         let watermarks = &self.replica.watermarks;
@@ -49,14 +49,14 @@ impl Claims<'_> {
         self.capacity.stalls.is_stalled()
     }
 
-    /// Whether this node knows that the leader has the wait of a client.
+    /// Whether this node knows that the leader has registered this client as blocked.
     #[must_use]
     pub fn is_waiting(&self, link: LinkId) -> bool {
         self.strong.is_waiting(link)
     }
 
-    /// Whether this node holds something that may be dead and is below its GC watermark, without a
-    /// sweep in progress. To be asked at a start: later a sweep may be due and not begun.
+    /// Whether this node may hold tombstones or expired records at or below its GC watermark, while no sweep is in
+    /// progress. Only meaningful at startup: later, a sweep may be due but not started yet.
     #[must_use]
     pub fn begins_with_leftovers(&self) -> bool {
         let (watermarks, store) = (&self.replica.watermarks, &self.replica.store);
@@ -66,13 +66,13 @@ impl Claims<'_> {
         known && watermarks.is_sound() && !self.removal.is_under_way()
     }
 
-    /// The highest horizon that this node knows of, and whether it has still to catch up with it.
+    /// Returns the highest horizon that this node knows of, and whether the node still has to catch up with it.
     #[must_use]
     pub fn horizon(&self) -> (u64, bool) {
         (self.replica.horizon.known(), self.replica.horizon.is_behind())
     }
 
-    /// Whether this node has anything left to do about a change of the members.
+    /// Whether this node has pending work for a membership change.
     #[must_use]
     pub const fn works_on_members(&self) -> bool {
         self.membership.due_at.is_some()
@@ -84,27 +84,27 @@ impl Claims<'_> {
         self.peers.in_reach().contains(member)
     }
 
-    /// Whether the last change of a key is not durable yet.
+    /// Whether the last change to a key is not durable yet.
     #[must_use]
     pub fn is_under_way(&self, db: Db, key: &[u8]) -> bool {
         self.replica.group_commit.has_under_way(db, key)
     }
 
-    /// Up to where this node has applied a peer's stream: the peer's incarnation, the generation of the
-    /// session, and the position.
+    /// Returns how far this node has applied a peer's stream: the peer's incarnation, the generation of the session,
+    /// and the position.
     #[must_use]
     pub fn applied(&self, peer: NodeId) -> Option<(u64, u64, u64)> {
         let cursor = self.peers.iter().find(|other| other.id == peer)?.cursor;
         Some((cursor.incarnation, cursor.generation, cursor.pos))
     }
 
-    /// Whether this node knows that acknowledgements of earlier incarnations of a member don't count.
+    /// Whether this node knows that acknowledgements from a member's incarnations before `incarnation` don't count.
     #[must_use]
     pub fn knows_to_be_outlived(&self, member: NodeId, incarnation: u64) -> bool {
         incarnation > 0 && self.recovery.has_known_loss(member, incarnation - 1)
     }
 
-    /// The id of this node's data directory, if the cluster may still be formed with it.
+    /// Returns the id of this node's data directory, if the cluster may still be bootstrapped with that directory.
     #[must_use]
     pub fn new_directory_id(&self) -> Option<u64> {
         Some(self.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)

@@ -1,26 +1,28 @@
-//! Tells when a member's heartbeats are queued behind other data (`docs/protocol.md#busy-nodes`).
+//! Detects that a member's heartbeats are queued behind other data (`docs/protocol.md#busy-nodes`).
 //!
-//! Raft shares a link with the records of databases 1 and 2, and a narrow link may carry those for longer than the
-//! election timeout. Their bytes then count as a sign of life. They can't always count, because a member that has
-//! stopped leading goes on sending records. A member's pings wait in the same queue as its Raft messages, so they show
-//! which of the two is the case.
+//! Raft shares a link with the records of databases 1 and 2, and a slow link may spend longer than the election timeout
+//! on those records. Their bytes then count as a sign of life. They can't always count, because a member that has
+//! stopped leading keeps sending records. A member's pings wait in the same queue as its Raft messages, so pings that
+//! arrive without Raft messages distinguish the two cases.
 
 use crate::wire::Frame;
 use base::time::{Instant, Millis};
 
-/// After this many pings without a message of the strong databases, the sender has no such messages to send.
+/// After this many pings without a message for the strong databases, the sender is assumed to have no such messages to
+/// send.
 const PINGS_MAX: u8 = 3;
 
-/// What has come lately on a link that a member has dialed.
+/// Tracks the recent traffic on a link that another member has dialed.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Congestion {
-    /// The time of the last ping, message of the strong databases, or reported delay.
+    /// When a ping or a message for the strong databases last arrived, or a delay was last reported.
     since: Instant,
-    /// The pings since the last message of the strong databases.
+    /// Number of pings since the last message for the strong databases.
     pings: u8,
 }
 
-/// The exhaustive search lets an election begin at any point, so this tells no two of its states apart.
+/// Hashes nothing: the exhaustive search lets an election start at any point, so these fields must not distinguish its
+/// states.
 impl std::hash::Hash for Congestion {
     fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
 }
@@ -39,7 +41,8 @@ impl Congestion {
         }
     }
 
-    /// Bytes have just come. Returns whether Raft messages may be queued behind them, at most once per heartbeat.
+    /// Called when bytes arrive. Returns whether Raft messages may be queued behind them, and returns true at most once
+    /// per heartbeat.
     #[inline]
     pub(crate) fn poll_delay(&mut self, now: Instant, heartbeat: Millis) -> bool {
         let is_delayed = self.pings < PINGS_MAX && now > self.since + heartbeat;

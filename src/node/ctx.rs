@@ -1,8 +1,8 @@
-//! The lowest parts of a node, as they are lent to the higher ones.
+//! Borrowed views of a node's lowest-level components, which are passed to the higher-level ones.
 //!
-//! Database 1 and recovery get a [`Ctx`], and leave their frames with the peers. Parts that write to links
-//! themselves, or need the members, get an [`Exchange`]. Neither can close a link or reach a higher part:
-//! a handler that needs that says so in its result.
+//! Database 1 and recovery get a [`Ctx`], and queue their frames in the state of each peer. Components that write to
+//! links directly, or need the member list, get an [`Exchange`]. Neither view can close a link or reach a higher-level
+//! component: a handler that needs this asks for it in its return value.
 
 use crate::{links::Links, peers::Peers, replica::Replica, setup::Setup, wire::Frame};
 use base::{members::Members, record::NodeId, rng::Rng, time::Now};
@@ -18,7 +18,7 @@ pub(crate) struct Ctx<'a> {
 }
 
 impl Ctx<'_> {
-    /// Asks a peer something on this node's link to it.
+    /// Queues a request to a peer, for the link that this node has dialed.
     pub(crate) fn ask(&mut self, to: NodeId, question: &Frame<'_>) {
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.ask(question));
     }
@@ -27,12 +27,12 @@ impl Ctx<'_> {
         self.peers.iter_mut().for_each(|peer| peer.ask(question));
     }
 
-    /// Answers a peer on its link to this node.
+    /// Queues a response to a peer, for the link that the peer has dialed.
     pub(crate) fn say(&mut self, to: NodeId, answer: &Frame<'_>) {
         self.answer_when_durable(to, None, answer);
     }
 
-    /// The same, once a batch is durable.
+    /// Queues a response to a peer that is sent once the batch `wait`, if any, is durable.
     pub(crate) fn answer_when_durable(
         &mut self,
         to: NodeId,
@@ -73,7 +73,7 @@ macro_rules! ctx {
     };
 }
 
-/// The same for an [`Exchange`].
+/// Borrows an [`Exchange`] from a node, leaving the node's other fields free.
 macro_rules! exchange {
     ($node:ident, $now:expr) => {
         $crate::ctx::Exchange {

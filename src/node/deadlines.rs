@@ -1,4 +1,4 @@
-//! When a waiting request fails (`docs/protocol.md#deadlines`).
+//! Decides when a waiting request fails (`docs/protocol.md#deadlines`).
 //!
 //! A request waits for as long as the cluster makes progress, however slowly. It fails only if there has been no
 //! majority for [`Timing::request`], or if there is one but it has made no progress for [`Timing::progress`]. In the
@@ -12,13 +12,14 @@ pub(crate) struct Deadlines {
     has_majority: bool,
     /// The last time at which there seemed to be a majority.
     majority_at: Instant,
-    /// The last sign of progress. It lies in the future while a leader of the last release has announced long work.
+    /// When progress was last seen. The time is in the future while a leader with protocol 18 or earlier has announced
+    /// a long request.
     progress_at: Instant,
     /// A number that changes with each step of progress.
     position: u64,
 }
 
-/// The exhaustive search lets a deadline pass at any point, so the times tell no two of its states apart.
+/// Omits the times: the exhaustive search lets a deadline pass at any point, so they must not distinguish its states.
 impl std::hash::Hash for Deadlines {
     fn hash<H: std::hash::Hasher>(&self, state: &mut H) {
         self.has_majority.hash(state);
@@ -40,28 +41,29 @@ impl Deadlines {
         self.progress_at = self.progress_at.max(at);
     }
 
-    /// The leader has said until when it may be silent. That replaces what it said before.
+    /// Records the time until which the leader has announced that it may be silent, replacing any earlier announcement.
     pub(crate) const fn expect_progress_at(&mut self, at: Instant) {
         self.progress_at = at;
     }
 
-    /// This node, or one that it may be waiting for, has been busy until now. That time counts toward no deadline.
+    /// Restarts the deadlines because this node, or one that it may be waiting for, has been busy until now. Busy time
+    /// counts toward no deadline.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.majority_at = now;
         self.on_progress(now);
     }
 
-    /// Whether there is a majority that has made progress within the time that a request waits for a majority.
+    /// Whether there is a majority, and it has made progress within the last `timing.request`.
     pub(crate) fn is_progressing(&self, now: Instant, timing: &Timing) -> bool {
         self.has_majority && now < self.progress_at + timing.request
     }
 
-    /// When a request fails that has been waiting since `since`, if nothing changes.
+    /// Returns the deadline of a request that has been waiting since `since`, assuming that nothing changes.
     pub(crate) fn of(&self, since: Instant, timing: &Timing) -> Instant {
         if self.has_majority {
             return since.max(self.progress_at) + timing.progress;
         }
-        // A lost node is noticed only after it has been silent for a while.
+        // The loss of a node is noticed only after `timing.silence`, so count from that much earlier.
         since.max(self.majority_at.before(timing.silence)) + timing.request
     }
 }

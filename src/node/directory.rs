@@ -1,7 +1,7 @@
 //! How clients reach the members: their sentinel ports and cluster ports, and the addresses that they advertise.
 //!
-//! A member tells these to each peer that dials it, before the welcome. Host names are passed on as they are, since
-//! certificates name them. Members of earlier releases, and those without such a port, tell nothing.
+//! A member sends these to each peer that dials it, before the welcome. Host names are passed on unresolved, because
+//! certificates refer to them. Members that run earlier releases, or have no such port, send nothing.
 
 use std::collections::BTreeMap;
 
@@ -11,24 +11,24 @@ use base::{
     record::NodeId,
 };
 
-/// A way in which clients find the nodes.
+/// The protocol by which clients discover the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Mode {
     Cluster,
     Sentinel,
 }
 
-/// What a member offers to the clients of one mode.
+/// The port and address that a member advertises to the clients of one mode.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Door {
-    /// The port that others are told. Behind NAT the member may listen on another one.
+    /// The advertised port. Behind NAT the member may listen on a different one.
     pub(crate) port: u16,
-    /// Where these clients are sent, unless the member's own address tells that.
+    /// The address to which these clients are sent. If `None`, it is derived from the member's own address.
     pub(crate) advertise: Option<MemberAddress>,
 }
 
 impl Door {
-    /// From the fields of a frame. None if they are malformed.
+    /// Decodes the fields of a frame. Returns `None` if they are malformed.
     pub(crate) fn decode(port: u16, address: &[u8]) -> Option<Self> {
         let advertise =
             if address.is_empty() { None } else { Some(MemberAddress::decode(address)?) };
@@ -38,11 +38,11 @@ impl Door {
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Directory {
-    /// Each with the port on which this node listens.
+    /// By mode: the port on which this node listens, and what it advertises.
     own: BTreeMap<Mode, (u16, Door)>,
-    /// Whether followers are replicas for the clients of the main port and the sentinel port.
+    /// Whether followers are presented as replicas to the clients of the main port and the sentinel port.
     pub(crate) followers_are_replicas: bool,
-    /// Each with the incarnation that has told it.
+    /// By peer and mode: the incarnation that sent the advertisement, and the advertisement itself.
     peers: BTreeMap<(NodeId, Mode), (u64, Door)>,
 }
 
@@ -51,12 +51,13 @@ impl Directory {
         self.own.insert(mode, (listens_on, door));
     }
 
-    /// The port on which this node listens for these clients.
+    /// Returns the port on which this node listens for the clients of a mode.
     pub(crate) fn own_port(&self, mode: Mode) -> Option<u16> {
         self.own.get(&mode).map(|(port, _)| *port)
     }
 
-    /// Says how clients reach this incarnation of the node, as far as a peer of this version understands it.
+    /// Calls `say` with a frame for each port that this node advertises, skipping those that a peer with protocol
+    /// `version` does not understand.
     pub(crate) fn introduce(
         &self,
         incarnation: u64,
@@ -80,20 +81,20 @@ impl Directory {
         }
     }
 
-    /// A peer has introduced itself.
+    /// Records what an incarnation of a peer advertises for a mode.
     pub(crate) fn insert(&mut self, (from, incarnation): (NodeId, u64), mode: Mode, door: Door) {
         self.peers.insert((from, mode), (incarnation, door));
     }
 
-    /// This incarnation of a peer has said all that it says before a welcome. What others have told is outdated, and
-    /// so is what former members have.
+    /// Called on a peer's welcome, which follows all its advertisements. Drops the advertisements of its other
+    /// incarnations, and those of former members.
     pub(crate) fn on_welcomed(&mut self, from: NodeId, incarnation: u64, members: &Members) {
         self.peers.retain(|(id, _), (told_by, _)| {
             members.map().get(*id).is_some() && (*id != from || *told_by == incarnation)
         });
     }
 
-    /// None if the member has no such port, or has not told it.
+    /// Returns what a member advertises for a mode, or `None` if it has no such port or has not announced it.
     pub(crate) fn door(&self, member: NodeId, mode: Mode, members: &Members) -> Option<&Door> {
         if member == members.me() {
             return self.own.get(&mode).map(|(_, door)| door);
@@ -101,7 +102,8 @@ impl Directory {
         self.peers.get(&(member, mode)).map(|(_, door)| door)
     }
 
-    /// Where the clients of a mode are sent to reach a member. Without such a port that is its own address.
+    /// Returns the address at which the clients of a mode reach a member. Without a port for that mode, this is the
+    /// member's own address.
     pub(crate) fn contact(&self, member: NodeId, mode: Mode, members: &Members) -> Contact {
         let own = members.address(member);
         let (address, is_advertised) = match (self.door(member, mode, members), mode) {
@@ -113,7 +115,8 @@ impl Directory {
     }
 }
 
-/// The ID of a member for clients: forty digits, as they expect. All nodes give a member the same, for all its life.
+/// Returns the ID that clients see for a member: 40 hex digits, as they expect. It is the same on all nodes, and never
+/// changes.
 pub(crate) fn public_id(cluster: u64, member: NodeId) -> String {
     format!("{cluster:016x}{:024x}", member.0)
 }

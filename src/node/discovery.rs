@@ -1,6 +1,7 @@
-//! Routes between the ports at which clients find the nodes, and what this node knows of its cluster.
+//! Connects the sentinel port and the cluster port, where clients discover nodes, to what this node knows of its
+//! cluster.
 //!
-//! It owns no state.
+//! This module owns no state.
 
 use crate::{
     ClusterOptions, LinkId, Node, SentinelOptions,
@@ -19,7 +20,7 @@ use base::{
 
 /// The sentinel port.
 impl Node {
-    /// Turns the sentinel port on. This comes before the first link.
+    /// Enables the sentinel port. Must be called before the first link opens.
     pub fn set_sentinel(&mut self, options: SentinelOptions) {
         let SentinelOptions { port, name, advertise, announced_port, lists_replicas } = options;
         let door = Door { port: announced_port.unwrap_or(port), advertise };
@@ -29,13 +30,13 @@ impl Node {
         self.sentinel = Some(Box::new(sentinel));
     }
 
-    /// The sentinel, if the link is one of its own.
+    /// Returns the sentinel if the link is a connection to the sentinel port.
     #[inline]
     pub(crate) fn sentinel_at(&mut self, link: LinkId) -> Option<&mut Sentinel> {
         self.sentinel.as_deref_mut().filter(|sentinel| sentinel.has(link))
     }
 
-    /// They count against the limit of clients.
+    /// Returns the number of connections to the sentinel port. They count toward the client limit.
     pub(crate) fn sentinel_links(&self) -> usize {
         self.sentinel.as_ref().map_or(0, |sentinel| sentinel.len())
     }
@@ -50,7 +51,7 @@ impl Node {
             bytes,
             (&self.members, &self.directory),
             &mut |credentials, request| {
-                // The users of a node that serves no clients may be outdated.
+                // While a node serves no clients, its list of users may be outdated.
                 if !accounts.admission.serves() {
                     return Err(Failure::NoLeader.error());
                 }
@@ -61,7 +62,8 @@ impl Node {
         sentinel.guard = guard;
     }
 
-    /// Publishes what has changed in this turn. A node that is cut off closes clients, so that they ask again.
+    /// Publishes the sentinel events of this turn. A node that is cut off disconnects clients, so that they query a
+    /// sentinel again.
     pub(crate) fn run_sentinel(&mut self, now: Now) {
         let outlook = self.outlook(now);
         let Some(sentinel) = &mut self.sentinel else { return };
@@ -74,14 +76,14 @@ impl Node {
 
 /// The cluster port.
 impl Node {
-    /// Turns the cluster port on. This comes before the first link.
+    /// Enables the cluster port. Must be called before the first link opens.
     pub fn set_cluster_port(&mut self, ClusterOptions { port, advertise }: ClusterOptions) {
         self.directory.set_own(Mode::Cluster, port, Door { port, advertise });
         self.cluster_port = Some(Box::new(ClusterPort::new(self.members.me(), &self.setup.timing)));
     }
 
-    /// Answers the questions about the topology. A node that is cut off closes the port's clients, so that they ask
-    /// another one.
+    /// Answers pending topology queries. A node that is cut off disconnects the clients of the cluster port, so that
+    /// they query another node.
     pub(crate) fn run_cluster_port(&mut self, now: Now) {
         let (outlook, is_elected) = (self.outlook(now), self.raft().leads().is_some());
         let Some(port) = &mut self.cluster_port else { return };
@@ -104,7 +106,7 @@ impl Node {
         }
     }
 
-    /// What the clients of the cluster port are told. None without that port.
+    /// Returns the topology that is reported to the clients of the cluster port, or `None` if that port is disabled.
     pub(crate) fn topology(&self) -> Option<Topology> {
         let mut own = self.cluster_port.as_ref()?.own_shard(&self.members, &self.directory);
         own.slots.push(0..=self.setup.slots - 1);
@@ -114,7 +116,7 @@ impl Node {
     }
 }
 
-/// What both ports go by.
+/// The view of the cluster that both ports use.
 impl Node {
     fn outlook(&self, now: Now) -> Outlook {
         let (raft, me, in_reach) = (self.raft(), self.members.me(), self.peers.in_reach());
@@ -123,7 +125,8 @@ impl Node {
             && self.clients.accounts.admission.serves();
         let serves = |id: &NodeId| if *id == me { is_fit } else { in_reach.contains(*id) };
         let leader = raft.leader().filter(|id| raft.is_serving() && serves(id));
-        // The links of a node that is cut off close one after the other. It must not name itself in between.
+        // The links of a node that is cut off time out one by one, and it must not advertise itself in the meantime. So
+        // only peers that were heard from recently count.
         let lately = Millis(self.setup.timing.silence.0 / 2);
         let is_heard = |peer: &&Peer| {
             let link = peer.link().and_then(|link| self.links.peer(link));

@@ -1,8 +1,8 @@
-//! What each kind of frame from another member leads to.
+//! Dispatches each kind of frame from another member to its handler.
 //!
-//! A link between members begins with a hello and its answer. After that the side that dialed sends
-//! its stream, which is numbered and acknowledged, and its questions; the other side only answers.
-//! The matches name every kind, so a new one does not compile before it has its place here.
+//! A link between members starts with a hello and the response to it. After that, the side that dialed sends its
+//! stream, which is numbered and acknowledged, and its requests. The other side only responds. The matches list every
+//! kind of frame, so a new kind does not compile until it is handled here.
 
 use crate::{
     Action, LinkId, Node,
@@ -30,7 +30,7 @@ use base::{
 use data::store::strong::StrongDb;
 
 impl Node {
-    /// Bytes on a link to a peer, whichever side dialed it.
+    /// Parses and handles bytes received on a link to a peer, whichever side dialed it.
     pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
         open.heard = open.heard.max(now.mono);
@@ -181,7 +181,7 @@ impl Node {
                 Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
                 Frame::Cluster { identity },
             ) => exchange!(self, now).on_cluster(identity)?,
-            // A peer has seen the member answer at its address while this incarnation ran.
+            // The peer has reached a different process at this member's address while this incarnation was running.
             (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
                 if incarnation == self.replica.incarnation() {
                     let (peer, address) = (self.members.name(to), address.escape_ascii());
@@ -216,7 +216,7 @@ impl Node {
         Ok(())
     }
 
-    /// A frame about the horizon from a peer.
+    /// Handles a peer's frame about the horizon.
     fn on_horizon_frame(&mut self, now: Now, side: Side, frame: Frame<'_>) -> Result<(), Hangup> {
         let (from, is_answer) = match side {
             Side::Accepted { from: Some(from), begun: true } => (from, false),
@@ -284,14 +284,14 @@ impl Node {
         Ok(())
     }
 
-    /// Whether this node merges the old table that a peer begins to show. The tables of members that may have lost data
-    /// count only in a disaster recovery start.
+    /// Whether this node merges the old (pre-Raft) table that a peer starts to send. The tables of members that may
+    /// have lost data count only in a disaster recovery start.
     fn takes_old_table(&self, of: &Peer) -> bool {
         !self.strong.founding().is_done()
             && (!self.voting.formation.is_part() || (self.strong.founds() && of.votes))
     }
 
-    /// The next frame of a peer's stream.
+    /// Applies the next frame of a peer's stream.
     fn on_stream(&mut self, now: Now, from: NodeId, frame: Frame<'_>) -> Result<(), Hangup> {
         let taken = match frame {
             Frame::Record { record, .. } => self.replica.merge(now, from, record),
@@ -318,8 +318,7 @@ impl Node {
         Ok(taken?)
     }
 
-    /// A question of a peer, or anything else that is not part of its stream, on the link that it
-    /// dialed.
+    /// Handles a request, or any other frame outside the stream, on a link that the peer dialed.
     fn on_question(
         &mut self,
         now: Now,
@@ -383,7 +382,7 @@ impl Node {
         Ok(())
     }
 
-    /// An answer of a peer, on the link that this node dialed.
+    /// Handles a peer's response, on the link that this node dialed.
     fn on_answer(
         &mut self,
         now: Now,
@@ -543,14 +542,16 @@ impl Node {
             self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);
         }
         self.quorum.on_live(&mut ctx!(self, now), to, is_resumed);
-        // If the peer's hello has not come yet, the peer finds this node's version known, and dials instead.
+        // If the peer's hello has not arrived yet, its protocol version is unknown here. The peer will then already
+        // know this node's version, and dials the keepalive connection instead.
         if self.membership.has_keepalive(to) {
             self.actions.push_back(Action::DialKeepalive(link, to));
         }
         Ok(())
     }
 
-    /// Repair: a peer asks which digests differ from those of this node.
+    /// Handles a repair request that asks which of the peer's digests differ from this node's. `slots` is the first
+    /// slot and the number of slots per digest.
     fn on_compare(
         &mut self,
         now: Now,
@@ -561,7 +562,7 @@ impl Node {
     ) -> Result<(), Hangup> {
         let bits = exchange!(self, now).differing(from, db, slots, digests)?;
         let answer = Frame::Differ { db, flushed: self.replica.store.flushed(db), bits: &bits };
-        // The last question of a repair pass only asks whether everything before it was read.
+        // The last request of a repair pass has no digests, and only asks whether everything before it was received.
         if digests.is_empty() {
             let ctx = &mut ctx!(self, now);
             self.capacity.eviction.current.add(from);
@@ -574,7 +575,7 @@ impl Node {
         Ok(())
     }
 
-    /// Repair: a record that this node lacks.
+    /// Merges a record that a repair pass sent because this node lacks it.
     fn on_copy(&mut self, now: Now, from: NodeId, record: &[u8]) -> Result<(), Refused> {
         reached(Hook::CopyTaken);
         let (rounds, ctx, parts) = &mut self.rounds(now);

@@ -1,4 +1,4 @@
-//! What the node and its driver exchange besides bytes.
+//! The types that a node and its driver exchange, apart from raw bytes.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -9,8 +9,8 @@ use base::{
 };
 use log::{Batch, Disk, History, Loss, Opened, Seq};
 
-/// A link's number, chosen by the driver: small and dense, and free for another link once this one
-/// is closed and the turn is over.
+/// Identifies a link. The driver chooses small, dense numbers, and may reuse one once its link is closed and the turn
+/// has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct LinkId(pub u32);
 
@@ -24,46 +24,46 @@ impl LinkId {
 /// Who opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Origin {
-    /// The other side connected. It is a client unless it begins as a peer does.
+    /// The other side connected. It counts as a client unless its first byte is that of a peer.
     Accepted(Addresses),
     /// This node connected to a member.
     Dialed(NodeId),
 }
 
-/// What the other side of an accepted link has proved before its first byte.
+/// What the other side of an accepted link has authenticated as, before its first byte reaches the node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Proof {
-    /// It is a member of this cluster.
+    /// A member of this cluster.
     Member,
-    /// It is this user: the common name of its certificate.
+    /// The user with this name, which is the common name of the client's certificate.
     User(Box<str>),
 }
 
 /// Who may talk to a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Access {
-    /// Only a link that has proved to be a member's ([`Proof::Member`]) may speak as one. Without
-    /// this, whoever reaches the port may.
+    /// Whether only links that have authenticated as a member ([`Proof::Member`]) may use the peer protocol. Otherwise
+    /// anyone who can reach the port may.
     pub members_prove: bool,
-    /// Clients on other hosts may do what the default user may, even if that has no password.
+    /// Whether clients on other hosts get the permissions of the default user even if that user has no password.
     pub trusts_network: bool,
-    /// Clients are asked for certificates, so a user without a password can log in.
+    /// Whether clients are asked for certificates, which lets a user without a password log in.
     pub asks_certificates: bool,
-    /// Connections to this port get pages without a login, and nothing else.
+    /// The HTTP port. Connections to it get pages without a login, and nothing else.
     pub http_port: Option<u16>,
 }
 
-/// The port at which a node answers as Redis Sentinel does.
+/// Options of the port on which a node emulates Redis Sentinel.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct SentinelOptions {
     pub port: u16,
-    /// The name that clients ask for.
+    /// The master name that clients ask for.
     pub name: Box<str>,
-    /// Where clients reach this node, unless that is where the members do.
+    /// The address at which clients reach this node, if it differs from the one that members use.
     pub advertise: Option<MemberAddress>,
-    /// The port at which clients reach the sentinel, unless that is `port`.
+    /// The port at which clients reach the sentinel, if it differs from `port`.
     pub announced_port: Option<u16>,
-    /// Whether followers are listed as replicas, and say on their main port that they are.
+    /// Whether followers are listed as replicas, and report that role on their main port.
     pub lists_replicas: bool,
 }
 
@@ -80,11 +80,11 @@ impl SentinelOptions {
     }
 }
 
-/// The port at which a node answers as one of Redis Cluster does.
+/// Options of the port on which a node emulates a Redis Cluster node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct ClusterOptions {
     pub port: u16,
-    /// Where clients reach that port, unless that is at the host which the node has among the members.
+    /// The address at which clients reach that port. By default they use the host of the node's member address.
     pub advertise: Option<MemberAddress>,
 }
 
@@ -96,7 +96,7 @@ pub enum Action {
     Close(LinkId),
     /// Connect to this member, or by this route to a shard: see [`crate::turn::Transport::set_route`].
     Dial(NodeId),
-    /// The node at the other end of this dialed link sends and takes [`crate::Busy`] frames: see
+    /// The node at the other end of this dialed link supports [`crate::Busy`] frames: see
     /// [`crate::turn::Transport::dial_keepalive`].
     DialKeepalive(LinkId, NodeId),
     /// Close this link for writing. The other side may still be sending, and must be able to read the
@@ -106,11 +106,12 @@ pub enum Action {
     SetMembers,
     /// The members of other shards have changed.
     SetShards,
-    /// The directory is of the newest format from now on.
+    /// Record that the data directory has this format from now on.
     SaveFormat(log::Format),
-    /// The node goes on under a higher incarnation, which the next start must know as its own.
+    /// The node has switched to a higher incarnation. Save it, so that the next start recognizes it as its own.
     SaveIncarnation,
-    /// The log has a new map, which the next start needs before it reads the log.
+    /// The log has a new membership configuration. Save it separately, because the next start needs it before it reads
+    /// the log.
     SaveMap,
 }
 
@@ -118,31 +119,31 @@ pub enum Action {
 #[derive(Clone, Debug, Hash)]
 pub struct NodeConfig {
     pub members: Members,
-    /// Higher than that of any earlier run of this node.
+    /// The number of this run, which is higher than that of any earlier run of this node.
     pub incarnation: u64,
-    /// Slots of the cluster; the same on all members.
+    /// Number of slots in the cluster; the same on all members.
     pub slots: u32,
     pub limits: Limits,
     pub timing: Timing,
     pub access: Access,
     /// Whether durable means synced to disk, not only written to the operating system.
     pub synced: bool,
-    /// For hash tables and jitter. Random in production, so that clients can't provoke collisions; in
-    /// simulations it follows from the seed of the case.
+    /// The seed for hash tables and jitter. It is random in production, so that clients can't provoke collisions.
+    /// Simulations derive it from the seed of the test case.
     pub seed: u64,
 }
 
 /// The addresses of an accepted connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Addresses {
-    /// The client's.
+    /// The client's address.
     pub from: SocketAddr,
-    /// The node's.
+    /// The node's address.
     pub to: SocketAddr,
 }
 
 impl Addresses {
-    /// For simulated connections.
+    /// A placeholder for simulated connections.
     pub const UNKNOWN: Self = Self { from: NOWHERE, to: NOWHERE };
 }
 
@@ -151,42 +152,42 @@ const NOWHERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0
 /// A batch of entries for the log.
 #[derive(Debug)]
 pub struct Append<'a> {
-    /// The driver names it when it is durable.
+    /// Identifies the batch. The driver passes it to `handle_durable` once the entries are durable.
     pub batch: Batch,
-    /// The driver must leave this empty, and may swap the memory. If it is empty, only a new segment
-    /// is wanted.
+    /// The encoded entries. The driver must leave the vector empty, and may swap it for another. If it is empty to
+    /// begin with, the node only wants a new segment.
     pub entries: &'a mut Vec<u8>,
-    /// Report it as durable only once it is synced, even with `--fsync everysec`.
+    /// Whether the batch must be synced before it is reported as durable, even with `--fsync everysec`.
     pub sync: bool,
-    /// It must begin a new segment.
+    /// Whether the batch must start a new segment.
     pub rotate: bool,
 }
 
-/// What a start found on its disk.
+/// What a node found on its disk at startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Found {
-    /// The number of the incarnation that begins, above all earlier ones.
+    /// The number of the incarnation that is starting, higher than all earlier ones.
     pub incarnation: u64,
     /// The number of the first incarnation of this data directory.
     pub directory_id: u64,
-    /// In bytes.
+    /// Size of the checkpoint in bytes.
     pub checkpoint_size: u64,
-    /// In bytes, without the checkpoint.
+    /// Size of the log in bytes, without the checkpoint.
     pub log_size: u64,
-    /// What was durable and may be gone.
+    /// How much previously durable data may have been lost.
     pub loss: Loss,
-    /// The directory was created from a backup.
+    /// Whether the directory was created from a backup.
     pub restored: bool,
-    /// The operator asks for a disaster recovery start.
+    /// Whether the operator has requested a disaster recovery start.
     pub disaster: bool,
-    /// The frame of the log that this incarnation begins with; 0 if its driver keeps no log.
+    /// The number of the first log frame of this incarnation; 0 if the driver keeps no log.
     pub next: Seq,
-    /// Empty if its driver keeps no log.
+    /// The recent incarnations of the directory, each with its last log frame. Empty if the driver keeps no log.
     pub history: History,
 }
 
 impl Found {
-    /// What was found in a directory.
+    /// Describes a data directory that was just opened.
     #[must_use]
     pub fn of<D: Disk>(opened: &Opened<D>, disaster: bool) -> Self {
         let Opened { incarnation, directory_id, next, report, .. } = opened;

@@ -1,5 +1,5 @@
-//! The node and its disk: what a start reads back, what goes to the log and its checkpoints, and what
-//! may be said once it is durable.
+//! The node's interface to its disk: replay at startup, writes to the log and to checkpoints, and the release of
+//! replies and acknowledgements once their data is durable.
 
 use crate::{
     Action, Append, Found, LinkId, LogRead, Node,
@@ -24,12 +24,13 @@ const HAS_OTHER_LEVELS: &str = "--strong-databases all would give the numbers 1 
     the keys";
 
 impl Node {
-    /// Why this node must not go on with what it has replayed, if so.
+    /// Returns the reason why this node must not run with the data that it has replayed, if there is one.
     pub fn objection_to_data(&self) -> Option<&'static str> {
         (self.strong.hides_levels() && self.has_keys_of_weaker_levels()).then_some(HAS_OTHER_LEVELS)
     }
 
-    /// The same for what its directory has lost. Only its own log tells a shard which slots it owns (S1).
+    /// Returns the reason why this node must not run after the losses found in its directory, if there is one. Only its
+    /// own log tells a shard which slots it owns (S1).
     pub fn objection_to_losses(&self, report: &log::Report) -> Option<&'static str> {
         let layout = self.replica.store.strong.layout();
         let is_shard = layout
@@ -47,7 +48,8 @@ impl Node {
         );
     }
 
-    /// The log is replayed. A node alone asks nobody whether it may go on.
+    /// Resumes the strong databases after the log is replayed. The only member of a cluster accepts a backup or a data
+    /// loss at once, as it has nobody to consult.
     fn resume_strong(&mut self, now: Now, found: &Found) {
         self.strong.raft.learn_map(&self.map().clone());
         self.replica.old.look_again();
@@ -118,7 +120,7 @@ impl Node {
         }
     }
 
-    /// The log has everything up to a batch: replies and acknowledgements that waited for it may leave.
+    /// Reports that the log is durable up to `batch`, and releases the replies and acknowledgements that waited for it.
     pub fn handle_durable(&mut self, now: Now, batch: Batch) {
         let now = self.peers.clock.read(now);
         let held = self.replica.group_commit.holds_peers();
@@ -136,7 +138,7 @@ impl Node {
         self.release(now);
     }
 
-    /// A checkpoint is durable.
+    /// Reports that a checkpoint is durable.
     pub fn handle_saved(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.checkpoint.on_saved(now);
@@ -145,13 +147,14 @@ impl Node {
         self.release(now);
     }
 
-    /// The next part of the log that a follower needs. [`Node::handle_log_read`] comes before the one after it.
+    /// Returns the next part of the log to read from disk for a follower. No further read is returned until
+    /// [`Node::handle_log_read`] is called.
     #[inline]
     pub fn poll_log_read(&mut self) -> Option<LogRead> {
         self.strong.log_reader.poll_read()
     }
 
-    /// The disk has read a part of the log. If it could not, the follower gets a snapshot instead.
+    /// Handles the result of reading a part of the log. If the read failed, the follower gets a snapshot instead.
     pub fn handle_log_read(&mut self, chunk: Result<Chunk, DiskError>) {
         let chunk = chunk.unwrap_or_else(|error| {
             tracing::warn!("{error}; a member that needs this part of the log gets a snapshot");
@@ -160,18 +163,18 @@ impl Node {
         self.strong.on_log_read(&chunk);
     }
 
-    /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
+    /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub fn poll_recovered(&mut self) -> bool {
         self.voting.poll_recovered(&self.replica.group_commit)
     }
 
-    /// Commands that would write again what this node has given up. The driver must have
-    /// them on disk before it takes the next batch for the log.
+    /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk
+    /// before it takes the next batch for the log.
     pub fn poll_unmerged(&mut self) -> Option<Vec<u8>> {
         self.removal.unmerged.take()
     }
 
-    /// The next batch for the log. To be asked only while the disk has none.
+    /// Returns the next batch for the log. Call this only while the disk is not writing a batch.
     pub fn poll_append(&mut self) -> Option<Append<'_>> {
         let logged = self.replica.group_commit.logged();
         if self.checkpoint.is_due(logged, self.setup.limits.checkpoint_log_min) {
@@ -203,7 +206,7 @@ impl Node {
         Some(Append { batch, entries, sync, rotate })
     }
 
-    /// The directory is about to get what earlier releases can't read.
+    /// Raises the format of the data directory if needed, before it gets data that earlier releases can't read.
     fn supersede(&mut self) {
         let tables = &self.replica.store.strong;
         let has_pieces = self.strong.has_logged_pieces() || tables.has_had_large_values();
@@ -220,7 +223,7 @@ impl Node {
         }
     }
 
-    /// The next part of a checkpoint, if the disk has `room` for it.
+    /// Returns the next part of a checkpoint. `room` is whether the disk can take one now.
     pub fn poll_image(&mut self, room: bool) -> Option<ImagePart<'_>> {
         self.image_room = room;
         if !room || !self.checkpoint.has_part() {
@@ -265,14 +268,14 @@ impl Node {
         self.image_room && self.checkpoint.has_part()
     }
 
-    /// The log has everything up to a batch.
+    /// Notifies the components that wait for the log that it is durable up to `batch`.
     pub(crate) fn on_log_durable(&mut self, now: Now, batch: Batch) {
         if self.voting.on_durable(batch) {
             self.hear_or_vote(now);
         }
         self.replica.watermarks.on_durable(batch);
         if self.members.len() == 1 {
-            // Other nodes do this with their heartbeats.
+            // In a larger cluster, nodes do this with each heartbeat.
             self.removal.look_at_watermark(&mut exchange!(self, now), &self.voting.recovery);
         }
         let group_commit = &self.replica.group_commit;

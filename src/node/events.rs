@@ -1,9 +1,9 @@
-//! What follows from events that concern several parts of the cluster side: a link that is gone, a peer that
-//! has restarted, a vote that comes or goes, and a new map.
+//! Handles cluster events that concern several components: a lost link, a restarted peer, this node starting or ceasing
+//! to vote, and a new membership configuration.
 //!
-//! The parts are in layers: links, peers and the replica; database 1 and recovery; removal and rounds; voting;
-//! membership; the greeting. None calls a higher one. It returns what it has found, and the node
-//! carries that out at once: no effect waits in a queue.
+//! The components form layers, from low to high: links, peers and the replica; database 1 and recovery; removal and
+//! horizon rounds; voting; membership; the handshake. No component calls a higher one. It returns its result instead,
+//! and the node acts on that at once, so no effect waits in a queue.
 
 use crate::{
     Action, LinkId, Node,
@@ -28,19 +28,20 @@ use raft::Mark;
 
 /// Links.
 impl Node {
-    /// An accepted link has begun like a member's. `bytes` follow its first byte.
+    /// Registers an accepted link whose first byte marks it as a peer's. `bytes` is what follows that byte.
     pub(crate) fn accept_peer(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         self.links.accept(now, link);
         self.read_frames(now, link, bytes);
     }
 
-    /// An accepted link is a keepalive connection. The driver owns it from now on, and it counts toward no limit here.
+    /// Passes an accepted keepalive connection to the driver. The driver owns it from then on, and it counts toward
+    /// none of the node's limits.
     pub(crate) fn pass_to_driver(&mut self, link: LinkId) {
         self.links.remove(link);
         self.actions.push_back(Action::AcceptKeepalive(link));
     }
 
-    /// A link that this node dialed is open: it says hello.
+    /// Sends the hello on a link that this node dialed and that has just opened.
     pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
         let is_member = !self.is_removed() && !self.peers.standing.is_copy();
         if !is_member || self.peers.get(to).is_none() {
@@ -63,7 +64,7 @@ impl Node {
         }
     }
 
-    /// Closes a member's link with all that follows from its loss.
+    /// Closes a member's link, and handles it as lost.
     pub(crate) fn close(&mut self, now: Now, link: LinkId) {
         self.forget(now, link);
         self.actions.push_back(Action::Close(link));
@@ -73,19 +74,19 @@ impl Node {
         links.into_iter().for_each(|link| self.close(now, link));
     }
 
-    /// Closes a member's link that is finished, or that another one replaces. The peer does not count as lost.
+    /// Closes a member's link that is finished or has been replaced. The peer does not count as lost.
     pub(crate) fn drop_link(&mut self, link: LinkId) {
         self.links.remove(link);
         self.actions.push_back(Action::Close(link));
     }
 
-    /// The same for a link that a member has dialed.
+    /// Like `drop_link`, for a link that `member` has dialed.
     pub(crate) fn drop_inbound(&mut self, now: Now, member: NodeId, link: LinkId) {
         self.strong.on_silenced(now.mono, member, &mut self.rng);
         self.drop_link(link);
     }
 
-    /// Removes a member's link that is gone, and updates the state of the peer that it led to.
+    /// Removes a member's closed link, and updates the state of that peer.
     pub(crate) fn forget(&mut self, now: Now, link: LinkId) {
         if let Some(side) = self.links.remove(link) {
             self.on_link_gone(now, link, side);
@@ -125,7 +126,7 @@ impl Node {
         }
     }
 
-    /// A link to a member has opened or closed.
+    /// Called when a link to a member has opened or closed.
     pub(crate) fn on_link_changed(&mut self, now: Now, member: NodeId) {
         self.rounds.on_links_changed(now, &self.setup.timing);
         self.replica.horizon.on_link_changed(member);
@@ -143,8 +144,8 @@ impl Node {
         }
     }
 
-    /// A peer's welcome shows its incarnation. If that is new, the link that its earlier incarnation has
-    /// dialed may still have frames, and is closed.
+    /// Handles the incarnation in a peer's welcome. If the peer has restarted, closes the link that its earlier
+    /// incarnation dialed, which may still deliver frames.
     pub(crate) fn on_welcomed_anew(&mut self, now: Now, from: NodeId, incarnation: u64) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         if incarnation <= peer.cursor.incarnation {
@@ -156,8 +157,9 @@ impl Node {
         outdated.into_iter().for_each(|link| self.drop_inbound(now, from, link));
     }
 
-    /// A peer has met this `incarnation` of this node. If that is a higher one, this node's clock went back
-    /// between the two. Streams of this one must not be taken for those of the earlier one.
+    /// Switches to a higher incarnation if a peer has seen an `incarnation` of this node above the current one, which
+    /// means that the clock was set back between the two runs. The streams of this run must not be mistaken for those
+    /// of the earlier one.
     pub(crate) fn maybe_outlive(&mut self, now: Now, incarnation: u64) {
         if incarnation <= self.replica.incarnation() {
             return;
@@ -170,15 +172,15 @@ impl Node {
         self.peers.iter_mut().for_each(|peer| peer.outbox.give_up());
     }
 
-    /// This node is behind a peer's horizon. Peers must not go on copying from it, and WAIT must not count
-    /// refused records.
+    /// Called when this node turns out to be behind a peer's horizon. Peers must stop copying from it, and WAIT must
+    /// not count records that they refused.
     pub(crate) fn on_fallen_behind(&mut self, now: Now) {
         self.doubt_unreplicated_writes();
         self.close_all(now, self.peers.links().collect::<Vec<_>>());
         self.rounds.wake(now);
     }
 
-    /// Closes all links with peers, so that each session begins anew.
+    /// Closes all links with peers, so that each session starts over.
     fn close_peer_links(&mut self, now: Now) {
         let sessions = self.peers.sessions();
         self.close_all(now, self.peers.links().collect::<Vec<_>>());
@@ -187,7 +189,8 @@ impl Node {
         }
     }
 
-    /// Ends the links with a node. Its own one stays until it has the map.
+    /// Closes the links with a node. The link that it dialed stays open until the new configuration has been sent on
+    /// it.
     fn part_from(&mut self, now: Now, id: NodeId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let (inbound, dialed) = (peer.inbound, peer.link());
@@ -201,15 +204,15 @@ impl Node {
         self.close_all(now, dialed);
     }
 
-    /// Whether this node dials nobody.
+    /// Whether this node stays disconnected from the cluster and dials nobody.
     pub(crate) fn is_apart(&self) -> bool {
         self.capacity.disk.is_cut_off || self.is_removed() || self.peers.standing.is_copy()
     }
 }
 
-/// The vote.
+/// Starting and stopping to vote.
 impl Node {
-    /// At the end of a turn: takes the next steps towards the vote, in a node that has none.
+    /// Advances the recovery of a node that does not vote yet. Called at the end of a turn.
     #[inline]
     pub(crate) fn run_recovery(&mut self, now: Now) {
         if !self.voting.formation.may_start_disaster() && !self.voting.recovery.is_answered() {
@@ -225,7 +228,7 @@ impl Node {
             if first {
                 self.strong.adopt_backup(&self.replica.store.strong);
             }
-            // All agree to go on from the most up-to-date log.
+            // All members have agreed to continue from the most up-to-date log.
             if !self.strong.has_recovered() {
                 self.strong.on_disaster(self.voting.recovery.all_have_what_was_synced(&self.peers));
                 self.mark_strong(now, Mark::Accepted);
@@ -234,15 +237,15 @@ impl Node {
         }
     }
 
-    /// The cluster has formed with this node's data. Begins to vote, at once or after the peers were
-    /// heard.
+    /// Called once the cluster is bootstrapped with this node's data. Starts voting, either at once or after hearing
+    /// from the peers.
     pub(crate) fn hear_or_vote(&mut self, now: Now) {
         if !self.voting.begin_hearing(&self.peers, now.mono + self.setup.timing.silence) {
             self.begin_voting(now);
         }
     }
 
-    /// This node votes from now on, and tells all members.
+    /// Starts voting, and announces that to all members.
     pub(crate) fn begin_voting(&mut self, now: Now) {
         if self.is_removed() || self.peers.standing.is_copy() {
             return;
@@ -263,7 +266,7 @@ impl Node {
         self.voting.announce(&mut exchange!(self, now));
     }
 
-    /// Before it votes, the node gets from the others what it may have lost.
+    /// Starts fetching from the other members what this node may have lost. It does not vote until that is done.
     pub(crate) fn begin_recovery(&mut self, now: Now) {
         tracing::info!("this node recovers its data from the other members before it votes");
         self.mark_strong(now, Mark::Lost);
@@ -271,8 +274,9 @@ impl Node {
         self.voting.recovery.begin(&mut ctx!(self, now));
     }
 
-    /// This node has learned of a formation without its data, and will copy that cluster's. Restored peers
-    /// must judge it by a new hello before it passes any on.
+    /// Called when this node learns that the cluster was bootstrapped without its data, so that it must copy the
+    /// cluster's data. Peers restored from a backup must check a new hello from this node before it passes any of that
+    /// data on.
     pub(crate) fn on_formed_without(&mut self, now: Now) {
         let restored = self.peers.iter().filter(|peer| peer.waits == Some(NotVoting::Restored));
         self.close_all(now, restored.filter_map(|peer| peer.link()).collect::<Vec<_>>());
@@ -280,8 +284,8 @@ impl Node {
         self.begin_recovery(now);
     }
 
-    /// Continues like a start that has found a loss by itself. All links are closed, so that the peers
-    /// begin again and show all that they have.
+    /// Handles a data loss at run time like one found at startup. Closes all links, so that the peers start over and
+    /// offer all their records.
     pub(crate) fn lose_data(&mut self, now: Now, why: NotVoting) {
         self.voting.log_loss(&mut self.replica.group_commit);
         self.close_peer_links(now);
@@ -292,7 +296,7 @@ impl Node {
         }
     }
 
-    /// This node is a copy of a member, and keeps away from the cluster for good.
+    /// Fences this node permanently, because it is a clone of a member. `evidence` says how that was detected.
     pub(crate) fn stand_aside(&mut self, now: Now, evidence: &str) {
         self.peers.standing.stand_aside(&self.members, evidence);
         self.voting.stop(&mut self.quorum);
@@ -301,28 +305,28 @@ impl Node {
     }
 }
 
-/// The members.
+/// Membership.
 impl Node {
-    /// A member that the driver has found has this map.
+    /// Handles a configuration that the driver has obtained from a member that it discovered.
     pub fn handle_map(&mut self, now: Now, map: Map) {
         if self.misses_members() && !self.is_foreign(&map) {
             self.adopt(now, map);
         }
     }
 
-    /// A member is said to be at this address. That counts only if there is no link with it.
+    /// Handles a report that a member is at `address`. The report is ignored if there is a link with that member.
     pub fn handle_address(&mut self, now: Now, member: NodeId, address: &MemberAddress) {
         if self.peers.on_address(now, &mut self.members, member, address) {
             self.actions.push_back(Action::SetMembers);
         }
     }
 
-    /// Whether a map is of another cluster, perhaps an earlier one with the same founders.
+    /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
     pub(crate) fn is_foreign(&self, map: &Map) -> bool {
         self.membership.is_foreign(map, &self.members, &self.peers, &self.voting)
     }
 
-    /// Begins with the newest map that the directory has.
+    /// At startup, switches to the newest configuration in the data directory.
     pub(crate) fn resume_map(&mut self, now: Now) {
         if let Some(members) = self.membership.resume(now.mono, &self.members) {
             self.set_members(now, members);
@@ -331,7 +335,7 @@ impl Node {
         self.membership.update_service(&mut exchange!(self, now), &self.voting);
     }
 
-    /// Goes by a chosen map from now on, unless it knows a newer one (M2, M3, M10, M11).
+    /// Adopts a chosen configuration, unless this node already has it or a newer one (M2, M3, M10, M11).
     pub(crate) fn adopt(&mut self, now: Now, map: Map) {
         if map.epoch <= self.map().epoch {
             return;
@@ -356,7 +360,7 @@ impl Node {
         if merges {
             self.lose_data(now, NotVoting::Requested);
         } else if !self.votes() {
-            // What they have shown under another map may be too little under this one (M8).
+            // What peers sent for the recovery under another configuration may not be enough under this one (M8).
             for (id, incarnation, link) in self.peers.sessions() {
                 self.close_all(now, link);
                 self.voting.on_restarted(&mut exchange!(self, now), id, incarnation);
@@ -393,7 +397,7 @@ impl Node {
         self.membership.request(now.mono, place, change, self.setup.timing.request);
     }
 
-    /// Goes on with the changes that are under way.
+    /// Advances the membership changes that are in progress.
     pub(crate) fn run_membership(&mut self, now: Now) {
         if let Some(requests) = self.membership.take_due(now.mono, self.setup.timing.heartbeat) {
             for mut request in requests {
@@ -427,7 +431,7 @@ impl Node {
     }
 }
 
-/// Operations of clients that are relayed, or that were.
+/// Client operations on database 2 that first fetch the key's record from another member, and their local execution.
 impl Node {
     pub(crate) fn run_relays(&mut self, now: Now) {
         let patience = self.setup.timing.request;
@@ -451,7 +455,8 @@ impl Node {
         self.deliver_answer(now, origin, refusal.reply(is_read));
     }
 
-    /// A member sends its record of a key, if it has one.
+    /// Handles a member's response to a relayed operation, and runs the operation. `record` is the member's record of
+    /// the key, or empty if it has none.
     pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, record: &[u8]) {
         let Some(relay) = self.peers.relays.take(id) else { return };
         if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
@@ -461,7 +466,7 @@ impl Node {
         self.execute_here(now, relay.origin, Db::EVENTUAL, &relay.op.op());
     }
 
-    /// Carries out an operation of database 1 or 2 at this node.
+    /// Executes an operation of database 1 or 2 on this node.
     pub(crate) fn execute_here(&mut self, now: Now, origin: ReplyTo, db: Db, op: &Op<'_>) {
         if db == Db::QUORUM {
             return self.quorum.submit(&mut ctx!(self, now), origin, op);

@@ -1,7 +1,7 @@
-//! Moves the leadership when an operator asks for it: FAILOVER, CLUSTER FAILOVER and SENTINEL FAILOVER.
+//! Transfers the leadership when an operator asks for it with FAILOVER, CLUSTER FAILOVER or SENTINEL FAILOVER.
 //!
-//! Any member takes such a request, one at a time. With each heartbeat it asks the leader for Raft's leadership
-//! transfer, until it sees the wanted member lead or the time is over. Nothing here is needed for safety: a transfer is
+//! Any member accepts such a request, one at a time. With each heartbeat it asks the leader for a Raft leadership
+//! transfer, until it sees the target lead or the request times out. Nothing here is needed for safety: a transfer is
 //! an ordinary election.
 
 use crate::{
@@ -16,20 +16,21 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// The time for a request without TIMEOUT, unless [`Timing::request`] is longer. It allows a second transfer.
+/// The timeout of a request without TIMEOUT, unless [`Timing::request`] is longer. It leaves time for a second transfer
+/// attempt.
 const TIMEOUT: Millis = Millis(5000);
 
 /// The member that should lead.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Target {
-    /// The one that the leader finds best.
+    /// The member that the leader considers best.
     Any,
-    /// None if the client's words are no address.
+    /// The member at this address. `None` if the client's arguments are not a valid address.
     At(Option<MemberAddress>),
     ThisNode,
 }
 
-/// Why a request is not begun, or has not succeeded.
+/// Why a request was rejected or did not succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
     Aborted,
@@ -50,22 +51,22 @@ pub(crate) struct Situation {
     pub(crate) now: Instant,
     pub(crate) timing: Timing,
     pub(crate) leader: Option<NodeId>,
-    /// The leader takes this node's requests.
+    /// Whether the leader is serving this node's requests.
     pub(crate) is_served: bool,
-    /// The leader runs a release that takes no request for a transfer.
+    /// Whether the leader runs a release that does not support transfer requests.
     pub(crate) has_old_leader: bool,
-    /// The members in reach that vote and stay, with this node if it does.
+    /// The reachable members that vote and are not leaving, including this node if it qualifies.
     pub(crate) candidates: Votes,
-    /// This node reaches a majority, and is not stopping.
+    /// Whether this node reaches a majority and is not stopping.
     pub(crate) can_elect: bool,
 }
 
 /// What the node is to do.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
-    /// Ask the leader to hand over to this member, or to any.
+    /// Ask the leader to transfer the leadership to this member, or to any member if `None`.
     Ask(Option<NodeId>),
-    /// The request is over. SENTINEL FAILOVER has no client that waits.
+    /// The request has ended: the client to reply to, and the outcome. SENTINEL FAILOVER has no waiting client.
     End(Option<(LinkId, Ticket)>, Result<(), Failure>),
 }
 
@@ -78,7 +79,7 @@ pub(crate) struct Failover {
 struct Request {
     client: Option<(LinkId, Ticket)>,
     to: Option<NodeId>,
-    /// The first leader that this node has known since the request came.
+    /// The first leader that this node has known since the request arrived.
     from: Option<NodeId>,
     ask_at: Instant,
     until: Instant,
@@ -86,7 +87,7 @@ struct Request {
 }
 
 impl Failover {
-    /// `to` comes from [`Target::member`]. The request goes on if its client disconnects.
+    /// Starts a request. `to` comes from [`Target::member`]. The request continues if its client disconnects.
     pub(crate) fn begin(
         &mut self,
         client: Option<(LinkId, Ticket)>,
@@ -151,7 +152,7 @@ impl Failover {
 }
 
 impl Target {
-    /// From the words of FAILOVER TO, where an IPv6 address has no brackets.
+    /// Parses the arguments of FAILOVER TO, in which an IPv6 address has no brackets.
     pub(crate) fn at(host: &[u8], port: i64) -> Self {
         let host = String::from_utf8_lossy(host);
         let is_bare_ipv6 = host.contains(':') && !host.starts_with('[');
@@ -159,7 +160,8 @@ impl Target {
         Self::At(MemberAddress::parse(&text).ok())
     }
 
-    /// None stands for any member. An address is that of a member, or one that its clients are told.
+    /// Resolves the target to a member, or to `None` for any member. An address may be a member's own, or one that it
+    /// advertises to clients.
     pub(crate) fn member(
         &self,
         leader: Option<NodeId>,
@@ -184,7 +186,8 @@ impl Target {
 }
 
 impl Failure {
-    /// Where Redis' FAILOVER or CLUSTER FAILOVER has an error for the case, it is the same.
+    /// Returns the error reply. It matches that of Redis' FAILOVER or CLUSTER FAILOVER where Redis has one for the
+    /// case.
     pub(crate) const fn error(self) -> &'static str {
         match self {
             Self::Aborted => "INDOUBT the failover was aborted; the leadership may still move",

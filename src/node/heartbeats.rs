@@ -1,4 +1,4 @@
-//! Heartbeats between members, and the reports that go with their answers.
+//! Heartbeats between members, and the reports that accompany the responses.
 
 use crate::{
     LinkId, Node,
@@ -14,7 +14,7 @@ use crate::{
 use base::{members::Votes, record::NodeId, time::Now};
 
 impl Node {
-    /// A heartbeat. The answer is one for the dialer, and tells what this node's clock shows.
+    /// Responds to a ping. The pong serves as a heartbeat for the dialer, and carries this node's wall clock.
     pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
         if self.members.map().is_changing() {
             let (Report { shown, bytes }, epoch) =
@@ -32,7 +32,7 @@ impl Node {
         self.links.say(link, &Frame::Pong { asked_ms, wall_ms });
     }
 
-    /// A heartbeat is answered, with what the peer's clock shows.
+    /// Handles the response to a ping. `wall_ms` is the peer's wall clock, and `asked_ms` is when the ping was sent.
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
         self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
         let Some(peer) = self.peers.get_mut(from) else { return };

@@ -12,7 +12,7 @@ use base::{
 };
 use log::Batch;
 
-/// Numbers of writes rise.
+/// The sequence number of a write. Later writes have higher numbers.
 pub(crate) type Number = u64;
 
 /// A write in flight.
@@ -21,16 +21,16 @@ pub(crate) trait Replicated {
     fn on_majority(&self, votes: Votes);
 }
 
-/// Writes in flight. A `T` is what their owner keeps of each.
+/// The writes in flight. `T` is the state that the owner keeps for each write.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Inflight<T> {
     me: NodeId,
     quorums: Quorums,
-    /// The number of the first one in `open`.
+    /// The number of the first write in `open`.
     first: Number,
-    /// In the order of their numbers. A place is empty once its write needs no more votes.
+    /// The writes, ordered by number. An element is `None` once its write needs no more votes.
     open: VecDeque<Option<Pending<T>>>,
-    /// By peer: the position behind each write in its stream, rising.
+    /// By peer: the stream position at the end of each write, with the write's number, in ascending order.
     streams: Vec<VecDeque<(u64, Number)>>,
     own: VecDeque<(Batch, Number)>,
 }
@@ -53,7 +53,7 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// How many numbers there are from the oldest write that needs votes to the newest.
+    /// Returns the size of the range of numbers from the oldest write that needs votes to the newest write.
     pub(crate) fn span(&self) -> usize {
         self.open.len()
     }
@@ -69,12 +69,12 @@ impl<T: Replicated> Inflight<T> {
         number
     }
 
-    /// This node votes for the write once its log has this batch.
+    /// Records the log batch that contains a write. This node votes for the write once the batch is durable.
     pub(crate) fn logged(&mut self, number: Number, batch: Batch) {
         self.own.push_back((batch, number));
     }
 
-    /// The write is in a peer's stream, which has this position behind it.
+    /// Records that a write is in a peer's stream, and ends at position `end`.
     pub(crate) fn sent(&mut self, number: Number, peer: NodeId, end: u64) {
         if self.streams.len() <= peer.bit() {
             self.streams.resize_with(peer.bit() + 1, VecDeque::new);
@@ -82,8 +82,8 @@ impl<T: Replicated> Inflight<T> {
         self.streams[peer.bit()].push_back((end, number));
     }
 
-    /// Counts by other quorums, and voids the votes of all peers (M3). Takes out the writes for which this
-    /// node's own is enough.
+    /// Switches to new quorums, and discards the votes of all peers (M3). Removes and returns the writes for which this
+    /// node's own vote is enough.
     pub(crate) fn set_quorums(&mut self, quorums: Quorums) -> Vec<T> {
         (self.quorums, self.streams) = (quorums, Vec::new());
         let own = Votes::from_iter([self.me]);
@@ -93,25 +93,25 @@ impl<T: Replicated> Inflight<T> {
         logged.into_iter().filter_map(|number| self.on_vote(self.me, number)).collect()
     }
 
-    /// A write that still needs votes.
+    /// Returns a write if it still needs votes.
     pub(crate) fn get_mut(&mut self, number: Number) -> Option<&mut T> {
         let index = number.checked_sub(self.first)?;
         self.open.get_mut(index as usize)?.as_mut().map(|pending| &mut pending.item)
     }
 
-    /// A write that still needs votes.
+    /// Returns a write if it still needs votes.
     pub(crate) fn get(&self, number: Number) -> Option<&T> {
         let index = number.checked_sub(self.first)?;
         self.open.get(index as usize)?.as_ref().map(|pending| &pending.item)
     }
 
-    /// Who has voted for a write that still needs votes.
+    /// Returns the members that have voted for a write, if it still needs votes.
     pub(crate) fn votes(&self, number: Number) -> Option<Votes> {
         let index = number.checked_sub(self.first)?;
         self.open.get(index as usize)?.as_ref().map(|pending| pending.votes)
     }
 
-    /// Takes out a write that needs no more votes.
+    /// Removes and returns a write, which then collects no more votes.
     pub(crate) fn take(&mut self, number: Number) -> Option<T> {
         let index = number.checked_sub(self.first)?;
         let pending = self.open.get_mut(index as usize)?.take()?;
@@ -119,7 +119,7 @@ impl<T: Replicated> Inflight<T> {
         Some(pending.item)
     }
 
-    /// A member votes for one write. Returns the write if that makes a majority.
+    /// Counts a member's vote for a write. Removes and returns the write if that makes a majority.
     pub(crate) fn on_vote(&mut self, by: NodeId, number: Number) -> Option<T> {
         let index = number.checked_sub(self.first)?;
         let pending = self.open.get_mut(index as usize)?.as_mut()?;
@@ -131,7 +131,8 @@ impl<T: Replicated> Inflight<T> {
         self.take(number)
     }
 
-    /// A peer has its stream durably up to a position. Takes out the next write that a majority now has.
+    /// Counts a peer's acknowledgement of its stream up to `pos`. Removes and returns the next write that has reached a
+    /// majority.
     pub(crate) fn next_acked(&mut self, peer: NodeId, pos: u64) -> Option<T> {
         loop {
             let (_, number) =
@@ -142,7 +143,8 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// The log has everything up to a batch. Takes out the next write that a majority now has.
+    /// Counts this node's votes for the writes up to the durable `batch`. Removes and returns the next write that has
+    /// reached a majority.
     pub(crate) fn next_durable(&mut self, batch: Batch) -> Option<T> {
         loop {
             let (_, number) = self.own.pop_front_if(|(last, _)| *last <= batch)?;
@@ -152,14 +154,14 @@ impl<T: Replicated> Inflight<T> {
         }
     }
 
-    /// A peer's stream starts anew, or the peer begins to vote: its earlier positions mean nothing.
+    /// Forgets the stream positions of a peer, because its stream has restarted or the peer has started to vote.
     pub(crate) fn on_restarted(&mut self, peer: NodeId) {
         if let Some(stream) = self.streams.get_mut(peer.bit()) {
             stream.clear();
         }
     }
 
-    /// The votes of a peer's earlier incarnation count no more.
+    /// Discards a peer's votes, which came from an earlier incarnation.
     pub(crate) fn retract(&mut self, peer: NodeId) {
         self.open.iter_mut().flatten().for_each(|pending| pending.votes.retract(peer));
     }
@@ -169,18 +171,18 @@ impl<T: Replicated> Inflight<T> {
         (!self.open.is_empty()).then_some(self.first)
     }
 
-    /// Oldest first.
+    /// Returns the numbers of the writes that need votes, oldest first.
     pub(crate) fn numbers(&self) -> impl Iterator<Item = Number> {
         let numbered = self.open.iter().enumerate();
         numbered.filter(|(_, place)| place.is_some()).map(|(index, _)| self.first + index as Number)
     }
 
-    /// Oldest first.
+    /// Iterates over the writes that need votes, oldest first.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &T> {
         self.open.iter().flatten().map(|pending| &pending.item)
     }
 
-    /// Oldest first.
+    /// Iterates mutably over the writes that need votes, oldest first.
     pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut T> {
         self.open.iter_mut().flatten().map(|pending| &mut pending.item)
     }

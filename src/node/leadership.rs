@@ -1,4 +1,4 @@
-//! Routes between the clients that want to move the leadership, [`crate::failover`] and Raft. It owns no state.
+//! Connects the clients that request a leadership transfer, [`crate::failover`] and Raft. This module owns no state.
 
 use crate::{
     LinkId, Node,
@@ -11,7 +11,7 @@ use base::{
 };
 
 impl Node {
-    /// The client is answered when the leadership has moved.
+    /// Starts a failover. The client gets its reply when the leadership has moved or the request has failed.
     pub(crate) fn begin_failover(
         &mut self,
         now: Now,

@@ -1,51 +1,51 @@
-//! One member of a cluster. It owns the connections of clients, the links to peers, databases 0, 1 and 2,
-//! the members, and what operators ask. It knows nothing of the operating system: it has no socket, file
-//! or thread, and reads the time only through its driver.
+//! One member of a cluster. It owns the client connections, the links to peers, the databases, the membership, and the
+//! handling of operator requests. It knows nothing of the operating system: it has no socket, file or thread, and reads
+//! the time only through its driver.
 //!
-//! A driver replays the log (`recover`, `recovered`), then reports what happens (`handle_*`) in turns.
-//! [`turn::finish_turn`] ends each turn: it takes bytes for links, batches for the log and [`Action`]s. The
-//! same inputs in the same order always give the same outputs.
+//! A driver replays the log (`recover`, `recovered`), then reports events (`handle_*`) in turns. [`turn::finish_turn`]
+//! ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same inputs in the same order
+//! always give the same outputs.
 //!
-//! A [`Node`] holds parts that own their state. It only routes between them, in these files:
+//! A [`Node`] consists of components that own their state. The node itself only routes between them, in these files:
 //!
 //! | file | routes |
 //! |---|---|
 //! | `node` | the inputs and outputs of a driver |
-//! | `serving` | the bytes of clients |
+//! | `serving` | client input |
 //! | `busy` | long turns, of this node and of others |
 //! | `postponing` | the deadlines that those turns delay |
-//! | `discovery` | the questions of clients that look for a node |
-//! | `leadership` | the requests of operators to move the leadership |
-//! | `dispatch` | the frames of peers ([`wire`]) |
-//! | `heartbeats` | their heartbeats, and the health that they report |
-//! | `events` | what concerns several parts: a lost link, a new map, the loss of the vote |
+//! | `discovery` | queries on the sentinel port and the cluster port |
+//! | `leadership` | operator requests to transfer the leadership |
+//! | `dispatch` | frames from peers ([`wire`]) |
+//! | `heartbeats` | the heartbeats of peers, and the health that they report |
+//! | `events` | events that concern several components: a lost link, a new configuration, ceasing to vote |
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
 //! | `sharded_levels` | databases 1 and 2 with several shards |
-//! | `renumbering` | what the numbers 1 and 2 name |
+//! | `renumbering` | changes to which databases the numbers 1 and 2 select |
 //! | `steps` | timers, and the end of a turn |
-//! | `durable` | a start, the log and checkpoints |
+//! | `durable` | startup, the log and checkpoints |
 //!
-//! | part | owns |
+//! | component | owns |
 //! |---|---|
-//! | `client` | the connections of clients ([`conn`]), their users, and their requests outside the databases |
+//! | `client` | client connections ([`conn`]), their users, and their requests outside the databases |
 //! | `links`, `congestion`, `peers` | the links between members, and what this node knows of each member |
-//! | `replica` | this node's copy of the data, and its way to the log |
+//! | `replica` | this node's copy of the data, and the logging of its changes |
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
-//! | `deadlines` | how long the requests of both wait for a majority and for progress |
-//! | `voting`, `recovery` | whether this node votes, and the way there |
-//! | `membership` | changes of the members |
-//! | `failover` | an operator's request to move the leadership, until it is over |
-//! | `shards` | the links to the leaders of all shards, and the requests that go there |
+//! | `deadlines` | how long the requests of `strong` and `quorum` wait for a majority and for progress |
+//! | `voting`, `recovery` | whether this node votes, and the steps until it does |
+//! | `membership` | membership changes |
+//! | `failover` | an operator's pending request to transfer the leadership |
+//! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
-//! | `capacity` | the limits of memory and disk |
+//! | `capacity` | memory and disk limits |
 //! | `directory` | how clients reach the members |
-//! | `sentinel` | the port at which clients ask which node to use |
-//! | `cluster` | the port that looks like Redis Cluster |
-//! | `admin` | what the node counts and tells about itself |
+//! | `sentinel` | the port that emulates Redis Sentinel |
+//! | `cluster` | the port that emulates Redis Cluster |
+//! | `admin` | the node's statistics and status reports |
 //!
-//! [`backup`] merges what the nodes of a cluster show.
+//! [`backup`] merges the data of a cluster's nodes into a backup.
 
 pub use crate::{
     admin::{

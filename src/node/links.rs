@@ -13,11 +13,12 @@ use base::{
 };
 use std::collections::VecDeque;
 
-/// For a client whose first byte is that of a peer: it may have lost its place.
+/// The error for a client whose first byte is that of a peer. Such a client may be out of sync with the protocol.
 const NO_NODE: &[u8] =
     b"-ERR Protocol error: a link that begins with a zero byte is one between nodes\r\n";
 
-/// No frame goes ahead of more held bytes. The node then falls silent, so the link closes and frees them.
+/// Frames overtake at most this many held bytes. Beyond that the node sends nothing, so the link times out and its
+/// buffer is freed.
 const OVERTAKEN_MAX: usize = 1024 * 1024;
 
 /// A link between nodes.
@@ -29,26 +30,26 @@ pub(crate) struct PeerLink {
     pub(crate) out: OutBuf,
     /// When the link opened, by the monotonic clock. This node's hello was sent later.
     pub(crate) opened_ms: u64,
-    /// When the last bytes came from the other side.
+    /// When bytes were last received from the other side.
     pub(crate) heard: Instant,
     pub(crate) congestion: Congestion,
-    /// Bytes at the front of `out` that wait for no disk. They end between two frames.
+    /// Number of bytes at the front of `out` that need not wait for the disk. They end at a frame boundary.
     cleared: usize,
-    /// Bytes behind those that are known to wait for the disk.
+    /// Number of bytes after the `cleared` ones that are known to wait for the disk.
     held: usize,
     /// Since when the link has had output that waits for the disk.
     held_since: Option<Instant>,
-    /// The last write left some of the cleared bytes unwritten.
+    /// Whether the last write left some of the cleared bytes unwritten.
     backed_up: bool,
-    /// The link was backed up and has taken more bytes since [`PeerLink::last_sign`] was called.
+    /// Whether the link was backed up and has accepted more bytes since [`PeerLink::last_sign`] was called.
     progressed: bool,
-    /// To be closed once `out` is written. Nothing more is read.
+    /// Whether the link is closed once `out` is written. Nothing more is read from it.
     pub(crate) closing: bool,
-    /// How often frames of stream and repair were moved into `out` in this turn.
+    /// Number of times in this turn that stream and repair frames were moved into `out`.
     pub(crate) refills: u8,
 }
 
-/// Which side dialed a link between members, and how far it is.
+/// Which side dialed a link between members, and how far the handshake has got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Side {
     /// The other side dialed. `from` is known after its hello, `begun` is set once its stream begins.
@@ -86,14 +87,15 @@ impl PeerLink {
         }
     }
 
-    /// All of `out`, since nothing has to wait for the disk.
+    /// Clears all of `out` for sending and returns it. Used when nothing has to wait for the disk.
     pub(crate) fn release(&mut self) -> &[u8] {
         (self.cleared, self.held, self.held_since) = (self.out.len(), 0, None);
         self.out.pending()
     }
 
-    /// The output while the bound on this node's versions is not durable. If that lasts for `patience`, heartbeats and
-    /// the messages of the strong databases go ahead, so that a slow disk does not make this node seem dead.
+    /// Returns the output that may be sent while the upper bound on this node's versions is not durable. Once output
+    /// has been held for `patience`, heartbeats and the messages of the strong databases overtake it, so that a slow
+    /// disk does not make this node seem dead.
     pub(crate) fn output_without_versions(&mut self, now: Instant, patience: Millis) -> &[u8] {
         if !self.has_said_hello() || now < *self.held_since.get_or_insert(now) + patience {
             return &[];
@@ -120,7 +122,7 @@ impl PeerLink {
         &self.out.pending()[..self.cleared]
     }
 
-    /// The first `count` bytes of `out` are written.
+    /// Removes the first `count` bytes of `out`, which have been written.
     pub(crate) fn on_written(&mut self, count: usize) {
         self.progressed |= self.backed_up && count > 0;
         self.out.consume_of_peer(count);
@@ -128,10 +130,9 @@ impl PeerLink {
         self.backed_up = self.cleared > 0;
     }
 
-    /// When the other side last showed that it is alive. That counts also if a backed-up link takes
-    /// more bytes: on a slow link an answer may be behind more bytes than pass within the silence that
-    /// closes a link. Bytes taken by a link that is not backed up show nothing, for the socket of a
-    /// dead peer takes them, too.
+    /// Returns when the other side last showed that it is alive. A backed-up link that accepts more bytes counts as
+    /// such a sign, because on a slow link a response may be queued for longer than the link's timeout. Bytes accepted
+    /// by a link that is not backed up prove nothing, because the socket to a dead peer accepts them too.
     pub(crate) fn last_sign(&mut self, now: Instant) -> Instant {
         let progressed = std::mem::take(&mut self.progressed);
         if progressed {
@@ -145,7 +146,7 @@ impl PeerLink {
         matches!(self.side, Side::Accepted { from: Some(_), .. } | Side::Dialed { live: true, .. })
     }
 
-    /// Whether it carries this node's stream.
+    /// Whether the link carries this node's stream.
     pub(crate) const fn is_live(&self) -> bool {
         matches!(self.side, Side::Dialed { live: true, .. })
     }
@@ -155,9 +156,9 @@ impl PeerLink {
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Links {
     pub(crate) table: Table<PeerLink>,
-    /// Those that the other side dialed.
+    /// The links that the other side dialed.
     pub(crate) accepted: Vec<LinkId>,
-    /// Those with more to send than one turn allows.
+    /// The links that have more to send than one turn allows.
     pub(crate) runnable: VecDeque<LinkId>,
 }
 
@@ -197,13 +198,13 @@ impl Links {
         }
     }
 
-    /// The same, and closes the link behind it.
+    /// Puts a frame into a link's output, and closes the link once it is sent.
     pub(crate) fn say_last(&mut self, id: LinkId, frame: &Frame<'_>) {
         self.say(id, frame);
         self.peer_mut(id).into_iter().for_each(|open| open.closing = true);
     }
 
-    /// Ends a link that has not said hello, with an error that a client can read.
+    /// Closes a link that has sent no hello, with an error that a Redis client can read.
     pub(crate) fn turn_away(&mut self, id: LinkId) {
         let Some(open) = self.peer_mut(id) else { return };
         open.out.extend(NO_NODE);
@@ -211,8 +212,8 @@ impl Links {
         self.mark_dirty(id);
     }
 
-    /// The accepted links on which nothing was heard for too long. One may be silent because this node
-    /// does not read from it, while answers wait for a slow link. `last_sign` takes that into account.
+    /// Returns the accepted links on which nothing was received for `silence`. A link may be silent because this node
+    /// has stopped reading from it while responses are backed up. `last_sign` takes that into account.
     pub(crate) fn silent(&mut self, now: Instant, silence: Millis) -> Vec<LinkId> {
         let is_silent = |id: &LinkId| {
             self.table.get_mut(*id).is_some_and(|open| open.last_sign(now) + silence <= now)
@@ -232,7 +233,7 @@ pub(crate) struct Table<T> {
 #[derive(Clone, Debug, Hash)]
 struct Row<T> {
     link: Box<T>,
-    /// It is in the list of links with output.
+    /// Whether the link is in `dirty`, the queue of links with output.
     is_dirty: bool,
 }
 
@@ -293,7 +294,7 @@ impl<T> Table<T> {
         }
     }
 
-    /// The next link with output.
+    /// Removes and returns the next link from the queue of links with output.
     #[inline]
     pub(crate) fn pop_dirty(&mut self) -> Option<LinkId> {
         let id = self.dirty.pop_front()?;

@@ -1,17 +1,17 @@
-//! What a node that has lost data says about it.
+//! The reasons that a node reports for not voting after a data loss.
 
 /// Why a node does not vote. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum NotVoting {
-    /// Its data was damaged and repaired.
+    /// The node's data was damaged and repaired.
     Damaged = 1,
-    /// It has no data of a cluster that has formed.
+    /// The cluster is already bootstrapped, and the node has none of its data.
     Empty = 2,
-    /// A power failure may have taken what was written after the last sync.
+    /// A power failure may have lost what was written after the last sync.
     UnsyncedTail = 3,
-    /// An operator wants a disaster recovery start.
+    /// An operator has requested a disaster recovery start.
     Requested = 4,
-    /// It has the data of a backup, from before the formation.
+    /// The node's data comes from a backup, and predates the bootstrap of the cluster.
     Restored = 5,
 }
 

@@ -1,4 +1,4 @@
-//! The parts of a node, and what a driver tells it about links.
+//! The `Node` type, its components, and the methods by which a driver reports events on links.
 
 use std::collections::VecDeque;
 
@@ -34,7 +34,7 @@ use base::{
 use data::store::Store;
 use raft::Raft;
 
-/// One member of a cluster. The [crate] says how to drive it.
+/// One member of a cluster. The [crate] documentation explains how to drive it.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
     pub(crate) setup: Setup,
@@ -52,9 +52,9 @@ pub struct Node {
     pub(crate) removal: Removal,
     pub(crate) rounds: Rounds,
     pub(crate) checkpoint: Checkpoint,
-    /// The bytes of the last part of a checkpoint.
+    /// The buffer that holds the most recent part of a checkpoint.
     pub(crate) slice: Vec<u8>,
-    /// The disk had room for a part of a checkpoint when last asked.
+    /// Whether the disk had room for a part of a checkpoint when it was last asked.
     pub(crate) image_room: bool,
     pub(crate) capacity: Capacity,
     pub(crate) admin: Admin,
@@ -62,7 +62,7 @@ pub struct Node {
     pub(crate) cluster_port: Option<Box<ClusterPort>>,
     pub(crate) sentinel: Option<Box<Sentinel>>,
     pub(crate) shards: Option<Box<Shards>>,
-    /// It is there if `shards` is.
+    /// The state of databases 1 and 2 with several shards. Present whenever `shards` is.
     pub(crate) levels: Option<Box<Levels>>,
     pub(crate) stopping: Stopping,
     pub(crate) actions: VecDeque<Action>,
@@ -70,7 +70,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// A node with an empty store. It dials its peers at its first timeout.
+    /// Creates a node with an empty store. It dials its peers at its first timeout.
     #[must_use]
     pub fn new(config: NodeConfig, now: Now) -> Self {
         let NodeConfig { members, incarnation, slots, limits, timing, access, synced, seed } =
@@ -117,7 +117,7 @@ impl Node {
         }
     }
 
-    /// A link opened.
+    /// Reports that a link has opened.
     pub fn handle_open(&mut self, now: Now, link: LinkId, origin: Origin) {
         let now = self.peers.clock.read(now);
         match origin {
@@ -127,7 +127,7 @@ impl Node {
         }
     }
 
-    /// A connection that the node asked for has failed.
+    /// Reports that a dial that the node requested has failed.
     pub fn handle_dial_failed(&mut self, now: Now, peer: NodeId) {
         let now = self.peers.clock.read(now);
         if !self.on_shard_dialed(now, peer, None) {
@@ -135,7 +135,7 @@ impl Node {
         }
     }
 
-    /// Bytes have come on a link, from a client or a peer.
+    /// Handles bytes received on a link, from a client or a peer.
     pub fn handle_bytes(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let now = self.peers.clock.read(now);
         if self.links.peer(link).is_some() {
@@ -149,7 +149,7 @@ impl Node {
         }
     }
 
-    /// The other side sends no more bytes, but may still read.
+    /// Reports that the other side of a link sends no more bytes. It may still read.
     pub fn handle_eof(&mut self, now: Now, link: LinkId) {
         let now = self.peers.clock.read(now);
         if self.links.peer(link).is_some() {
@@ -163,7 +163,7 @@ impl Node {
         }
     }
 
-    /// A link is gone in both directions.
+    /// Reports that a link is closed in both directions.
     pub fn handle_close(&mut self, now: Now, link: LinkId) {
         let now = self.peers.clock.read(now);
         self.forget(now, link);
@@ -174,7 +174,7 @@ impl Node {
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.forget(link));
     }
 
-    /// A link that had taken fewer bytes than offered takes more again.
+    /// Reports that a link is writable again after a short write.
     pub fn handle_writable(&mut self, link: LinkId) {
         self.links.mark_dirty(link);
         self.clients.table.mark_dirty(link);
@@ -182,7 +182,7 @@ impl Node {
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.mark_dirty(link));
     }
 
-    /// To be called when `poll_timeout` is due; harmless at other times.
+    /// Runs timers and deferred work. Call this when `poll_timeout` is due; it is harmless at other times.
     pub fn handle_timeout(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         for _ in 0..self.links.runnable.len() {
@@ -202,8 +202,8 @@ impl Node {
         self.resume_scripts(now);
     }
 
-    /// Stops the node: it takes no new requests, answers those that it has, and sends connected peers
-    /// what they lack. The driver ends once `is_drained`.
+    /// Starts a graceful shutdown: the node accepts no new requests, answers the pending ones, and sends connected
+    /// peers what they lack. The driver exits once `is_drained` returns true.
     pub fn handle_shutdown(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
         self.stopping.stops = false;
@@ -213,7 +213,7 @@ impl Node {
         self.shut_clients(now);
     }
 
-    /// The next link with output, those of members first. Each link comes once in a turn.
+    /// Returns the next link with output, links to members first. Each link is returned once per turn.
     pub fn poll_dirty(&mut self) -> Option<LinkId> {
         let Some(link) = self.links.table.pop_dirty() else {
             let of_shards = self.shards.as_mut().and_then(|shards| shards.poll_dirty());
@@ -227,13 +227,13 @@ impl Node {
         Some(link)
     }
 
-    /// To be asked after the output of all links was taken.
+    /// Returns the next action for the driver. Call this after taking the output of all links.
     pub fn poll_action(&mut self) -> Option<Action> {
         let action = self.actions.pop_front().or_else(|| self.sentinel.as_mut()?.poll_action());
         action.or_else(|| self.shards.as_mut()?.poll_action())
     }
 
-    /// The bytes to write to a link now, in this order. Empty parts are at the end.
+    /// Returns the bytes to write to a link now, as slices in order. Empty slices come last.
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
@@ -255,7 +255,7 @@ impl Node {
         [self.links.peer_mut(link).map_or(&[], |open| open.release()), &[], &[]]
     }
 
-    /// The first `count` bytes of the link's output are written.
+    /// Reports that the first `count` bytes of the link's output have been written.
     pub fn consume(&mut self, link: LinkId, count: usize) {
         let Some(peer) = self.links.peer_mut(link) else {
             return match (&mut self.sentinel, &mut self.shards) {
@@ -271,13 +271,13 @@ impl Node {
         }
     }
 
-    /// Whether the driver should read from a link now. To be asked again after each turn.
+    /// Whether the driver should read from a link now. The driver must check again after each turn.
     #[must_use]
     pub fn wants_read(&self, link: LinkId) -> bool {
         match self.links.peer(link) {
-            // Questions wait while a peer does not read the answers. Answers are always read, or two
-            // nodes with full links would wait for each other. What answers make this node send is
-            // bounded, since repair asks one question at a time.
+            // Stop reading requests while a peer does not read the responses. Responses are always read, or two nodes
+            // with full links would wait for each other. The output that responses cause is bounded, since repair sends
+            // one request at a time.
             Some(peer) => {
                 let answers = matches!(peer.side, Side::Dialed { .. });
                 answers || (peer.out.len() < self.setup.limits.output_pause && !self.is_log_full())
@@ -290,7 +290,7 @@ impl Node {
         }
     }
 
-    /// When `handle_timeout` must be called. A past instant means at once.
+    /// Returns when `handle_timeout` must be called. An instant in the past means immediately.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let can_go_on =
@@ -300,8 +300,8 @@ impl Node {
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }
     }
 
-    /// After `handle_shutdown`: whether clients have all replies and connected peers the whole stream,
-    /// or the time for that is over.
+    /// After `handle_shutdown`: whether clients have all their replies and connected peers have the whole stream, or
+    /// the drain timeout has passed.
     #[must_use]
     pub fn is_drained(&self) -> bool {
         if self.stopping.draining.is_none() || self.stopping.overdue {
@@ -339,21 +339,20 @@ impl Node {
         self.replica.clock()
     }
 
-    /// The GC watermark: deletions up to it have reached all members. A node that may lack data has
-    /// none.
+    /// Returns the GC watermark: all members have the deletions up to it. Returns `None` on a node that may lack data.
     #[must_use]
     pub fn watermark(&self) -> Option<u64> {
         self.replica.watermarks.is_sound().then(|| self.replica.watermarks.watermark().hlc)
     }
 
-    /// Whether everything is durable.
+    /// Whether everything that this node has to log is durable.
     #[must_use]
     pub fn is_durable(&self) -> bool {
         self.replica.group_commit.is_idle() && !self.strong.has_unwritten()
     }
 
-    /// Whether this node votes: the cluster has formed, and this node has lost nothing
-    /// since, or has recovered.
+    /// Whether this node votes: the cluster is bootstrapped, and this node has either lost no data since then or has
+    /// recovered.
     #[must_use]
     pub const fn votes(&self) -> bool {
         self.voting.recovery.votes()
@@ -364,31 +363,32 @@ impl Node {
         &self.members
     }
 
-    /// The newest map that this node knows.
+    /// Returns the newest membership configuration that this node knows.
     #[must_use]
     pub fn map(&self) -> &Map {
         self.membership.map(&self.members)
     }
 
-    /// Whether this node is no member any more. It then serves nothing, and wants to stop.
+    /// Whether this node has been removed from the cluster. It then serves nothing, and wants to stop.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.membership.is_removed(&self.members)
     }
 
-    /// Whether a member is out of reach, so that the driver may look for its address.
+    /// Whether some member is unreachable, so that the driver may look for its address.
     #[must_use]
     pub fn misses_members(&self) -> bool {
         !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
     }
 
-    /// None before the cluster has formed, and while a member runs a release that knows no identity.
+    /// Returns the cluster's identity, or `None` before the cluster is bootstrapped and while a member runs a release
+    /// without identities.
     #[must_use]
     pub const fn cluster_identity(&self) -> Option<ClusterIdentity> {
         self.peers.standing.identity(self.members.map())
     }
 
-    /// Why this node serves no data, and what to do; none if it is not displaced.
+    /// If this node is fenced, returns why it serves no data and what the operator should do.
     #[must_use]
     pub fn displacement(&self) -> Option<&str> {
         self.voting.displacement(self.members.me(), &self.peers)
@@ -399,7 +399,7 @@ impl Node {
         self.voting.provenance(&self.members, &self.peers)
     }
 
-    /// In which life of a peer, and how far, its log was when it last said so.
+    /// Returns the last log position that a peer has reported: its incarnation, and the number of its last frame.
     #[must_use]
     pub fn log_of(&self, peer: NodeId) -> Option<(u64, u64)> {
         self.peers.get(peer).map(|_| self.peers.logs.of(peer))
@@ -419,23 +419,25 @@ impl Node {
         self.survey().progress(now)
     }
 
-    /// The consensus of the strong databases.
+    /// The Raft state of the strong databases.
     pub const fn raft(&self) -> &Raft {
         &self.strong.raft
     }
 
-    /// The last committed entry that the tables have, if they are those of the log, and it is founded.
+    /// Returns the last committed entry that is applied to the tables. Returns `None` unless the tables match the log
+    /// and its initial import (the founding) is complete.
     pub fn raft_applied(&self) -> Option<raft::Position> {
         self.strong.has_copy().then(|| self.strong.applied())
     }
 
-    /// The bytes that the slowest peer has not acknowledged.
+    /// Returns the number of bytes that the slowest peer has not acknowledged.
     #[must_use]
     pub fn outbox_size(&self) -> usize {
         self.peers.iter().map(|peer| peer.outbox.len()).max().unwrap_or(0)
     }
 
-    /// How many operations of the strong databases and database 1 are in progress, and how many bytes they hold.
+    /// Returns the number of operations in progress, and the bytes that they hold. Covers the strong databases,
+    /// database 1, and relayed operations.
     #[must_use]
     pub fn under_way(&self) -> (usize, usize) {
         let (strong, quorum, relays) =
@@ -450,7 +452,7 @@ impl Node {
         self.clients.table.buffered()
     }
 
-    /// The rounds for the horizon, and what they act on.
+    /// Borrows the state of the horizon rounds, together with the components that they act on.
     pub(crate) const fn rounds(
         &mut self,
         now: Now,
@@ -479,12 +481,12 @@ impl Node {
         Survey { membership, members, peers, replica, voting, raft, is_idle, finds_no_leader }
     }
 
-    /// Whether a sweep can continue now.
+    /// Whether a sweep for removable records is in progress and can continue now.
     fn can_sweep(&self) -> bool {
         self.removal.is_under_way() && !self.is_log_full()
     }
 
-    /// Database 1, and what it acts on.
+    /// Borrows the state of database 1, together with the components that it acts on.
     pub(crate) const fn quorum(&mut self, now: Now) -> (&mut Quorum, Ctx<'_>) {
         let Self { quorum, replica, peers, rng, .. } = self;
         (quorum, Ctx { now, replica, peers, rng })
@@ -501,12 +503,13 @@ impl Node {
         count > self.setup.limits.requests_max || size > self.setup.limits.requests_size_max
     }
 
-    /// Whether requests of clients must wait. While the disk takes nothing, their writes are refused instead.
+    /// Whether client requests must wait. While the disk accepts no writes, a full log does not block clients: their
+    /// writes are refused instead.
     pub(crate) fn holds_clients(&self) -> bool {
         self.is_loaded() || (self.is_log_full() && !self.capacity.disk.is_stalled())
     }
 
-    /// Whether so much waits for the disk that nothing more may be written.
+    /// Whether so much data is waiting for the disk that nothing more may be written.
     pub(crate) const fn is_log_full(&self) -> bool {
         self.replica.group_commit.gathered() > self.setup.limits.log_gathered_max
     }

@@ -18,12 +18,13 @@ use data::store::Store;
 
 /// The record that STRONGDATABASES writes.
 pub(crate) const SWITCHED_KEY: &[u8] = b"\0databases ";
-/// The record that nodes with `auto` write. It has a key of its own so that it can never overwrite a switch.
+/// The record that nodes with `auto` write. It has its own key so that it can never overwrite a value set by
+/// STRONGDATABASES.
 pub(crate) const INITIAL_KEY: &[u8] = b"\0initial databases ";
 /// Both records, the one that takes precedence first.
 pub(crate) const KEYS: [&[u8]; 2] = [SWITCHED_KEY, INITIAL_KEY];
 
-/// How long the status reports a request that database 1 or 2 has refused.
+/// How long the status keeps reporting that database 1 or 2 has refused a request.
 pub(crate) const REFUSALS_SHOWN_FOR: Millis = Millis(10 * 60_000);
 
 /// The value of the flag `--strong-databases`.
@@ -43,7 +44,7 @@ pub enum StrongDatabases {
 pub(crate) enum Contents {
     /// The directory has never been part of a cluster, and has no keys.
     Empty,
-    /// The directory may have lost the entry with the last value.
+    /// The directory is damaged, and may have lost the log entry with the latest value.
     Damaged {
         were_all_strong: bool,
     },
@@ -52,20 +53,20 @@ pub(crate) enum Contents {
     },
 }
 
-/// The first shard asks a cluster that is about to become a shard to take this value.
+/// The value that the first shard asks a cluster to adopt before that cluster becomes a shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Proposal {
     pub(crate) all_are_strong: bool,
-    /// The first shard has stored the value, instead of taking it from its flags.
+    /// Whether the first shard has stored the value, instead of taking it from its flags.
     pub(crate) is_stored: bool,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Numbering {
     flag: StrongDatabases,
-    /// The value that applies while the cluster has stored none.
+    /// Whether all databases are strong, as long as the cluster has stored no value.
     own: bool,
-    /// `own` is provisional, and changes to the value of the first member that has decided.
+    /// Whether `own` is provisional. It then changes to the value of the first member that has decided.
     is_undecided: bool,
     stored: Option<bool>,
     /// When database 1 or 2 last refused a request that a strong database would have run.
@@ -78,7 +79,7 @@ impl Numbering {
         self.own = flag == StrongDatabases::All;
     }
 
-    /// The log is replayed.
+    /// With `auto`, sets this node's value from the contents of its directory. Called after the log is replayed.
     pub(crate) fn on_recovered(&mut self, contents: Contents) {
         if self.flag == StrongDatabases::Auto {
             (self.own, self.is_undecided) = match contents {
@@ -89,7 +90,8 @@ impl Numbering {
         }
     }
 
-    /// Reads the value that the cluster has stored. Outside the first shard, the roster takes precedence.
+    /// Reads the value that the cluster has stored. Outside the first shard, the roster (the copy of the first shard's
+    /// users and settings) takes precedence.
     pub(crate) fn read_stored(&mut self, roster: Option<&Roster>, store: &Store) {
         let of_first_shard = KEYS.into_iter().find_map(|key| roster?.value(key));
         let of_this_shard = || KEYS.into_iter().find_map(|key| store.get(Db::USERS, key)?.value);
@@ -97,7 +99,7 @@ impl Numbering {
             of_first_shard.or_else(of_this_shard).map(|value| value == name(true).as_bytes());
     }
 
-    /// A member that has decided says which value it has.
+    /// Adopts the value of a member that has decided, if this node is still undecided.
     pub(crate) const fn on_member_decided(&mut self, all_are_strong: bool) {
         if self.is_undecided {
             self.own = all_are_strong;
@@ -105,7 +107,7 @@ impl Numbering {
         }
     }
 
-    /// The cluster has formed, and this node has heard from all members.
+    /// Makes this node's value final. Called when the cluster is bootstrapped and this node has heard from all members.
     pub(crate) const fn on_all_heard(&mut self) {
         self.is_undecided = false;
     }
@@ -149,13 +151,13 @@ impl Numbering {
         self.flag == StrongDatabases::All && self.stored == Some(false)
     }
 
-    /// Whether clients have been refused lately, and 16 strong databases would have served them.
+    /// Whether a request was refused recently that 16 strong databases would have served.
     pub(crate) fn has_recent_refusal(&self, now: Instant) -> bool {
         !self.all_are_strong() && self.refused_at.is_some_and(|at| now < at + REFUSALS_SHOWN_FOR)
     }
 }
 
-/// The value as the flag, INFO and the records spell it.
+/// Returns the value as it is spelled in the flag, in INFO and in the records.
 pub(crate) const fn name(all_are_strong: bool) -> &'static str {
     if all_are_strong { "all" } else { "default" }
 }

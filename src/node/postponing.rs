@@ -1,15 +1,15 @@
-//! Busy time counts toward no deadline (`docs/protocol.md#busy-nodes`). This file tells each part outside the strong
-//! databases when a node has been busy. It owns no state.
+//! Notifies the components outside the strong databases when a node has been busy, because busy time counts toward no
+//! deadline (`docs/protocol.md#busy-nodes`). This module owns no state.
 //!
-//! A deadline of a request begins anew. A limit that protects this node from a client is only extended by the length
-//! of this node's own turn, so that it still ends while long requests follow each other. Timeouts that a client has
-//! asked for, and the expiry of keys, stay in real time.
+//! The deadline of a request restarts. A timeout that protects this node from a client is only extended by the length
+//! of this node's own turn, so that it still expires during a series of long requests. Timeouts that a client has asked
+//! for, and the expiry of keys, stay in real time.
 
 use crate::Node;
 use base::time::Now;
 
 impl Node {
-    /// This node's last turn was long.
+    /// Postpones timers after a long turn of this node.
     pub(crate) fn postpone_for_own_turn(&mut self, now: Now) {
         let span = now.mono.since(self.admin.observer.turn_at());
         self.clients.table.postpone(span);
@@ -19,7 +19,7 @@ impl Node {
         self.postpone_for_member(now);
     }
 
-    /// This node or another member of its shard has been busy until now.
+    /// Postpones timers because this node or another member of its shard has been busy until now.
     pub(crate) fn postpone_for_member(&mut self, now: Now) {
         let (now, timing) = (now.mono, &self.setup.timing);
         self.quorum.postpone(now);
@@ -33,7 +33,8 @@ impl Node {
         self.cluster_port.iter_mut().for_each(|port| port.postpone(now));
     }
 
-    /// This node, a member, or a node of another shard has been busy until now, or a leader says that it is held up.
+    /// Postpones timers because this node, another member or a node of another shard has been busy until now, or
+    /// because a leader reports that it is delayed.
     pub(crate) fn postpone_for_any_node(&mut self, now: Now) {
         let (now, timing) = (now.mono, self.setup.timing);
         self.clients.listeners.postpone(now, &timing);

@@ -1,7 +1,7 @@
-//! Operations in database 2 at a learner without data.
+//! Operations in database 2 on a learner that does not have the data yet.
 //!
-//! A member only sends its record of the key, and the learner carries out the operation. So clients read their
-//! own writes, because one copy serves them before and after the learner has all data.
+//! The learner fetches the key's record from a member, and then executes the operation itself. So clients read their
+//! own writes, because the same replica serves them before and after the learner has all data.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,14 +13,14 @@ use log::Batch;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Relays {
     waiting: VecDeque<Relay>,
-    /// By id. All are with one member, so they keep their order.
+    /// The operations whose request was sent, by id. All went to the same member, so they keep their order.
     sent: BTreeMap<u64, Relay>,
     pub(crate) to: Option<NodeId>,
     last_id: u64,
     size: usize,
-    /// The last time at which a member was busy.
+    /// When a member was last busy.
     busy_at: Instant,
-    /// Answers of database 2 that wait for a batch of this node's log.
+    /// Replies of database 2, each waiting for a batch of this node's log to become durable.
     pub(crate) owed: VecDeque<(Batch, ReplyTo, Answer<'static>)>,
 }
 
@@ -39,7 +39,7 @@ impl Relays {
         self.waiting.push_back(relay);
     }
 
-    /// Operations in progress, and the bytes they hold.
+    /// Returns the number of operations in progress, and the bytes that they hold.
     pub(crate) fn load(&self) -> (usize, usize) {
         (self.waiting.len() + self.sent.len(), self.size)
     }
@@ -48,7 +48,7 @@ impl Relays {
         !self.sent.is_empty()
     }
 
-    /// Since when the oldest operation has waited, not counting the time until a member was last busy.
+    /// Returns when the oldest operation started waiting, or when a member was last busy if that is later.
     pub(crate) fn oldest(&self) -> Option<Instant> {
         let oldest = self.sent.values().next().or_else(|| self.waiting.front());
         oldest.map(|relay| relay.since.max(self.busy_at))
@@ -58,8 +58,8 @@ impl Relays {
         self.busy_at = now;
     }
 
-    /// The next operation to send, with its id. Ids begin by `chance`, for
-    /// a member may still answer an earlier incarnation.
+    /// Marks the next waiting operation as sent, and returns it with its id. The first id comes from the random source
+    /// `chance`, because a member may still respond to requests of an earlier incarnation.
     pub(crate) fn send(&mut self, chance: impl FnOnce() -> u64) -> Option<(u64, &Relay)> {
         let relay = self.waiting.pop_front()?;
         self.last_id = if self.last_id == 0 { (chance() >> 1) + 1 } else { self.last_id + 1 };
@@ -70,7 +70,7 @@ impl Relays {
         self.sent.remove(&id).inspect(|relay| self.size -= relay.op.size())
     }
 
-    /// The next answer whose batch is durable.
+    /// Removes and returns the next reply whose batch is durable.
     pub(crate) fn take_owed(&mut self, log: &GroupCommit) -> Option<(ReplyTo, Answer<'static>)> {
         let (_, origin, answer) = self.owed.pop_front_if(|(batch, ..)| log.is_durable(*batch))?;
         Some((origin, answer))

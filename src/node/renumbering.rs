@@ -22,7 +22,8 @@ impl Node {
         self.replica.store.live(Db::QUORUM) + self.replica.store.live(Db::EVENTUAL) > 0
     }
 
-    /// The log is replayed, and the cluster has not formed in this incarnation yet.
+    /// Initializes the numbering from the data directory. Called after the log is replayed, and before the cluster can
+    /// be bootstrapped in this incarnation.
     pub(crate) fn resume_numbering(&mut self, found: &Found) {
         let (formation, were_all_strong) = (&self.voting.formation, self.strong.were_all_strong());
         let is_used = formation.kept().is_some()
@@ -36,15 +37,16 @@ impl Node {
         self.read_numbering();
     }
 
-    /// The records of the cluster's value, or the roster, may have changed.
+    /// Rereads and applies the cluster's stored value. Called when its records or the roster may have changed.
     pub(crate) fn read_numbering(&mut self) {
         let roster = self.clients.accounts.roster().map(|roster| &**roster);
         self.numbering.read_stored(roster, &self.replica.store);
         self.apply_numbering();
     }
 
-    /// If the value has changed, closes the connections that are in database 1 or 2. Their clients connect again and
-    /// repeat SELECT, so that they don't go on in another database than their neighbours.
+    /// Applies the current value. If it has changed, closes the connections that have selected database 1 or 2. Their
+    /// clients reconnect and repeat SELECT, so that they don't keep using a different database than other clients under
+    /// the same number.
     pub(crate) fn apply_numbering(&mut self) {
         let all_are_strong = self.numbering.all_are_strong();
         if std::mem::replace(&mut self.strong.all_are_strong, all_are_strong) != all_are_strong {
@@ -52,7 +54,8 @@ impl Node {
             self.clients.table.renumber(all_are_strong);
             self.forget_closed();
         }
-        // With `auto` the next start goes by the log, so the value must be there before the cluster forms.
+        // With `auto` the next start takes the value from the log, so it must be logged before the cluster is
+        // bootstrapped.
         if self.numbering.is_auto() {
             let mut entry = Vec::new();
             self.strong.write_numbering(&mut entry);
@@ -60,7 +63,8 @@ impl Node {
         }
     }
 
-    /// At the end of a turn: a node with `auto` stores the value `all` once every member is known to have it.
+    /// On a node with `auto`, stores the value `all` once every member is known to have it. Called at the end of a
+    /// turn.
     #[inline]
     pub(crate) fn settle_numbering(&mut self, now: Now) {
         let is_open = self.numbering.is_undecided() || self.numbering.wants_to_store();
@@ -79,7 +83,7 @@ impl Node {
         }
     }
 
-    /// STRONGDATABASES.
+    /// Handles STRONGDATABASES.
     pub(crate) fn switch_numbering(&mut self, now: Now, caller: Caller, all_are_strong: bool) {
         let change = Change::StrongDatabases(all_are_strong);
         if !self.peers.all_have_keepalive {
@@ -94,7 +98,8 @@ impl Node {
         clients.waits.answer_when_replicated(caller, answer, copies);
     }
 
-    /// The first shard of another cluster wants to add this one, and has another value.
+    /// Called when the first shard of another cluster wants to add this cluster, but has a different value. Adopts that
+    /// value if this cluster is empty and its flag allows it.
     pub(crate) fn consider_numbering(&mut self, now: Now, proposal: Proposal) {
         let is_empty = self.replica.store.strong.keys_and_bytes().0 == 0
             && !self.has_keys_of_weaker_levels()

@@ -1,6 +1,6 @@
-//! Routes between the clients, what operators ask, the limits of memory and disk, and the other parts of a node.
+//! Connects clients, operator requests and the memory and disk limits to the other components of a node.
 //!
-//! It owns no state. Whatever may close a client ends with `forget_closed`.
+//! This module owns no state. Every function that may close a client ends with `forget_closed`.
 
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
@@ -32,20 +32,21 @@ use base::{
 use data::command::op::Answer;
 use data::{acl::Passwords, command::parameters::Settings, store::strong::StrongDb};
 
-/// Connections to the sentinel port, where nobody logs in, may take one in so many places for clients.
+/// Connections to the sentinel port, which need no login, may use at most the client limit divided by this number.
 const SENTINEL_SHARE: usize = 4;
 
-/// What drivers and simulations call.
+/// The methods that drivers and simulations call.
 impl Node {
-    /// These bytes are about to come. Has the processor load what the first request of each will need.
+    /// Prefetches into the CPU cache the data for the first request of each input. The driver calls this just before it
+    /// passes those bytes to the node.
     pub fn prefetch_inputs<'b>(&self, inputs: impl Iterator<Item = (LinkId, &'b [u8])>) {
         let keys = inputs
             .filter_map(|(link, bytes)| self.clients.table.get(link)?.connection.first_key(bytes));
         self.replica.store.prefetch(keys, drop);
     }
 
-    /// Whether a busy driver may leave a link unread for some turns. Others have short timers, which would take
-    /// that for silence.
+    /// Whether an overloaded driver may leave a link unread for some turns, which is true only for RESP clients. Other
+    /// links have short timeouts, which would mistake the delay for silence.
     #[must_use]
     pub fn can_wait(&self, link: LinkId) -> bool {
         self.clients.table.get(link).is_some_and(|client| client.connection.speaks_resp())
@@ -59,12 +60,12 @@ impl Node {
             let Some(served) = served else { continue };
             self.clients.table.take_over(now, link, *served);
         }
-        // These clients were served before the log said what the numbers 1 and 2 name.
+        // These clients were served before the log had determined which databases the numbers 1 and 2 select.
         self.clients.table.renumber(self.strong.all_are_strong);
         self.forget_closed();
     }
 
-    /// The other side of an accepted link has proved who it is. This comes before its first byte.
+    /// Reports that the other side of an accepted link has authenticated. Must be called before the link's first byte.
     pub fn handle_proved(&mut self, link: LinkId, proof: &Proof) {
         self.clients.accounts.on_proved(link, proof, &mut self.clients.table);
         self.sentinel.iter_mut().for_each(|sentinel| sentinel.on_proved(link, proof));
@@ -90,7 +91,7 @@ impl Node {
         self.admin.stats.problem_log.note(now.mono, found);
     }
 
-    /// The disk had no room for a checkpoint, and has removed what there was of it.
+    /// Reports that the disk had no room for a checkpoint, and has removed the partial one.
     pub fn handle_not_saved(&mut self, now: Now) {
         self.capacity.disk.on_not_saved(now);
         self.checkpoint.on_failed();
@@ -111,33 +112,34 @@ impl Node {
     }
 
     pub fn set_settings(&mut self, settings: Settings) {
-        // The events are the cluster's.
+        // `events` is a cluster-wide setting, so it keeps its value.
         self.admin.observer.settings = Settings { events: self.settings().events, ..settings };
         self.admin.observer.slow_log.trim(&settings);
         self.clients.table.follow(&settings, &self.setup.limits);
         self.capacity.eviction.is_asked = true;
     }
 
-    /// [`Node::set_password`], and the seed of passwords for ACL GENPASS. This comes before the log is replayed.
+    /// Calls [`Node::set_password`], and seeds the generator for ACL GENPASS. Must be called before the log is
+    /// replayed.
     pub fn set_credentials(&mut self, password: Option<&[u8]>, seed: [u8; 32]) {
         self.clients.accounts.passwords = Passwords::new(seed);
         password.into_iter().for_each(|password| self.set_password(password));
     }
 
-    /// Sets the password that the default user has until the cluster gives it rules of its own. If these
-    /// don't have the password, the log warns.
+    /// Sets the password that the default user has until the cluster stores rules for that user. If those rules lack
+    /// the password, a warning is logged.
     pub fn set_password(&mut self, password: &[u8]) {
         let settings = &mut self.admin.observer.settings;
         self.clients.accounts.set_password(password, &self.replica.store, settings);
     }
 
-    /// Makes the default user of the whole cluster as it was at first: it may do everything, with the
-    /// password of each node's file.
+    /// Resets the default user of the whole cluster to its initial state: all permissions, and the password from each
+    /// node's password file.
     pub const fn reset_default_user(&mut self) {
         self.clients.accounts.reset_default_user();
     }
 
-    /// Whether a command has changed the default user, so that the password file does not count.
+    /// Whether a command has changed the default user, so that the password file is ignored.
     pub fn has_stored_default_user(&self) -> bool {
         self.clients.accounts.roster().is_some() || default_user::is_stored(&self.replica.store)
     }
@@ -147,19 +149,19 @@ impl Node {
         self.clients.accounts.users.lines().collect()
     }
 
-    /// Whether a link speaks as a member's.
+    /// Whether the node treats a link as a member's.
     pub fn takes_for_member(&self, link: LinkId) -> bool {
         self.links.peer(link).is_some()
     }
 
-    /// By how many bytes the node's own accounts are wrong: for the buffers of clients, and for operations when
-    /// none is in progress. It must be 0, since room that is counted twice is lost forever.
+    /// Returns the error, in bytes, of the node's memory accounting: for client buffers, and for operations when none
+    /// is in progress. It must be 0, since memory that is counted twice is never available again.
     #[must_use]
     pub fn miscounted(&self) -> usize {
         self.strong.left_over() + self.quorum.left_over() + self.clients.table.miscounted()
     }
 
-    /// What the checks of simulations read between turns.
+    /// Returns the view that the checks of simulations read between turns.
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
         let Self { replica, peers, removal, membership, voting, strong, capacity, .. } = self;
@@ -168,7 +170,7 @@ impl Node {
     }
 }
 
-/// The links of clients, and what peers tell and ask for theirs.
+/// Client links, and the frames that peers exchange on behalf of their clients.
 impl Node {
     pub(crate) fn open_client(&mut self, now: Now, link: LinkId, addresses: Addresses) {
         let (at_sentinel, clients_max) = (self.sentinel_links(), self.settings().clients_max);
@@ -186,7 +188,7 @@ impl Node {
             connection.speak_cluster();
         }
         clients.open(now, link, addresses, connection);
-        // Only its first bytes tell a peer from a client, so there is a reserve for peers.
+        // A peer can be told from a client only by its first bytes, so the limit includes a reserve for peers.
         let links_max = clients_max + self.members.links_reserved();
         let is_full = clients.table.count() + at_sentinel + self.links.table.len() > links_max;
         if is_full || self.stopping.draining.is_some() {
@@ -197,7 +199,7 @@ impl Node {
         self.forget_closed();
     }
 
-    /// Bytes have come from a client, or from a link that shows by them whose it is.
+    /// Handles bytes from a client, or the first bytes of a new link, which show whether it is a client or a peer.
     pub(crate) fn read_client(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
         let is_fresh = self.clients.table.get(link).is_some_and(|client| client.fresh);
         match bytes.split_first().filter(|_| is_fresh) {
@@ -281,7 +283,7 @@ impl Node {
         self.forget_closed();
     }
 
-    /// Answers a request about the node, or begins to.
+    /// Answers a request about the node, or starts the work that will answer it.
     #[inline(never)]
     fn inquire(&mut self, now: Now, Inquiry { link, ticket, about }: Inquiry) {
         let place = (link, ticket);
@@ -364,7 +366,7 @@ impl Node {
         self.clients.table.reply((link, ticket), write);
     }
 
-    /// Hands the answer to an operation to whoever it is for.
+    /// Delivers the result of an operation to its recipient.
     pub(crate) fn deliver_answer(&mut self, now: Now, origin: ReplyTo, answer: Answer<'static>) {
         match origin {
             ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
@@ -384,7 +386,7 @@ impl Node {
         }
     }
 
-    /// The strong databases are flushed for a FLUSHALL.
+    /// Continues a FLUSHALL with databases 1 and 2, after the strong databases are flushed.
     pub(crate) fn flush_others(&mut self, now: Now, place: (LinkId, Ticket)) {
         let Self { clients, quorum, replica, peers, rng, .. } = self;
         if let Some(levels) = self.levels.as_deref_mut().filter(|levels| levels.is_on()) {
@@ -396,7 +398,7 @@ impl Node {
         }
     }
 
-    /// Answers the parts of fan-outs whose batch of the log is durable.
+    /// Completes the parts of multi-part requests (fan-outs) whose log batch is durable.
     pub(crate) fn pay_parts(&mut self, now: Now) {
         while let Some(part) = self.clients.fan_outs.poll_durable(&self.replica.group_commit) {
             self.deliver_answer(now, part, Answer::Ok);
@@ -425,19 +427,20 @@ impl Node {
 
     pub(crate) fn reads_client(&self, link: LinkId) -> bool {
         self.clients.table.get(link).is_some_and(|client| {
-            // A fresh link may be from the very peer that operations in progress wait for.
+            // A new link may come from the very peer that the operations in progress are waiting for.
             (client.fresh && !planted(Mutant::HelloNotRead))
                 || (self.clients.table.takes_more(&client.connection) && !self.holds_clients())
         })
     }
 
-    /// The node stops: clients get the replies to what they have sent.
+    /// Tells all client connections that the node is shutting down. Clients still get replies to the requests that they
+    /// have sent.
     pub(crate) fn shut_clients(&mut self, now: Now) {
         let links: Vec<LinkId> = self.clients.table.iter().map(|(link, _)| link).collect();
         links.into_iter().for_each(|link| self.run_client(now, link, Input::Shutdown));
     }
 
-    /// A client's link is gone.
+    /// Removes the state of a closed client link from all components.
     pub(crate) fn forget_client(&mut self, link: LinkId) {
         self.clients.forget(link);
         self.clients.listeners.forget(link, &mut self.strong);
@@ -456,7 +459,7 @@ impl Node {
         }
     }
 
-    /// Hands what was committed in this turn to subscribers, and to clients that cache keys.
+    /// Delivers what was committed in this turn to subscribers, and to clients that use client-side caching.
     pub(crate) fn run_listeners(&mut self, now: Now) {
         let (tracked_max, mut shards) = (self.settings().tracked_max, self.shards.take());
         let (clients, _, copies) = &mut self.copies(now);
@@ -502,7 +505,8 @@ impl Node {
         self.clients.waits.doubt(&mut self.clients.table);
     }
 
-    /// The clients, and what their requests consult when they wait for other members.
+    /// Borrows the clients, the MONITOR feed, and the replication state that requests consult while they wait for other
+    /// members.
     #[inline]
     pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Feed, Copies<'_>) {
         let (votes, synced) = (self.votes(), self.settings().synced);

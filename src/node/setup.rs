@@ -1,4 +1,4 @@
-//! What a node was started with, and whether it was told to stop. All its parts may read this.
+//! A node's startup settings and its shutdown state. All its components may read them.
 
 use crate::Access;
 use base::{
@@ -6,7 +6,7 @@ use base::{
     time::Instant,
 };
 
-/// What stays the same while a node runs.
+/// The settings that don't change while a node runs.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Setup {
     pub(crate) slots: u32,
@@ -17,10 +17,10 @@ pub(crate) struct Setup {
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Stopping {
-    /// Set when the node stops: when it stops waiting for clients and peers.
+    /// During a shutdown: when the node stops waiting for clients and peers. Otherwise `None`.
     pub(crate) draining: Option<Instant>,
-    /// That time is over.
+    /// Whether the `draining` deadline has passed.
     pub(crate) overdue: bool,
-    /// A client has sent SHUTDOWN, or this node is removed.
+    /// Whether the node wants to stop, because a client has sent SHUTDOWN or the node was removed.
     pub(crate) stops: bool,
 }

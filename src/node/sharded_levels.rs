@@ -1,4 +1,4 @@
-//! Routes between the clients, databases 1 and 2, and the links to other shards. It owns no state.
+//! Connects the clients, databases 1 and 2, and the links to other shards. This module owns no state.
 
 use crate::{
     Node,
@@ -9,13 +9,14 @@ use crate::{
 use base::{shards::Layout, time::Now};
 
 impl Node {
-    /// This node's disk or a peer says that there are shards. It may not have the layout yet.
+    /// Called when this node's disk or a peer shows that the cluster has shards. The node may not have the layout yet.
     pub(crate) fn expect_shards(&mut self) {
         self.ensure_shards();
         self.levels.iter_mut().for_each(|levels| levels.warn());
     }
 
-    /// Before the databases have their turn.
+    /// Runs the shard logic of databases 1 and 2 before the databases do their work of this turn. Logs the layout
+    /// change that it asks for, if any.
     pub(crate) fn begin_turn_of_levels(&mut self, now: Now) {
         if self.shards.as_mut().is_some_and(|shards| shards.take_held_up()) {
             self.postpone_for_any_node(now);
@@ -32,7 +33,8 @@ impl Node {
         });
     }
 
-    /// After it.
+    /// Runs the shard logic of databases 1 and 2 after the databases have done their work of this turn, and delivers
+    /// its replies.
     pub(crate) fn end_turn_of_levels(&mut self, now: Now) {
         self.with_levels(now, Levels::end_turn);
         let has_shards = self.levels.as_ref().is_some_and(|levels| levels.has_shards());

@@ -1,4 +1,4 @@
-//! Routes between the links to other shards, and the strong databases. It owns no state.
+//! Connects the links to other shards with the strong databases. This module owns no state.
 
 use crate::{
     Addresses, LinkId, Node,
@@ -45,27 +45,28 @@ macro_rules! outlook {
     }};
 }
 
-/// What drivers and simulations call.
+/// The methods that drivers and simulations call.
 impl Node {
-    /// Where a dial goes that is not for a member.
+    /// Returns the address to dial for a route to a shard, or `None` if `route` is no such route.
     #[must_use]
     pub fn address_of_route(&self, route: NodeId) -> Option<&MemberAddress> {
         self.shards.as_ref()?.address(shard_of_route(route)?)
     }
 
-    /// All that the newest plan lists.
+    /// Returns the addresses of the members of all shards in the newest plan.
     pub(crate) fn members_of_shards(&self) -> Vec<MemberAddress> {
         self.shards.iter().flat_map(|shards| shards.members()).cloned().collect()
     }
 
-    /// TLS has failed on a route to a shard. The cause is for the operator.
+    /// Reports that TLS has failed on a route to a shard. `cause` is shown to the operator.
     pub fn handle_refused(&mut self, route: NodeId, cause: String) {
         if let Some((shards, shard)) = self.shards.as_mut().zip(shard_of_route(route)) {
             shards.on_refused(shard, cause);
         }
     }
 
-    /// What this node's shard has committed about shards. None if the cluster was never given one.
+    /// Returns the sharding state that this node's shard has committed, or `None` if no shard was ever added to the
+    /// cluster.
     #[must_use]
     pub fn layout(&self) -> Option<&Layout> {
         self.strong.committed_layout().map(|layout| &**layout)
@@ -74,7 +75,7 @@ impl Node {
 
 /// Links.
 impl Node {
-    /// The parts for shards, if the link is one of theirs, and what they act on.
+    /// If the link belongs to the shard component, borrows that component together with the state that it acts on.
     #[inline]
     pub(crate) fn shards_at(
         &mut self,
@@ -84,7 +85,7 @@ impl Node {
         Some((shards, (&mut self.strong, &self.replica.store.strong)))
     }
 
-    /// A link that began like a member's is one of a guest.
+    /// Passes a link to the shard component. The link started like a member's, but its hello is that of a guest.
     pub(crate) fn accept_guest(&mut self, now: Now, link: LinkId, hello: Frame<'_>) {
         self.links.remove(link);
         self.ensure_shards();
@@ -97,7 +98,8 @@ impl Node {
         }
     }
 
-    /// Returns false if the dial was for a member. With no link it has failed.
+    /// Handles the result of dialing a shard: `link` is `None` if the dial failed. Returns false if the dial was for a
+    /// member instead.
     pub(crate) fn on_shard_dialed(
         &mut self,
         now: Now,
@@ -117,7 +119,7 @@ impl Node {
     }
 }
 
-/// A turn.
+/// The work of each turn.
 impl Node {
     pub(crate) fn ensure_shards(&mut self) {
         if self.shards.is_none() {
@@ -133,7 +135,7 @@ impl Node {
         }
     }
 
-    /// The end of the turn of the strong databases, with that of the parts for shards around it.
+    /// Ends the turn of the strong databases, and runs the shard component before and after that.
     #[inline]
     pub(crate) fn run_strong(&mut self, now: Now) {
         if self.shards.is_some() {
@@ -191,14 +193,15 @@ impl Node {
         }
     }
 
-    /// All that this node has counted of requests that need several slots.
+    /// Returns this node's combined counts of cross-slot requests.
     pub(crate) fn crossings(&self) -> Crossings {
         let mut all = self.strong.crossings(self.setup.slots);
         all.merge(&self.admin.stats.cross_slot.found);
         all
     }
 
-    /// SHARDS RECOVER: this node's shard goes on in spite of its present setback, if it has one.
+    /// Handles SHARDS RECOVER: lets this node's shard continue despite its current rollback to an older state, if there
+    /// is one.
     pub(crate) fn recover_shard(&mut self) -> Result<(), &'static str> {
         self.strong.hosts().ok_or(NOT_THE_LEADER)?;
         self.shards.iter_mut().for_each(|shards| shards.accept(self.strong.setback()));

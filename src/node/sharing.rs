@@ -1,4 +1,5 @@
-//! Routes between this node's users and scripts, and those of the whole cluster (`shards/commons`). It owns no state.
+//! Connects this node's users and scripts with those that all shards share (`shards/commons`). This module owns no
+//! state.
 
 use crate::{
     Node,
@@ -28,7 +29,7 @@ macro_rules! keeper {
 pub(crate) use keeper;
 
 impl Node {
-    /// A client asks for a change that the leader of the first shard must make.
+    /// Forwards a client's change to the leader of the first shard, which must make it.
     pub(crate) fn send_change(&mut self, now: Now, caller: Caller, change: Change) {
         self.ensure_shards();
         self.clients.accounts.changing.insert(caller.0);
@@ -37,8 +38,8 @@ impl Node {
         }
     }
 
-    /// Before the strong databases have their turn, and before any other change of the plan: the leader of the first
-    /// shard makes changes, and logs its users.
+    /// On the leader of the first shard, makes the requested changes and logs the resulting users as a new roster. Must
+    /// run before the turn of the strong databases, and before any other change to the plan.
     pub(crate) fn log_users(&mut self, now: Now) {
         self.read_changed_users(now);
         let logged = self.replica.store.strong.logged_layout().map(|(_, layout)| layout);
@@ -67,7 +68,8 @@ impl Node {
         });
     }
 
-    /// After that turn, which may have brought a layout, and before any reply leaves.
+    /// Adopts a newer roster, and answers the changes that are complete. Must run after the turn of the strong
+    /// databases, which may have brought a new layout, and before any reply is sent.
     pub(crate) fn share_users(&mut self, now: Now) {
         let Some(shards) = &self.shards else { return };
         let has_tried_first = shards.has_tried_first();
@@ -88,7 +90,8 @@ impl Node {
         }
     }
 
-    /// The record of the roster has changed: at a start, or by a member that may have heard less than this one.
+    /// Handles a change to the record that stores the roster. The record comes from the replay at startup, or from a
+    /// member whose roster may be older than this node's.
     pub(crate) fn read_roster(&mut self, now: Now) {
         let stored = keeper!(self, now).stored_roster();
         if let Some(roster) = stored.filter(|it| self.is_news(it) || flawed(Flaw::TakesOlderRoster))

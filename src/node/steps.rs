@@ -1,6 +1,6 @@
-//! What a node does in a turn besides taking its inputs: what timers make due, and the steps that end the turn.
+//! What a node does in a turn besides handling its inputs: running timers, and the steps that end the turn.
 //!
-//! It owns no state. It calls the parts in their order, and hands each what it needs of the others.
+//! This module owns no state. It calls the components in order, and passes each one what it needs from the others.
 
 use crate::{
     Action, Node,
@@ -24,13 +24,13 @@ use data::command::{
 };
 use raft::Mark;
 
-/// Slots of the old table that one turn drops.
+/// Maximum number of slots of the old (pre-Raft) table that one turn drops.
 const SLOTS_PER_TURN: u32 = 32;
 const NO_MAJORITY: &str = "no majority answered in time";
 
 /// The end of a turn, and timers.
 impl Node {
-    /// The inputs of a turn are over: sends the questions that its requests need, all at once. Part of
+    /// Runs after all inputs of a turn, and sends all the messages that its requests need at once. Part of
     /// [`crate::turn::finish_turn`].
     pub fn end_inputs(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
@@ -96,7 +96,7 @@ impl Node {
         self.send_frames(now);
         self.strong.lua.take_calls().for_each(|called| self.admin.observer.count(called, None));
         for denial in self.strong.lua.end_turn() {
-            // The client may be one of another node.
+            // The client may be connected to another node, so no client info is recorded.
             self.admin.observer.deny(now, denial, String::new());
         }
         self.peers.logs.note(now, &mut self.replica.group_commit, false);
@@ -146,7 +146,7 @@ impl Node {
         }
     }
 
-    /// The next time that [`Node::run_timers`] has something to do. Asked after each turn.
+    /// Returns when [`Node::run_timers`] next has work. Called after each turn.
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         self.peers.note_timers(&self.links, &self.setup.timing, &mut due);
@@ -189,16 +189,16 @@ impl Node {
 
 /// Clients, and eviction.
 impl Node {
-    /// Whether a client or a background job can go on at once.
+    /// Whether a client or a background job can continue immediately.
     pub(crate) fn can_resume_clients(&self) -> bool {
         let can_resume = self.clients.table.resumable() > 0 || self.clients.scripts.has_waiting();
         (can_resume && !self.holds_clients()) || self.can_run_background()
     }
 
-    /// Goes on with clients that have read enough of their replies.
+    /// Resumes the clients that have read enough of their replies.
     pub(crate) fn resume_clients(&mut self, now: Now) {
         for _ in 0..self.clients.table.resumable() {
-            // The requests of all of them could make a batch that is too large for the log.
+            // Resuming all of them at once could produce a batch that is too large for the log.
             if self.holds_clients() {
                 break;
             }
@@ -241,7 +241,7 @@ impl Node {
         self.clients.background.put_back(job);
     }
 
-    /// Evicts keys until the data are within the limit, or this turn has done its share.
+    /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
         let (store, own) = (&self.replica.store, &self.admin.observer.settings);
         if self.peers.all_are_newest
@@ -316,7 +316,7 @@ impl Node {
         self.with_strong(now, |strong, turn| strong.mark(turn, mark));
     }
 
-    /// The cluster has formed, and this node knows whether it has lost data.
+    /// Starts the strong databases, once the cluster is bootstrapped and this node knows whether it has lost data.
     pub(crate) fn start_strong(&mut self, now: Now) {
         let incarnation = self.incarnation();
         self.with_strong(now, |strong, turn| strong.start(turn, incarnation));
@@ -330,7 +330,7 @@ impl Node {
                 !self.replica.has_chosen()
             };
         if self.strong.is_started() && self.strong.incarnation() < self.incarnation() {
-            // Peers have made it take a higher incarnation.
+            // Peers have made this node switch to a higher incarnation.
             self.start_strong(now);
         }
         self.note_links();
@@ -381,14 +381,15 @@ impl Node {
         }
     }
 
-    /// Whether the old table has records that this node's log has too, committed and durably.
+    /// Whether the old (pre-Raft) table has records that are also committed and durable in this node's Raft log.
     pub(crate) fn can_drop_old_records(&self) -> bool {
         self.replica.old.dropped() < self.strong.founding().next_slot
             && self.strong.is_whole()
             && self.strong.applied().index <= self.strong.raft.durable()
     }
 
-    /// A leader appends its old table once it has merged one of each majority: that has every acknowledged write.
+    /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
+    /// every majority, so that the result has every acknowledged write.
     fn run_founding(&mut self) {
         let heard = self.strong.followers_heard().among(self.peers.voting());
         let shown = self
@@ -450,13 +451,15 @@ impl Node {
         work(&mut self.strong, turn)
     }
 
-    /// Followers send their requests on links that they dial. A leader that they can't dial serves only itself.
+    /// Whether this node and the members that have dialed it form a quorum. Followers send their requests on links that
+    /// they dial, so a leader that they can't dial serves only its own clients.
     fn is_dialed_by_quorum(&self) -> bool {
         let dialers = self.peers.iter().filter(|peer| peer.inbound.is_some()).map(|peer| peer.id);
         self.peers.quorums.is_met(dialers.chain([self.members.me()]).collect())
     }
 
-    /// Tells the engine which of this node's own links have come and gone. One that is lost stays so for a round trip.
+    /// Tells the engine which of the links that this node dials have opened or closed. No loss is missed, because a
+    /// lost link stays down for at least a round trip.
     pub(crate) fn note_links(&mut self) {
         let (strong, live) = (&mut self.strong, self.peers.in_reach());
         if strong.connected != live {
@@ -471,7 +474,7 @@ impl Node {
         }
     }
 
-    /// The silence on the links with these members counts from `until`.
+    /// Restarts the silence timeout of the links with these members, counting from `until`.
     pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
         for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {

@@ -1,8 +1,8 @@
-//! A turn: a driver hands the node its inputs (`handle_*`), calls [`finish_turn`], and sleeps until a socket is
-//! ready or [`Node::poll_timeout`] is due.
+//! One turn of the event loop: a driver passes the node its inputs (`handle_*`), calls [`finish_turn`], and sleeps
+//! until a socket is ready or [`Node::poll_timeout`] is due.
 //!
-//! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so
-//! the simulators find its bugs.
+//! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so the
+//! simulators find its bugs.
 
 use crate::{Action, Append, ImagePart, LinkId, LogRead, Node};
 use base::{
@@ -25,23 +25,24 @@ pub trait Transport {
     /// then calls [`Node::handle_close`] after the turn.
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize;
 
-    /// Sends bytes that are in several places with one call, as far as that is possible now, and returns how many.
+    /// Sends as much of several slices as is possible with one vectored write, and returns the number of bytes sent.
     /// [`Transport::send`] gets the rest.
     fn send_together(&mut self, _: LinkId, _parts: [&[u8]; 3]) -> usize {
         0
     }
 
-    /// From now on these are the members to dial.
+    /// Sets the members to dial from now on.
     fn set_members(&mut self, _: &Members) {}
 
-    /// From now on these are the members of all shards, which may connect as guests.
+    /// Sets the addresses of the members of all shards, which may connect as guests.
     fn set_shards(&mut self, _: Vec<MemberAddress>) {}
 
-    /// The next dial with this number goes to this address. It is a node of some shard, and no member.
+    /// Sets the address for the next dial of `route`. A route is an id that stands for a node of some shard, not for a
+    /// member.
     fn set_route(&mut self, _route: NodeId, _: &MemberAddress) {}
 
-    /// Opens a second connection to the node that `link` was dialed to under the number `route`, and keeps one open
-    /// for as long as `link` is. It carries only [`crate::Busy`] frames, in both directions.
+    /// Opens a second connection to the node that `link` reaches, which was dialed as `route`, and keeps one open for
+    /// as long as `link` is open. It carries only [`crate::Busy`] frames, in both directions.
     fn dial_keepalive(&mut self, _link: LinkId, _route: NodeId) {}
 
     /// Takes over an accepted link that the other side has opened with [`Transport::dial_keepalive`]. The node has
@@ -60,19 +61,21 @@ pub trait Transport {
     }
 }
 
-/// A driver's disk. No call waits for the disk: it reports by an input when it is done. If the disk fails, the
-/// driver ends the process, because memory may hold what is not durable.
+/// A driver's disk. Calls don't wait for the disk: the driver reports their completion as an input. If the disk fails,
+/// the driver ends the process, because memory may hold data that is not durable.
 pub trait Storage {
-    /// Whether the disk takes a batch now: it has one at a time.
+    /// Whether the disk accepts a batch now. It handles one batch at a time.
     fn is_idle(&self) -> bool;
 
-    /// Takes a batch for the log. If it is under way after that, [`Node::handle_durable`] ends it.
+    /// Writes a batch to the log. If the batch is not durable on return, the driver calls [`Node::handle_durable`] once
+    /// it is.
     fn append(&mut self, append: Append<'_>) -> Appended;
 
-    /// Whether the disk takes another part of a checkpoint now.
+    /// Whether the disk accepts another part of a checkpoint now.
     fn has_image_room(&self) -> bool;
 
-    /// Takes a part of a checkpoint. [`Node::handle_saved`] or [`Node::handle_not_saved`] follows the last one.
+    /// Writes a part of a checkpoint. After the last part, the driver calls [`Node::handle_saved`] or
+    /// [`Node::handle_not_saved`].
     fn write_image(&mut self, part: ImagePart<'_>);
 
     /// Begins to read a part of the log, and returns whether [`Node::handle_log_read`] will follow. With a disk that
@@ -81,7 +84,7 @@ pub trait Storage {
         false
     }
 
-    /// The node has recovered what its disk had lost.
+    /// Records that the node has recovered the data that its disk had lost.
     fn set_recovered(&mut self);
 
     /// See [`Action::SaveFormat`].
@@ -90,7 +93,8 @@ pub trait Storage {
     /// See [`Action::SaveIncarnation`].
     fn save_incarnation(&mut self, _: u64) {}
 
-    /// See [`Node::poll_unmerged`]. This waits for the disk. If it fails, the disk takes no more batches.
+    /// Saves the commands from [`Node::poll_unmerged`], and waits for the disk. If that fails, the disk accepts no more
+    /// batches.
     fn save_unmerged(&mut self, _commands: &[u8]) {}
 
     /// See [`Action::SaveMap`].
@@ -102,7 +106,7 @@ pub trait Storage {
 #[must_use = "replies wait for a batch to be durable"]
 pub enum Appended {
     Durable,
-    /// Not yet: [`Node::handle_durable`] will follow.
+    /// The batch is still being written: [`Node::handle_durable`] will follow.
     UnderWay,
 }
 

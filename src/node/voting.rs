@@ -1,8 +1,8 @@
-//! Whether this node votes: the forming of the cluster, hearing the peers after a start, recovery after a loss
-//! of data, and disaster recovery starts. The rules are in `peers::formation`, `peers::log_end` and
-//! `recovery`; here they are joined, and act on the replica and the peers.
+//! Decides whether this node votes. That covers the bootstrap of the cluster, checking with the peers after a start,
+//! recovery after a data loss, and disaster recovery starts. The rules are in `peers::formation`, `peers::log_end` and
+//! `recovery`. This module combines them, and applies them to the replica and the peers.
 //!
-//! The node itself closes links, and tells the strong databases when the vote comes or goes.
+//! The node itself closes links, and notifies the strong databases when it starts or stops voting.
 
 use crate::{
     LinkId,
@@ -27,7 +27,7 @@ use base::{
 };
 use log::{Batch, History, Loss, Seq, Shortfall};
 
-/// Whether this node votes, and how far it is on the way there.
+/// Whether this node votes, and its progress toward voting.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Voting {
     pub(crate) formation: Formation,
@@ -36,40 +36,41 @@ pub(crate) struct Voting {
     lost_data: LostData,
 }
 
-/// What this node compares its peers' memory with, and whether it waits for them before it votes.
+/// State of the startup check that compares this node's log history with what its peers remember of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Hearing {
     history: History,
-    /// The node knows that it has lost data, so it need not hear of it.
+    /// Whether the node already knows that it has lost data, so that it need not ask its peers.
     has_lost: bool,
-    /// An operator vouches for this directory, by a disaster recovery start.
+    /// Whether an operator has vouched for this directory by requesting a disaster recovery start.
     is_vouched_for: bool,
-    /// This node does not vote before it has heard all others, or before this time.
+    /// While set, this node does not vote until it has heard from all peers or this time has passed.
     until: Option<Instant>,
-    /// The batch that records the loss. Until it is durable, peers must remember the longer log.
+    /// The batch that records a data loss. Until it is durable, this node reports no log position, so that peers keep
+    /// remembering the longer log.
     lost_in: Batch,
 }
 
-/// What a node that lost data waits for before it has it again.
+/// What a node that lost data still waits for before the data counts as recovered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum LostData {
     /// Nothing is missing.
     Done,
     /// A full repair pass from each peer.
     RepairPasses,
-    /// All repair passes are over; their records must be durable.
+    /// All repair passes are complete, and their records must become durable. Holds the batch to wait for, if any.
     Durable(Option<Batch>),
 }
 
-/// Why this node's directory falls short of what a peer remembers.
+/// Why this node's directory is older than the state that a peer remembers.
 pub(crate) enum Recalled {
-    /// The node is a copy at another address, by this evidence.
+    /// The node is a clone of the member, at another address. Holds the evidence, as a message.
     Copy(String),
-    /// It has lost data.
+    /// The node has lost data.
     Older,
 }
 
-/// A start, and the beginning and end of the vote.
+/// Startup, and starting and stopping to vote.
 impl Voting {
     pub(crate) fn new(members: &Members, incarnation: u64, timing: Timing) -> Self {
         Self {
@@ -80,7 +81,8 @@ impl Voting {
         }
     }
 
-    /// A start has found a restored directory.
+    /// Called when startup finds a directory restored from a backup. If the cluster is not bootstrapped yet, starts
+    /// guarding the backup against peers of an earlier bootstrap.
     pub(crate) fn guard_backup(&self, ctx: &mut Exchange<'_>) {
         let map = ctx.members.map();
         if !self.formation.has_formed()
@@ -91,13 +93,15 @@ impl Voting {
         }
     }
 
-    /// Once all members have merged, this node waits for the news that the cluster has formed.
+    /// Whether peers are checked against the restored backup. The check ends once all members have merged their data,
+    /// when this node only waits to hear that the cluster is bootstrapped.
     #[inline]
     pub(crate) fn guards_backup(&self, peers: &Peers) -> bool {
         peers.backup_guard.is_on() && !self.recovery.is_ready() && !self.formation.has_formed()
     }
 
-    /// What a start has found in its log, and whether the operator asks for a `disaster` recovery start.
+    /// Initializes the state from what startup found in the log. `disaster` is whether the operator has requested a
+    /// disaster recovery start.
     pub(crate) fn resume(&mut self, history: History, loss: Loss, disaster: bool) {
         let has_lost = loss != Loss::None;
         self.hearing =
@@ -114,25 +118,25 @@ impl Voting {
         self.recovery.set_not_voting(why);
     }
 
-    /// This node has taken a higher incarnation.
+    /// Records that this node has switched to a higher incarnation.
     pub(crate) fn renumber(&mut self, incarnation: u64) {
         self.hearing.history.renumber(incarnation);
     }
 
-    /// The log has everything up to a batch. Returns whether that completes the forming.
+    /// Called when the log is durable up to `batch`. Returns whether that completes the bootstrap.
     pub(crate) fn on_durable(&mut self, batch: Batch) -> bool {
         let has_formed = self.formation.on_durable(batch);
         if has_formed {
             reached(Hook::Formed);
             tracing::info!("the cluster has formed");
-            // From this batch on the log has that the cluster has formed with this node's data as it is.
+            // From this batch on, the log records that the cluster was bootstrapped with this node's current data.
             self.hearing.lost_in = self.hearing.lost_in.min(batch);
         }
         has_formed
     }
 
-    /// The cluster has formed with this node's data. Returns whether it must hear its peers before it
-    /// votes, which it does `until` then at most.
+    /// Called once the cluster is bootstrapped with this node's data. Returns whether the node must hear from its peers
+    /// before it votes. It waits for them until `until` at most.
     pub(crate) fn begin_hearing(&mut self, peers: &Peers, until: Instant) -> bool {
         let must_hear = self.must_hear(peers);
         if must_hear {
@@ -142,7 +146,7 @@ impl Voting {
         must_hear
     }
 
-    /// Returns true once, when this node has waited only for its peers, and has heard them all.
+    /// Returns true once, when the wait for the peers ends: all of them have responded, or the wait has timed out.
     #[inline]
     pub(crate) fn poll_heard(&mut self, now: Instant, peers: &Peers) -> bool {
         let is_over =
@@ -158,7 +162,7 @@ impl Voting {
         history.has_past() && !has_lost && !peers.iter().all(|peer| peer.logs.heard)
     }
 
-    /// This node has heard nobody for `span`, so it waits that much longer for its peers.
+    /// Extends the wait for the peers by `span`, a period in which this node could not hear from them.
     pub(crate) fn postpone(&mut self, span: Millis) {
         self.hearing.until = self.hearing.until.map(|until| until + span);
     }
@@ -167,7 +171,7 @@ impl Voting {
         self.hearing.until
     }
 
-    /// The last durable frame, as peers may be told it; 0 while they may not.
+    /// Returns the last durable frame to report to peers, or 0 while it must not be reported.
     pub(crate) fn position(&self, group_commit: &GroupCommit) -> Seq {
         let tells = self.hearing.until.is_none() && group_commit.is_durable(self.hearing.lost_in);
         if tells { group_commit.position() } else { Seq(0) }
@@ -181,21 +185,21 @@ impl Voting {
         for peer in ctx.peers.iter_mut() {
             peer.ask(&Frame::Formation { directory_ids });
             peer.say(&voting);
-            // Earlier passes lacked what this node has recovered (M7).
+            // Earlier repair passes lacked the data that this node has recovered (M7).
             if ctx.members.map().is_changing() {
                 peer.show_anew(ctx.now);
             }
         }
     }
 
-    /// This node neither votes nor waits to.
+    /// Stops voting, and cancels any wait for the peers.
     pub(crate) fn stop(&mut self, quorum: &mut Quorum) {
         self.recovery.stop_voting();
         quorum.stop_voting();
         self.hearing.until = None;
     }
 
-    /// In the first member: forms the cluster if all members are connected and new.
+    /// On node 0, bootstraps the cluster if all members are connected and have new directories.
     pub(crate) fn maybe_form(&mut self, ctx: &mut Exchange<'_>) {
         self.log_missing(ctx);
         let batch = ctx.replica.group_commit.gathering();
@@ -207,7 +211,7 @@ impl Voting {
         self.maybe_choose_identity(ctx);
     }
 
-    /// Logs which members a cluster that has not formed waits for, whenever they change.
+    /// Logs which members the bootstrap is waiting for, whenever that set changes.
     fn log_missing(&mut self, ctx: &Exchange<'_>) {
         let missing = ctx.peers.iter().filter(|peer| !peer.live).map(|peer| peer.id);
         let missing: Vec<NodeId> = missing.collect();
@@ -217,8 +221,8 @@ impl Voting {
         }
     }
 
-    /// The first member chooses the identity: when the cluster forms, or after an upgrade. Every other
-    /// member has then said hello without one, so none was chosen before.
+    /// On node 0, chooses the cluster's identity, at the bootstrap or after an upgrade. Every other member has by then
+    /// sent a hello without an identity, so none was chosen before.
     pub(crate) fn maybe_choose_identity(&self, ctx: &mut Exchange<'_>) {
         let map = ctx.members.map();
         let has_none = map.is_first() && ctx.peers.standing.identity(map).is_none();
@@ -235,7 +239,7 @@ impl Voting {
         peers.standing.provenance(members.map(), &self.formation)
     }
 
-    /// Why this node serves no data, and what to do; none if it is not displaced.
+    /// If this node is fenced, returns why it serves no data and what the operator should do.
     pub(crate) fn displacement<'a>(&self, me: NodeId, peers: &'a Peers) -> Option<&'a str> {
         peers.standing.displacement(|confirmed| {
             let with_own = confirmed.with(Votes::from_iter([me]));
@@ -245,10 +249,10 @@ impl Voting {
     }
 }
 
-/// What peers say.
+/// Messages from peers.
 impl Voting {
-    /// A peer's welcome says how far this node's log was. Returns what follows if the directory falls short
-    /// of that.
+    /// Checks this node's directory against the incarnation and last log frame that a peer's welcome remembers of it.
+    /// Returns the conclusion if the directory is older.
     pub(crate) fn on_recalled(
         &self,
         ctx: &mut Exchange<'_>,
@@ -284,7 +288,7 @@ impl Voting {
         Some(Recalled::Older)
     }
 
-    /// A peer welcomes this node, whose stream to it begins. Returns whether the last session continues.
+    /// Handles a peer's welcome, and starts this node's stream to it. Returns whether the previous session continues.
     pub(crate) fn on_welcome(
         &mut self,
         ctx: &mut Exchange<'_>,
@@ -310,7 +314,7 @@ impl Voting {
         Ok(pos.is_some())
     }
 
-    /// A member says whether it votes.
+    /// Handles a member's report of whether it votes.
     pub(crate) fn on_formed(
         &self,
         ctx: &mut Ctx<'_>,
@@ -330,8 +334,8 @@ impl Voting {
         }
     }
 
-    /// A member says with which data directories the cluster has formed. Returns whether this node learns
-    /// by that that it has lost its data.
+    /// Handles a member's report of the data directories with which the cluster was bootstrapped. Returns whether this
+    /// node thereby learns that it has lost its data.
     pub(crate) fn on_formation(&mut self, ctx: &mut Exchange<'_>, directory_ids: &[u8]) -> bool {
         let batch = ctx.replica.group_commit.gathering();
         if self.recovery.is_ready() && self.formation.may_start_disaster() {
@@ -351,8 +355,8 @@ impl Voting {
         is_lost
     }
 
-    /// A member has restarted: what its earlier incarnation had or has shown counts no more, and nothing
-    /// more is taken from that.
+    /// Called when a member has restarted. What its earlier incarnation held or sent stops counting, and nothing more
+    /// is accepted from that incarnation.
     pub(crate) fn on_restarted(&self, ctx: &mut Exchange<'_>, from: NodeId, incarnation: u64) {
         let Some(peer) = ctx.peers.get_mut(from) else { return };
         peer.on_restarted(incarnation);
@@ -360,14 +364,15 @@ impl Voting {
         self.distrust_donor(ctx, from);
     }
 
-    /// A member may have lost its data, and with it the only map that lists this learner (M8).
+    /// On a recovering learner, stops using `member` as the source of the GC watermark. The member may have lost its
+    /// data, and with it the only configuration that lists this learner (M8).
     fn distrust_donor(&self, ctx: &mut Exchange<'_>, member: NodeId) {
         if !ctx.members.own().is_voter && self.formation.is_lost() {
             ctx.replica.watermarks.forget_donor_among(&[member]);
         }
     }
 
-    /// Members have lost what they acknowledged, so database 1 must not count it.
+    /// Makes database 1 discard the acknowledgements of the members that are newly known to have lost data.
     pub(crate) fn discard_outlived(&mut self, ctx: &mut Exchange<'_>, quorum: &mut Quorum) {
         for member in self.recovery.take_new_losses().iter(ctx.peers.ids) {
             quorum.discard(&mut ctx.narrow(), member);
@@ -376,11 +381,12 @@ impl Voting {
     }
 }
 
-/// Losing data, and getting it back.
+/// Data loss and recovery.
 impl Voting {
-    /// This node has found out while it runs that it has lost data.
+    /// Logs a data loss that this node has discovered at run time.
     pub(crate) fn log_loss(&mut self, group_commit: &mut GroupCommit) {
-        // Where even the forming is gone the log has nothing that would tell of a loss.
+        // If even the record of the bootstrap is gone, nothing in the log can show the loss, so `lost_in` is a batch
+        // that never becomes durable.
         (self.hearing.has_lost, self.hearing.lost_in) = (true, Batch(u64::MAX));
         if let Some(directory_ids) = self.formation.lose() {
             group_commit.log_formed(directory_ids);
@@ -388,14 +394,15 @@ impl Voting {
         }
     }
 
-    /// The replica may lack records, until each peer has shown what it has.
+    /// Marks the replica as possibly incomplete, until each peer has completed a repair pass. `is_only_the_end` is
+    /// whether only the end of the log was lost.
     pub(crate) fn begin_refill(&mut self, ctx: &mut Ctx<'_>, is_only_the_end: bool) {
         ctx.replica.lose(is_only_the_end);
         self.lost_data = LostData::RepairPasses;
         self.maybe_refilled(ctx);
     }
 
-    /// A repair pass of a peer is over: it has shown this node all that it held.
+    /// Called when a peer has completed a repair pass, in which it offered this node all records that it held.
     pub(crate) fn on_full_pass(&mut self, ctx: &mut Ctx<'_>, from: NodeId) {
         ctx.replica.watermarks.on_shown(from);
         say(Word::RepairPassEnded(from.0));
@@ -411,7 +418,7 @@ impl Voting {
         }
     }
 
-    /// Returns true once, when a node that had lost data has it again, as far as any peer has it.
+    /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub(crate) fn poll_recovered(&mut self, group_commit: &GroupCommit) -> bool {
         let LostData::Durable(batch) = self.lost_data else { return false };
         if !self.recovery.votes() || batch.is_some_and(|batch| !group_commit.is_durable(batch)) {
@@ -422,8 +429,8 @@ impl Voting {
         true
     }
 
-    /// During a recovery, the links of members that have begun to vote since their hello. What they have
-    /// shown may be less than what they have acknowledged, so these links are to be closed.
+    /// During a recovery, returns the links of the members that have started to vote since their hello. Their repair
+    /// passes may lack writes that they have acknowledged, so these links must be closed.
     #[inline]
     pub(crate) fn links_of_new_voters(&self, peers: &Peers) -> Vec<LinkId> {
         if !self.formation.is_lost() || self.recovery.is_ready() {
@@ -437,12 +444,12 @@ impl Voting {
     /// Ends a recovery once databases 1 and 2 are complete. Enough members must have answered, and the
     /// strong databases must have recovered.
     pub(crate) fn maybe_rejoin(&mut self, ctx: &mut Ctx<'_>) {
-        // The sources must include one of each majority that has acknowledged a write of database 1.
-        // Each must have voted, and known that this node's earlier acknowledgements count no more.
+        // The sources must include a member of every majority that may have acknowledged a write of database 1. Each
+        // source must have been voting, and must have known that this node's earlier acknowledgements are void.
         let counts = |id| self.recovery.has_recorded_loss(id);
         let sources = ctx.peers.iter().filter(|p| p.has_full_pass && p.voted && counts(p.id));
         let sources: Votes = sources.map(|peer| peer.id).collect();
-        // Records whose deletion all others have forgotten must be gone from this node.
+        // This node must not hold deleted records whose tombstones all others have removed.
         let clean = ctx.replica.is_clean();
         if !ctx.peers.quorums.is_covered(sources) || !clean {
             return;
@@ -455,7 +462,7 @@ impl Voting {
         ctx.replica.group_commit.log_formed(directory_ids);
     }
 
-    /// The first member asks this node to take part in a disaster recovery start.
+    /// Handles the first member's request to take part in a disaster recovery start.
     pub(crate) fn on_disaster_start(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -469,8 +476,9 @@ impl Voting {
         }
     }
 
-    /// Continues a disaster recovery start, in a node that may take part. The first member also begins one
-    /// if it is needed. Once databases 1 and 2 are merged, returns whether that is for the first formation.
+    /// Advances a disaster recovery start, on a node that may take part. The first member also starts one if it is
+    /// needed. Returns `Some` once databases 1 and 2 are merged, with whether the merge is for the cluster's first
+    /// bootstrap.
     pub(crate) fn run_disaster_start(&mut self, ctx: &mut Exchange<'_>) -> Option<bool> {
         let own = self.formation.directory_id();
         if let Some(directory_ids) = self.recovery.lead_disaster_start(&mut ctx.narrow(), own) {
@@ -481,12 +489,12 @@ impl Voting {
         if first {
             self.formation.set_restored();
         }
-        // Databases 1 and 2 are merged once all others have shown what they have, and do not vote.
+        // Databases 1 and 2 are merged once all other members have completed a repair pass and are not voting.
         let sources = ctx.peers.iter().filter(|peer| peer.has_full_pass && peer.waits.is_some());
         (self.recovery.is_merging() && sources.count() + 1 >= ctx.members.len()).then_some(first)
     }
 
-    /// All databases are merged, for the `first` formation or a later one.
+    /// Records that all databases are merged. `first` is whether that is for the cluster's first bootstrap.
     pub(crate) fn on_merged(&mut self, group_commit: &mut GroupCommit, first: bool) {
         let batch = group_commit.gathering();
         if first {

@@ -1,5 +1,5 @@
-//! What a chosen map changes in the membership itself, and what the node then serves (M2, M3, M10, M11).
-//! The node tells the other parts.
+//! Applies a chosen configuration to the membership state, and decides what the node then serves (M2, M3, M10, M11).
+//! The node notifies the other components.
 
 use crate::{
     ctx::Exchange,
@@ -17,8 +17,8 @@ use base::{
 use log::Entry;
 
 impl Membership {
-    /// Begins with the newest map that the directory has. Returns the members under it, if they have ever
-    /// changed and this node is one of them.
+    /// At startup, switches to the newest configuration in the data directory. Returns its members, if the membership
+    /// has ever changed and this node is one of them.
     pub(crate) fn resume(&mut self, now: Instant, members: &Members) -> Option<Members> {
         self.newer.take_if(|map| map.epoch <= members.map().epoch);
         self.unsaved = self.newer.as_ref().map(|_| Default::default());
@@ -30,7 +30,7 @@ impl Membership {
         (!members.map().is_first()).then_some(members)
     }
 
-    /// Whether a map is of another cluster, perhaps an earlier one with the same founders.
+    /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
     pub(crate) fn is_foreign(
         &self,
         map: &Map,
@@ -45,7 +45,7 @@ impl Membership {
             (Some(ours), Some(theirs)) => ours != theirs,
             (_, theirs) => {
                 let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
-                // A proposal can outlive all directories that its author knew.
+                // An accepted proposal can outlive all data directories that its proposer knew.
                 self.accepted.as_ref().is_none_or(|(_, accepted)| accepted.formed != map.formed)
                     && voting.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
             }
@@ -53,7 +53,7 @@ impl Membership {
         map.cluster != own.cluster || is_other
     }
 
-    /// Logs a newer map, and returns its bytes. Peers hear nothing before it is synced (M2).
+    /// Logs a newer configuration, and returns its encoding. Nothing is sent to peers until it is synced (M2).
     pub(crate) fn log_chosen(&mut self, map: &Map, group_commit: &mut GroupCommit) -> Vec<u8> {
         let all = map
             .members
@@ -72,16 +72,16 @@ impl Membership {
         bytes
     }
 
-    /// This node is a member under a new map.
+    /// Records a new configuration that lists this node.
     pub(crate) fn set_map(&mut self, now: Instant, map: &Map) {
         self.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
         self.protocols.retain(|id, _| map.get(*id).is_some());
         (self.since, self.due_at) = (now, Some(now));
     }
 
-    /// A new map does not list this node.
+    /// Records a new configuration that does not list this node.
     pub(crate) fn leave(&mut self, now: Instant, members: &Members, map: Map) {
-        // Only this last step waits until the node has handed over its writes (M7).
+        // Only the last step of a graceful removal waits until the node has transferred its writes (M7).
         let own = members.map();
         let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
         if is_last_step && map.stage == Stage::Steady && members.own().intent == Intent::Leaves {
@@ -97,8 +97,9 @@ impl Membership {
         (self.newer, self.due_at) = (Some(map), Some(now));
     }
 
-    /// A node that has lost its map with its disk may have copied from nodes that were removed long ago (M11).
-    /// What the members have of their versions, they show again. Returns whether a user is among what it drops.
+    /// Drops the records written by the removed members in `gone`, if this node may have copied from them: a node that
+    /// lost its configuration with its disk may have copied from nodes that were removed long ago (M11). The current
+    /// members resend those of the records that they have. Returns whether a user was dropped.
     pub(crate) fn distrust(
         &self,
         ctx: &mut Exchange<'_>,
@@ -113,14 +114,14 @@ impl Membership {
             return false;
         }
         ctx.replica.watermarks.forget_donor_among(gone);
-        // The log knows whom it has met, also before a restart.
+        // `protocols` is logged, so it also lists the nodes that were met before a restart.
         let has_met = gone.iter().any(|id| self.protocols.contains_key(id));
         if !has_met || !voting.formation.has_never_voted() {
             return false;
         }
         let is_theirs = |user: Record<'_>| gone.contains(&user.version.node());
         let drops_user = ctx.replica.store.records(Db::USERS).any(is_theirs);
-        // Under a watermark they would count as deleted.
+        // Drop the GC watermark first, or the removed records below it would count as deleted.
         ctx.replica.lose(false);
         ctx.replica.remove_versions_of(gone);
         drops_user
@@ -141,7 +142,7 @@ impl Membership {
         };
     }
 
-    /// Updates the service, and logs if this node has become displaced or is not any more.
+    /// Updates what this node serves, and logs a message if it has become fenced or has ceased to be.
     pub(crate) fn on_standing_changed(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
         let was_displaced = ctx.peers.service == Service::Displaced;
         self.update_service(ctx, voting);

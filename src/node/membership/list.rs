@@ -1,4 +1,4 @@
-//! MEMBERS: who the members are, and how far a change is, as this node sees it.
+//! The MEMBERS command: lists the members and the progress of a membership change, as this node sees them.
 
 use serde_json::{Value, json};
 
@@ -13,10 +13,10 @@ use base::{
     time::Now,
 };
 
-/// What a change is doing.
+/// The progress of a membership change.
 pub(crate) struct Progress {
     pub(crate) text: String,
-    /// Of the copy, while there is one.
+    /// How much of the data the learners have copied. `None` unless they are copying.
     percent: Option<u64>,
     seconds_left: Option<u64>,
 }
@@ -78,7 +78,7 @@ impl Survey<'_> {
         )
     }
 
-    /// The newest version of the protocol that a member speaks, if it was ever met.
+    /// Returns the newest protocol version that a member supports, if this node has ever received its hello.
     fn protocol_of(&self, member: NodeId) -> Option<u64> {
         if member == self.members.me() {
             return Some(PROTOCOL_NEWEST.into());
@@ -125,7 +125,7 @@ impl Survey<'_> {
         Some(Progress { text, percent: None, seconds_left: None })
     }
 
-    /// By the learner that has least.
+    /// Returns the progress of the learner that has copied the least data.
     fn copy_progress(&self, now: Now, learners: Votes) -> Progress {
         let reports = self.reports();
         let all = reports.iter().map(|(_, report)| report.bytes).max().unwrap_or_default();

@@ -1,8 +1,8 @@
-//! Changes of the members (`docs/reconfiguration.md`).
+//! Membership changes (`docs/reconfiguration.md`).
 //!
-//! A command passes [`requests`], which suggests a map to the leader. That appends it to the log,
-//! and every node [`adopt`]s it once it is committed. Members then [`report`] how far they are, until the
-//! leader can propose the next step. [`list`] shows all of that. These three only read, from a
+//! A command goes to [`requests`], which suggests a configuration (a `Map`) to the leader. The leader appends it to the
+//! log, and every node [`adopt`]s it once it is committed. Members then [`report`] their progress, until the leader can
+//! propose the next step. [`list`] displays all of that. `requests`, `report` and `list` only read state, from a
 //! [`report::Survey`], and the node carries out what they decide.
 
 use std::collections::BTreeMap;
@@ -31,23 +31,23 @@ pub(crate) mod requests;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Membership {
-    /// The newest chosen map, where it is not this node's own: while the log is replayed, and for good if
-    /// it does not list this node.
+    /// The newest chosen configuration, if it is not the one that this node runs with. That is the case while the log
+    /// is replayed, and permanently if it does not list this node.
     newer: Option<Map>,
-    /// A proposal of the next map that this node has accepted under a release before Raft.
+    /// A proposal for the next configuration that this node accepted while it ran a release before Raft.
     accepted: Option<(Ballot, Map)>,
     requests: Vec<Request>,
-    /// By peer: the newest version that it spoke when it was last met.
+    /// By peer: the newest protocol version that it announced in its last hello.
     protocols: BTreeMap<NodeId, u64>,
-    /// Since when the present step has had all members that it needs.
+    /// Since when the current step has had all the members that it needs.
     since: Instant,
-    /// The batch of the log that has the map, until the driver is told.
+    /// The log batch that contains a new configuration, until the driver is asked to save that configuration.
     unsaved: Option<Batch>,
-    /// When to look at what is under way; none if nothing is.
+    /// When to check on the pending work next, or `None` if there is none.
     pub(crate) due_at: Option<Instant>,
 }
 
-/// A client's command. Its connection sends no other one meanwhile.
+/// A client's pending command to change the membership. Its connection submits no other command meanwhile.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Request {
     pub(crate) place: (LinkId, Ticket),
@@ -83,7 +83,7 @@ impl Membership {
         }
     }
 
-    /// All durable state, for a checkpoint.
+    /// Appends all durable membership state to `out`, for a checkpoint.
     pub(crate) fn log(&self, own: &Map, out: &mut Vec<u8>) {
         let chosen = self.newer.as_ref().unwrap_or(own);
         if !chosen.is_first() {
@@ -97,23 +97,23 @@ impl Membership {
         }
     }
 
-    /// The newest map that this node knows.
+    /// Returns the newest configuration that this node knows.
     #[must_use]
     pub(crate) fn map<'a>(&'a self, members: &'a Members) -> &'a Map {
         self.newer.as_ref().unwrap_or_else(|| members.map())
     }
 
-    /// Whether this node is no member any more.
+    /// Whether this node has been removed from the cluster.
     pub(crate) fn is_removed(&self, members: &Members) -> bool {
         self.map(members).get(members.me()).is_none()
     }
 
-    /// Whether a member spoke this node's version of the protocol in its last hello.
+    /// Whether a member announced at least `PROTOCOL` in its last hello. Also true if its version is unknown.
     fn is_upgraded(&self, member: NodeId) -> bool {
         self.protocols.get(&member).is_none_or(|version| *version >= PROTOCOL.into())
     }
 
-    /// A member has said hello.
+    /// Records the protocol version from a member's hello, and logs it if it has changed.
     pub(crate) fn on_protocol(&mut self, ctx: &mut Exchange<'_>, member: NodeId, version: u64) {
         if self.protocols.insert(member, version) != Some(version) {
             let mut entry = Vec::new();
@@ -123,7 +123,8 @@ impl Membership {
         self.note_outdated(ctx);
     }
 
-    /// A log that knows no member's version is of the release before, which all of them ran then.
+    /// Restores the peers' protocol versions at startup. A log that records none was written by an older release, which
+    /// all members ran at that time.
     pub(crate) fn resume_protocols(&mut self, ctx: &mut Exchange<'_>, is_formed: bool) {
         if self.protocols.is_empty() && is_formed && self.map(ctx.members).is_first() {
             let members = ctx.members;
@@ -143,14 +144,14 @@ impl Membership {
         ctx.peers.all_have_keepalive = oldest >= PROTOCOL_WITH_KEEPALIVE.into();
     }
 
-    /// Whether a member sends and takes [`crate::Busy`] frames, according to its last hello.
+    /// Whether a member supports [`crate::Busy`] frames, according to its last hello.
     pub(crate) fn has_keepalive(&self, member: NodeId) -> bool {
         self.protocols
             .get(&member)
             .is_some_and(|version| *version >= PROTOCOL_WITH_KEEPALIVE.into())
     }
 
-    /// A client asks for a change, and waits for so long.
+    /// Queues a client's request for a change. `place` identifies the reply, and `patience` is the timeout.
     pub(crate) fn request(
         &mut self,
         now: Instant,
@@ -162,15 +163,15 @@ impl Membership {
         self.due_at = Some(now);
     }
 
-    /// If it is time to go on with what is under way, takes the requests. Those that are not answered must
-    /// be [kept](Self::keep). What may have been lost is repeated with each heartbeat.
+    /// Removes and returns the requests, if the pending work is due. Those that are not answered must be
+    /// [kept](Self::keep). The work is due again after each heartbeat, so that lost messages are repeated.
     pub(crate) fn take_due(&mut self, now: Instant, heartbeat: Millis) -> Option<Vec<Request>> {
         self.due_at.filter(|due_at| *due_at <= now)?;
         self.due_at = Some(now + heartbeat);
         Some(std::mem::take(&mut self.requests))
     }
 
-    /// No request fails before this time.
+    /// Extends the deadlines of all requests to at least `until`.
     pub(crate) fn postpone(&mut self, until: Instant) {
         self.requests.iter_mut().for_each(|request| request.until = request.until.max(until));
     }
@@ -179,19 +180,20 @@ impl Membership {
         self.requests.push(request);
     }
 
-    /// The present step lacks a member that it needs.
+    /// Records that the current step lacks a member that it needs.
     pub(crate) const fn on_held_up(&mut self, now: Instant) {
         self.since = now;
     }
 
-    /// The map needs no further step from this node.
+    /// Stops the periodic checks, unless a request is open or a configuration is unsaved. Called when the configuration
+    /// needs no further step from this node.
     pub(crate) const fn maybe_rest(&mut self) {
         if self.requests.is_empty() && self.unsaved.is_none() {
             self.due_at = None;
         }
     }
 
-    /// Returns true once, when the log has a new map durably, so that the driver may save it.
+    /// Returns true once, when a new configuration is durable in the log, so that the driver may save it.
     pub(crate) fn poll_logged(&mut self, group_commit: &GroupCommit) -> bool {
         self.unsaved.take_if(|batch| group_commit.is_durable(*batch)).is_some()
     }

@@ -1,4 +1,4 @@
-//! How far a change is: what each member reports, and when that is enough for the next step (M5 to M7).
+//! The progress of a membership change: what each member reports, and when that is enough for the next step (M5 to M7).
 
 use crate::{
     capacity,
@@ -13,7 +13,7 @@ use base::{
 };
 use raft::{Mark, Raft};
 
-/// What is read to judge a change of the members.
+/// A read-only view of the state that is needed to evaluate a membership change.
 pub(crate) struct Survey<'a> {
     pub(crate) membership: &'a Membership,
     pub(crate) members: &'a Members,
@@ -21,25 +21,25 @@ pub(crate) struct Survey<'a> {
     pub(crate) replica: &'a Replica,
     pub(crate) voting: &'a Voting,
     pub(crate) raft: &'a Raft,
-    /// No operation of a client is under way.
+    /// Whether no client operation is in progress.
     pub(crate) is_idle: bool,
-    /// Elections have failed for long, although a quorum is in reach.
+    /// Whether elections have been failing for a long time, although a quorum is reachable.
     pub(crate) finds_no_leader: bool,
 }
 
 /// What the next step of a change waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pending {
-    /// These members must be in reach.
+    /// These members must become reachable and vote.
     Away(Votes),
-    /// These learners recover.
+    /// These learners are still recovering, that is, copying the data.
     Copying(Votes),
-    /// Repair passes of these members.
+    /// These members have yet to complete their repair passes.
     Passes(Votes),
 }
 
 impl Survey<'_> {
-    /// What this node says in its answer to a heartbeat.
+    /// Returns the report that this node sends with its response to a heartbeat.
     pub(crate) fn own_report(&self) -> Report {
         let (own, leaves) = (self.members.own(), self.peers.service == Service::None);
         let has_all = |peer: &&Peer| {
@@ -50,7 +50,7 @@ impl Survey<'_> {
         let is_spread =
             self.peers.quorums.is_met(holders) && holders.includes(self.those(Member::joins));
         let is_whole = self.votes() || !(own.is_voter || own.stays());
-        // The others refuse some of its records, which it has yet to save.
+        // The others refuse some records of a node that is behind the horizon, and it has yet to save those to a file.
         let is_whole = is_whole && !self.replica.horizon.is_behind();
 
         Report {
@@ -59,13 +59,13 @@ impl Survey<'_> {
         }
     }
 
-    /// The reports under the present map, this node's included.
+    /// Returns the reports made under the current configuration, including this node's.
     pub(super) fn reports(&self) -> Vec<(NodeId, Report)> {
         let others = self.peers.iter().filter_map(|peer| Some((peer.id, peer.report.clone()?)));
         others.chain([(self.members.me(), self.own_report())]).collect()
     }
 
-    /// Nothing if the next step may be taken.
+    /// Returns what the next step waits for, or `None` if it may be taken.
     pub(super) fn pending(&self) -> Option<Pending> {
         let (map, me) = (self.members.map(), Votes::from_iter([self.members.me()]));
         let (joining, leaving) =
@@ -90,7 +90,7 @@ impl Survey<'_> {
         }
     }
 
-    /// Whether the next step waits for members that are out of reach.
+    /// Whether the next step waits for unreachable members.
     pub(crate) fn is_held_up(&self) -> bool {
         matches!(self.pending(), Some(Pending::Away(_)))
     }
@@ -103,7 +103,7 @@ impl Survey<'_> {
         self.members.map().those(which).collect()
     }
 
-    /// In a leader: the members that have yet to catch up with its log.
+    /// On a leader, returns the members that have yet to catch up with its log.
     fn marked(&self) -> Votes {
         let followers = self.raft.followers();
         followers

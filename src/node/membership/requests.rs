@@ -1,5 +1,5 @@
-//! Commands that change the members, and nodes that ask to join. Whoever is asked works out the next map, and
-//! suggests it until its own one is as wanted.
+//! Handles commands that change the membership, and nodes that ask to join. The node that receives the request computes
+//! the next configuration, and keeps suggesting it to the leader until its own configuration reflects the change.
 
 use crate::{
     LinkId,
@@ -20,10 +20,10 @@ const NO_LEADER: &str = "no leader is elected: during a change or a disaster rec
 
 /// What the node is to do for a request.
 pub(crate) enum Step {
-    /// A rescue needs no majority.
+    /// Adopt this configuration directly. Used for a rescue, which needs no majority.
     Adopt(Map),
     Reply(Result<(), String>),
-    /// It asks the leader to append this map, which that does unless it is busy.
+    /// Ask the leader to append this configuration, which it does unless another one is in progress.
     Suggest(Map),
     Wait,
 }
@@ -31,7 +31,7 @@ pub(crate) enum Step {
 /// Why a change is not made.
 pub(crate) enum Objection {
     Refused(String),
-    /// It may be made later.
+    /// The change can't be made at the moment, but may be possible later.
     Unavailable(String),
 }
 
@@ -56,18 +56,18 @@ impl Survey<'_> {
         }
     }
 
-    /// Whether the map needs no further step.
+    /// Whether the configuration needs no further step.
     pub(crate) fn is_settled(&self) -> bool {
         let map = self.members.map();
         let is_steady = map.stage != Stage::Rescued && !map.is_changing();
         is_steady && self.membership.accepted.is_none() && !has_moved(self.members)
     }
 
-    /// The map that this node suggests now, while the present one is not settled.
+    /// Returns the configuration that this node should suggest next, if any, while the current one is not settled.
     pub(crate) fn next_map(&self) -> Option<Map> {
         let (map, me) = (self.members.map(), self.members.me());
         let next = if let Some((_, accepted)) = &self.membership.accepted {
-            // It may be chosen, and nobody knows.
+            // The accepted proposal may have been chosen without anyone knowing.
             Some(accepted.clone())
         } else if has_moved(self.members) {
             let planned = self.plan(&Change::Move(me, self.members.address(me).clone()));
@@ -79,7 +79,8 @@ impl Survey<'_> {
         next.map(|next| self.with_formation(next))
     }
 
-    /// A node that starts asks for the map. One that is to be added asks until the map lists it.
+    /// Returns the configuration to suggest for a join request, if any. A starting node only asks for the current
+    /// configuration. A node that wants to be added (`add`) repeats its request until the configuration lists it.
     pub(crate) fn plan_join(
         &self,
         add: bool,
@@ -99,7 +100,7 @@ impl Survey<'_> {
         Err(Objection::Unavailable(why))
     }
 
-    /// The next map, or nothing if the present one is as wanted.
+    /// Returns the configuration that makes `change`, or `None` if the current one already reflects it.
     fn plan(&self, change: &Change) -> Result<Option<Map>, Objection> {
         if let Some(why) = self.voting.displacement(self.members.me(), self.peers) {
             return Err(Objection::Refused(why.to_owned()));
@@ -154,7 +155,8 @@ impl Survey<'_> {
         }))
     }
 
-    /// The first change says in which formation it is made.
+    /// Fills in `formed` on the first membership change. The field identifies the bootstrap of the cluster that the
+    /// change belongs to.
     fn with_formation(&self, mut map: Map) -> Map {
         if map.formed == 0 {
             let identity =
@@ -166,7 +168,7 @@ impl Survey<'_> {
     }
 }
 
-/// Answers a node that asks to join, and ends its link.
+/// Responds to a node that asks to join, and closes its link.
 pub(crate) fn answer_join(ctx: &mut Exchange<'_>, link: LinkId, objection: Option<Objection>) {
     let delay = match &objection {
         None => &[],
