@@ -34,7 +34,7 @@ use base::{
 use data::store::Store;
 use raft::Raft;
 
-/// One member of a cluster. The [crate] documentation explains how to drive it.
+/// One member of a cluster. The [`crate`] documentation explains how to drive it.
 #[derive(Clone, Debug, Hash)]
 pub struct Node {
     pub(crate) setup: Setup,
