@@ -1,5 +1,6 @@
-//! How a node has the other shards tell it of changes, for its clients that cache keys
-//! (`docs/protocol.md#caches-across-shards`). All that it has asked of a leader lasts for one link and one term.
+//! Client-side caching across shards: this node asks the leaders of other shards to report changes of the keys that its
+//! clients cache (`docs/protocol.md#caches-across-shards`). Everything registered with a leader lasts for one link and
+//! one term.
 
 use super::{listening::Wish, message::Question, relay::Relay, relays::Relays};
 use crate::{
@@ -16,13 +17,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Caches {
-    /// The shards whose leader is in reach.
+    /// Tracking state for each shard whose leader is reachable.
     sources: BTreeMap<ShardId, Source>,
-    /// Those that have to be told something.
+    /// Shards whose leader may need an update.
     due: BTreeSet<ShardId>,
-    /// [`Trackers::number`] when it last ran.
+    /// The value of [`Trackers::number`] at the last call of `run`.
     number: u64,
-    /// What the clients have yet to get.
+    /// Notices that are not yet delivered to clients: the shard, the encoded notices, and their serial number (0 if
+    /// they came from a previous leader).
     news: Vec<(ShardId, Vec<u8>, u64)>,
     lapses: Vec<Lapse>,
 }
@@ -30,12 +32,14 @@ pub(crate) struct Caches {
 #[derive(Clone, Debug, Default, Hash)]
 struct Source {
     stage: Stage,
-    /// The clients that may have read there.
+    /// The clients that may have read keys from this shard.
     clients: BTreeSet<LinkId>,
-    /// The numbers of the prefixes that it was told, and that it has confirmed; 0 for none.
+    /// Numbers of the last set of prefixes that was sent to the leader, and of the last one that it confirmed; 0 for
+    /// none.
     told: u64,
     confirmed: u64,
-    /// The serial number of the last notices that the clients have got, and the listed keys in those.
+    /// The serial number of the last notices delivered to clients, and the changed keys in them that the leader tracks
+    /// for this node.
     serial: u64,
     changed: Vec<Box<[u8]>>,
 }
@@ -44,25 +48,26 @@ struct Source {
 enum Stage {
     #[default]
     New,
-    /// It is asked whether it tracks keys. A leader of an earlier release never answers.
+    /// The leader was asked whether it supports key tracking. A leader of an earlier release never answers.
     Asked,
     Able,
-    /// It has been told of some.
+    /// The leader was sent keys or prefixes to track.
     Tracking,
 }
 
-/// Some changes of a shard will never be told.
+/// A loss of invalidations: some changes in a shard will never be reported, so the affected clients must drop their
+/// caches.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Lapse {
-    /// Those that may have read there.
+    /// The clients that may have read keys from that shard.
     pub(crate) clients: BTreeSet<LinkId>,
-    /// So must those whose prefixes have a number above this one drop their keys.
+    /// Clients whose prefixes have a number above this one must drop their caches too.
     pub(crate) prefixes_after: u64,
 }
 
-/// What comes.
+/// Input from other shards.
 impl Caches {
-    /// The link to the leader of a shard is new, or is gone.
+    /// Handles gaining or losing the link to the leader of a shard.
     pub(super) fn on_reach(&mut self, shard: ShardId, is_in_reach: bool) {
         let lost = self.sources.remove(&shard).filter(|lost| lost.stage == Stage::Tracking);
         if let Some(Source { clients, .. }) = lost.filter(|_| !flawed(Flaw::CachesOverFailover)) {
@@ -87,7 +92,7 @@ impl Caches {
         self.news.push((shard, notices, serial));
     }
 
-    /// A client is gone.
+    /// Removes a client that has disconnected.
     pub(super) fn forget(&mut self, client: LinkId) {
         if self.number > 0 {
             self.sources.values_mut().for_each(|source| _ = source.clients.remove(&client));
@@ -95,9 +100,10 @@ impl Caches {
     }
 }
 
-/// For the clients.
+/// Delivery to clients.
 impl Caches {
-    /// Shows the notices about single keys, and returns what the others and the lost links mean.
+    /// Calls `show` with each notice about a single key. Returns the cache drops that the other notices and the lost
+    /// links require.
     pub(crate) fn hand_out(&mut self, mut show: impl FnMut(Notice<'_>)) -> Vec<Lapse> {
         for (shard, notices, serial) in std::mem::take(&mut self.news) {
             let mut source = self.sources.get_mut(&shard).filter(|_| serial > 0);
@@ -125,21 +131,21 @@ impl Caches {
         std::mem::take(&mut self.lapses)
     }
 
-    /// The number of the last prefixes by which all other shards in reach go.
+    /// Returns the highest prefix-set number that all other reachable shards have confirmed.
     pub(crate) fn confirmed(&self, me: ShardId) -> u64 {
         let others = self.sources.iter().filter(|(shard, _)| **shard != me);
         others.map(|(_, source)| source.confirmed).min().unwrap_or(u64::MAX)
     }
 }
 
-/// What goes.
+/// Output to other shards.
 impl Caches {
     #[inline]
     pub(super) const fn is_due(&self, trackers: &Trackers) -> bool {
         self.number != trackers.number()
     }
 
-    /// Before the requests of this turn are relayed.
+    /// Sends pending tracking updates to the leaders. Must run before the requests of this turn are relayed.
     pub(super) fn run(&mut self, me: ShardId, relays: &mut Relays, trackers: &Trackers) {
         if std::mem::replace(&mut self.number, trackers.number()) != self.number {
             self.due.extend(self.sources.keys());
@@ -162,8 +168,9 @@ impl Caches {
         }
     }
 
-    /// These requests of a client are sent next. `has_scripts` says that it caches what their scripts read. Returns
-    /// false if it will not hear when their replies grow stale.
+    /// Registers the keys that the requests `sent` read with the shard's leader, just before they are sent.
+    /// `has_scripts` is whether the client caches what its scripts read. Returns false if the client will get no
+    /// invalidations for the replies.
     #[inline]
     pub(super) fn before_send(
         &mut self,
@@ -178,7 +185,7 @@ impl Caches {
             return false;
         }
         sent.context.reader = (has_scripts || way.no_loop).then(|| way.reader(has_scripts).0);
-        // This node's own log has all that the client needs to know.
+        // Invalidations for this node's own shard come from its own log.
         if is_own || flawed(Flaw::TracksAcrossShards) {
             return true;
         }

@@ -1,12 +1,12 @@
-//! The bytes of one link between shards. Each message has its size before it, u32.
+//! Framing and buffers of one link between shards. Each message is prefixed with its size as a u32.
 
 use base::{buffer::OutBuf, limits::RequestLimits, record::fields::Fields, time::Instant};
 
-/// The longest message is one with the largest reply.
+/// Maximum size of a message, chosen to fit the largest reply.
 const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
-/// On a slow link a longer message takes more than a heartbeat.
+/// Messages above this size count as long: on a slow link they take more than a heartbeat to transfer.
 const LONG_SIZE: usize = 64 * 1024;
-/// What the input keeps allocated: enough for the requests of a turn.
+/// Capacity that the input buffer keeps allocated: enough for the requests of a turn.
 const KEPT_SIZE_MAX: usize = 256 * 1024;
 
 #[derive(Clone, Debug, Hash)]
@@ -14,12 +14,13 @@ pub(super) struct Channel {
     input: Vec<u8>,
     pub(super) out: OutBuf,
     heard: Instant,
-    /// The link was backed up, and has taken more since. That shows as well as bytes do that the other side is alive.
+    /// Whether the link was backed up and has since accepted more output. Like received bytes, this shows that the
+    /// other side is alive.
     has_progress: bool,
     is_backed_up: bool,
 }
 
-/// What has come on a link, apart from its channel while the messages are handled.
+/// The bytes received on a link, moved out of the channel while their messages are handled.
 #[derive(Debug)]
 pub(super) struct Input(Vec<u8>);
 
@@ -49,7 +50,7 @@ impl Channel {
         self.is_backed_up = !self.out.is_empty();
     }
 
-    /// When the other side last showed that it is alive.
+    /// Returns when the other side last showed that it is alive.
     pub(super) fn last_sign(&mut self, now: Instant) -> Instant {
         if std::mem::take(&mut self.has_progress) {
             self.heard = self.heard.max(now);
@@ -57,12 +58,12 @@ impl Channel {
         self.heard
     }
 
-    /// The other side is known to be alive, or this node was too busy to hear it.
+    /// Resets the silence timer, because the other side is known to be alive or this node was too busy to read from it.
     pub(super) fn on_alive(&mut self, now: Instant) {
         self.heard = self.heard.max(now);
     }
 
-    /// Whether a long message is on its way, in either direction.
+    /// Whether a long message is in transit, in either direction.
     pub(super) const fn has_long_message(&self) -> bool {
         self.has_long_input() || self.out.len() > LONG_SIZE
     }
@@ -71,7 +72,8 @@ impl Channel {
         self.input.len() > LONG_SIZE
     }
 
-    /// [`Channel::keep`] must follow, unless the link is closed.
+    /// Appends `bytes` to the input and returns all buffered input. [`Channel::keep`] must follow, unless the link is
+    /// closed.
     pub(super) fn receive(&mut self, now: Instant, bytes: &[u8]) -> Input {
         self.heard = self.heard.max(now);
         self.input.extend_from_slice(bytes);
@@ -84,7 +86,8 @@ impl Channel {
 }
 
 impl Input {
-    /// Shows each whole message, and keeps the rest. None if one is too long, or `handle` refuses it.
+    /// Calls `handle` with each complete message, and keeps the remaining bytes. Returns `None` if a message is too
+    /// long or `handle` rejects it.
     pub(super) fn each(&mut self, mut handle: impl FnMut(&[u8]) -> Option<()>) -> Option<()> {
         let (mut fields, mut taken) = (Fields::of(&self.0), 0);
         while let Some(size) = fields.u32() {

@@ -1,5 +1,6 @@
-//! The layout of a leader beside all that the other shards have told it (S11). Unless a log has gone back to an earlier
-//! state, nobody knows a later owner of a slot than the shard that serves it, or a later plan than the first shard.
+//! Compares a leader's layout with what the other shards have reported, to detect a rollback (S11). Unless a log has
+//! been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later plan than the
+//! first shard.
 
 use base::{
     probe::{Flaw, flawed},
@@ -10,23 +11,23 @@ use std::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct Comparison<'a> {
     pub(super) layout: &'a Layout,
-    /// The newest plan, and the newest owners for each [`Half`].
+    /// The newest known plan, and the newest known owners for each [`Half`].
     pub(super) plan: &'a Plan,
     pub(super) known: [&'a Owners; 2],
-    /// By the leaders of other shards.
+    /// The slot ownership that the leader of each other shard has reported.
     pub(super) told: BTreeMap<ShardId, &'a Holding>,
-    /// All shards of the plan have told, and none goes by a later one.
+    /// Whether all shards of the plan have reported, and none uses a later plan.
     pub(super) is_complete: bool,
 }
 
-/// The databases that have owners of their own.
+/// A group of databases with its own slot owners: the strong databases, or databases 1 and 2 (`Levels`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Half {
     Strong,
     Levels,
 }
 
-/// Slots of which the log says that they are its shard's in this epoch, and their later owner.
+/// Slots that the log assigns to its own shard, their epoch in the log, and their later owner.
 type Overtaken = (Slots, u32, Owner);
 
 impl Half {
@@ -39,7 +40,7 @@ impl Half {
         }
     }
 
-    /// A release or a move of these slots is over with that.
+    /// Sets the owner of these slots, and ends any release or move that overlaps them.
     fn set(self, holding: &mut Holding, slots: &Slots, owner: Owner) {
         let overlaps = |other: &Slots| other.start < slots.end && slots.start < other.end;
         match self {
@@ -56,7 +57,7 @@ impl Half {
 }
 
 impl Comparison<'_> {
-    /// Whether the log lacks something that this shard has committed once.
+    /// Whether the log lacks something that this shard once committed.
     pub(super) fn is_behind(&self) -> bool {
         let Layout { me, holding, plan, .. } = self.layout;
         let is_served = |(slots, ..): &Overtaken| !slots.clone().all(|at| holding.has_released(at));
@@ -66,8 +67,8 @@ impl Comparison<'_> {
         (has_old_slots || has_old_plan) && !flawed(Flaw::IgnoresLaterOwners)
     }
 
-    /// The layout without the slots that other shards own by now. None while one of them may yet claim a slot, or
-    /// if none has a slot that this one has given away, unless an operator `accepts` that.
+    /// Returns the layout without the slots that other shards have come to own. Returns `None` while another shard may
+    /// still claim a slot, or if no shard owns a slot that this one gave away, unless an operator `accepts` that.
     pub(super) fn corrected(&self, accepts: bool) -> Option<Layout> {
         (self.is_complete || accepts).then_some(())?;
         let mut next = Layout { plan: self.plan.clone(), ..self.layout.clone() };
@@ -79,7 +80,7 @@ impl Comparison<'_> {
                 if later.shard == next.me || is_silent || flawed(Flaw::DropsUnclaimed) {
                     continue;
                 }
-                // These are the only keys that are left of them.
+                // This shard has the only remaining keys of these slots.
                 for kept in self.unclaimed(half, slots, epoch).ranges() {
                     accepts.then_some(())?;
                     half.set(&mut next.holding, kept, after(later, next.me));
@@ -89,8 +90,8 @@ impl Comparison<'_> {
         Some(next)
     }
 
-    /// The layout with the slots that this shard has taken and forgotten, if there are any. It also gets those of its
-    /// share whose last known owner was removed.
+    /// Returns the layout with the orphaned slots added, or `None` if there are none. These are the slots that this
+    /// shard took and then lost in a rollback, and the slots of its share whose last known owner was removed.
     pub(super) fn with_orphans(&self) -> Option<Layout> {
         let (Layout { me, holding, .. }, mut next) = (self.layout, None::<Layout>);
         let is_removed = |shard| shard < self.plan.next_id() && self.plan.get(shard).is_none();
@@ -128,7 +129,8 @@ impl Comparison<'_> {
                     all.push((slots, own.epoch, known));
                     continue;
                 }
-                // This shard has given up a move that it had completed, so both have the slots in one epoch.
+                // After a rollback this shard aborted a move that it had completed, so both shards own the slots in the
+                // same epoch.
                 for (slots, Owner { shard, .. }) in self.plan.targets.within(&slots) {
                     let told = self.told.get(&shard).map(|told| half.of(told).within(&slots));
                     let same =
@@ -140,7 +142,7 @@ impl Comparison<'_> {
         all
     }
 
-    /// Those of these slots that no other shard owns in this epoch or a later one, by its own word.
+    /// Returns those of `slots` that no other shard reports owning in `epoch` or a later one.
     fn unclaimed(&self, half: Half, slots: Slots, epoch: u32) -> SlotSet {
         self.told.iter().fold(SlotSet::of(slots.clone()), |left, (shard, holding)| {
             let all = half.of(holding).within(&slots);

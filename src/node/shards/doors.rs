@@ -1,4 +1,4 @@
-//! Where clients in cluster mode reach the shards.
+//! The addresses that shards advertise to clients in cluster mode.
 
 use crate::{
     cluster::{Peer, Shard},
@@ -9,20 +9,21 @@ use base::record::{
     fields::{Body, Fields},
 };
 
-/// The cluster ports of one shard, as one of its members tells them.
+/// The advertised cluster ports of one shard, as reported by one of its members.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Doors {
-    /// How clients know the shard.
+    /// The ID by which clients know the shard.
     pub(super) id: u64,
     pub(super) term: u64,
     pub(super) leader: Option<NodeId>,
-    /// Those that the member reaches come first.
+    /// The members' addresses. The first `reached` are those that the reporting member can reach.
     pub(super) contacts: Vec<Contact>,
     pub(super) reached: u8,
 }
 
 impl Doors {
-    /// For the replies to CLUSTER, without slots. Unless `is_led`, the leader that it names is not in reach any more.
+    /// Returns the shard for replies to CLUSTER, without its slots. If `is_led` is false, the reported leader has
+    /// become unreachable.
     pub(super) fn shard(&self, is_led: bool) -> Shard {
         let peer = |(at, contact): (usize, &Contact)| Peer {
             contact: contact.clone(),

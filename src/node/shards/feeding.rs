@@ -1,6 +1,6 @@
-//! How a leader feeds the nodes of other shards the messages that their clients have subscribed to, and the notices
-//! about cached keys. All of it is for one link and one term: a listener says anew what it wants, and from which entry
-//! on.
+//! The leader's side of Pub/Sub and client-side caching across shards: it streams subscribed messages and invalidation
+//! notices to the nodes of other shards (*listeners*). All state lasts for one link and one term. After that a listener
+//! sends its subscriptions again, with the entry to resume from.
 
 use super::{
     guests::Guests,
@@ -20,50 +20,53 @@ use data::{
 use raft::{Index, Round, Term};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Bytes of the backlog that a turn looks at for one listener.
+/// Maximum bytes of the backlog that a turn scans for one listener.
 const PORTION_SIZE_MAX: usize = 256 * 1024;
-/// A link that has so many bytes to send gets no more messages. They wait in the backlog.
+/// A link with this many unsent bytes gets no more messages. They wait in the backlog.
 const UNSENT_SIZE_MAX: usize = 1024 * 1024;
-/// Beyond so many of one listener, a change of subscriptions is confirmed together with the next one.
+/// Maximum number of unconfirmed subscription changes per listener. Beyond it, a change is confirmed together with the
+/// next one.
 const HEARD_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Feeding {
     term: Option<Term>,
     listeners: BTreeMap<Guest, Listener>,
-    /// The newest entry with messages, and that of the last succession, when the listeners were last looked at.
+    /// The backlog's newest entry with messages, and its `last_release`, when the listeners were last served.
     seen: (Index, Index),
-    /// Some listener waits for a confirmation.
+    /// Whether any listener waits for a subscription change to be confirmed.
     owes: bool,
-    /// Those that have not got all committed messages.
+    /// Listeners that have not been sent all committed messages.
     behind: Vec<Guest>,
-    /// Those for which notices about cached keys wait.
+    /// Listeners with invalidation notices still to be sent.
     unnotified: Vec<Guest>,
-    /// When all are told next how far they are, even without a message.
+    /// When all listeners are next sent their position in the log, even without a message.
     progress_at: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Listener {
-    /// The last entry that was looked at for it, and the last one that it was told of.
+    /// The last entry that was scanned for this listener, and the last one that a chunk sent to it has covered.
     read: Index,
     told: Index,
-    /// The changes of its subscriptions that are not confirmed.
+    /// The listener's unconfirmed subscription changes.
     heard: VecDeque<Heard>,
-    /// The names that it has left in those changes, with their numbers. It still wants the messages from before.
+    /// The channels and patterns that those changes unsubscribe from, each with the number of the change. The listener
+    /// still needs their earlier messages.
     left: Topics<u64>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Heard {
     number: u64,
-    /// The end of the log when it came, and the round which shows that no other leader had a longer one.
+    /// The last log index when the change arrived, and the Raft round which proves that no other leader had a longer
+    /// log.
     index: Index,
     round: Round,
 }
 
 impl Feeding {
-    /// See [`super::listening::Wish::Listen`]. None if the counts can't be read.
+    /// Handles [`super::listening::Wish::Listen`]. Returns `None` if the counts can't be decoded.
     pub(super) fn on_listen(
         &mut self,
         (guest, term): (Guest, Term),
@@ -77,7 +80,7 @@ impl Feeding {
         }
         let index = strong.raft.last().index;
         if let Some(since) = since {
-            // A log that was restored may end before it. The listener will see that as a gap.
+            // A log that was restored may end before `since`. The listener will see that as a gap.
             let read = if since <= index { since } else { strong.backlog().last };
             let listener =
                 Listener { read, told: read, heard: VecDeque::new(), left: Topics::default() };
@@ -96,18 +99,18 @@ impl Feeding {
         Some(())
     }
 
-    /// Its link is gone.
+    /// Removes a listener whose link has closed.
     pub(super) fn forget(&mut self, guest: Guest, strong: &mut Engine) {
         self.listeners.remove(&guest);
         strong.subscriptions.forget_guest(guest);
     }
 
-    /// Whether a listener that is behind can take more.
+    /// Whether a listener that is behind has room on its link for more.
     pub(super) fn can_go_on(&self, guests: &Guests) -> bool {
         self.behind.iter().chain(&self.unnotified).any(|guest| has_room(*guest, guests))
     }
 
-    /// At the end of a turn.
+    /// Sends the listeners their pending notices, messages and confirmations. Called at the end of a turn.
     pub(super) fn run(
         &mut self,
         (now, timing): (Instant, &Timing),
@@ -154,7 +157,7 @@ impl Feeding {
 }
 
 impl Listener {
-    /// Returns whether it has all that it can get now.
+    /// Sends chunks of messages to the listener. Returns whether it has been sent all that is available.
     fn feed(
         &mut self,
         (guest, tells_progress): (Guest, bool),
@@ -198,7 +201,8 @@ impl Listener {
     }
 }
 
-/// A pattern that is too costly counts, so that its node finds that out too.
+/// Whether one of `names` matches the message. A pattern that is too costly to evaluate counts as a match, so that the
+/// subscriber's node detects that too.
 fn covers(names: &Topics<u64>, Message { topic, channel, .. }: Message<'_>) -> bool {
     names.of(topic).contains_key(channel) || names.patterns_for((topic, channel)).next().is_some()
 }

@@ -1,5 +1,6 @@
-//! How a node with subscribers listens to the other shards (`docs/protocol.md#messages-between-shards`). It tells each
-//! leader its counts, and asks each new one to go on behind the last entry that it has got.
+//! The subscriber's side of Pub/Sub across shards (`docs/protocol.md#messages-between-shards`). A node sends its
+//! subscription counts to the leader of each other shard, and asks each new leader to resume after the last entry
+//! received. The stream of messages from one shard is a *feed*.
 //!
 //! A node does none of this before its first client subscribes.
 
@@ -20,81 +21,88 @@ use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// So many times the silence may pass in a failover, until all nodes have found the next leader.
+/// Number of failure-detection timeouts that a failover may take, until all nodes have found the next leader.
 const SILENCES_UNTIL_LOST: u64 = 4;
-/// Bytes of the changes of counts that are kept for new leaders.
+/// Maximum bytes of subscription count changes that are kept for new leaders.
 const RECENT_SIZE_MAX: usize = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Feeds {
     pub(crate) merge: Merge,
-    /// This node's shard, and the others that may publish.
+    /// This node's shard, and the other shards that may publish.
     pub(crate) me: ShardId,
     listed: BTreeSet<ShardId>,
     all: BTreeMap<ShardId, Feed>,
     past: Past,
-    /// The number of the last change of subscriptions when it last ran.
+    /// The number of the last subscription change at the last call of `run`.
     number: Option<u64>,
-    /// The same when no client last listened. The moves until then were not followed.
+    /// The number of the last subscription change when there last were no subscribers. Slot moves until then were not
+    /// tracked.
     idle_at: u64,
     recent: Recent,
     pub(crate) outage: Outage,
-    /// When the leaders in reach may be asked again about those that are not.
+    /// When the reachable leaders may next be asked about the unreachable ones.
     asks_at: Instant,
     pub(super) due_at: Option<Instant>,
 }
 
-/// The shards that will publish nothing which this node lacks.
+/// The removed shards from which this node needs no more messages.
 #[derive(Clone, Debug, Default, Hash)]
 struct Past {
-    /// The last plan before its first subscriber had numbers below this one, and had still listed these.
+    /// The next shard ID and the listed shards of the last plan before this node's first subscriber. A shard with a
+    /// lower ID that is not listed had already been removed.
     before: ShardId,
     listed: BTreeSet<ShardId>,
-    /// It has listened to these up to this entry. A node whose plan is outdated may list one of them again.
+    /// The shards whose feed has ended, each with the last entry received. A node whose plan is outdated may list one
+    /// of them again.
     ended: BTreeMap<ShardId, Index>,
 }
 
-/// The changes of counts that may not be confirmed yet. A new leader is told them before the present counts, so that it
-/// sends what was published before an UNSUBSCRIBE.
+/// The subscription count changes that may not be confirmed yet. A new leader is sent these before the current counts,
+/// so that it sends what was published before an UNSUBSCRIBE.
 #[derive(Clone, Debug, Default, Hash)]
 struct Recent {
-    /// Each until the deadline of its requests.
+    /// Each encoded change, kept until the deadline of its requests.
     changes: VecDeque<(Instant, Vec<u8>)>,
     size: usize,
 }
 
-/// The shards of which this node has heard nothing for longer than a failover takes.
+/// The shards whose leader has been unreachable for longer than a failover takes.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Outage {
     pub(crate) lost: Vec<ShardId>,
-    /// One of them that others reach. It may be publishing what this node does not get.
+    /// A lost shard that other leaders can reach. It may be publishing messages that this node misses.
     pub(crate) alive: Option<ShardId>,
-    /// It is time to look at all subscribers again.
+    /// Whether all subscribers must be checked again.
     pub(crate) is_due: bool,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 struct Feed {
-    /// The present leader has all counts.
+    /// Whether the current leader has been sent all counts.
     is_asked: bool,
-    /// The number of the last change that had taken effect when it was added.
+    /// The number of the last subscription change that had taken effect when this feed was added.
     added_after: u64,
-    /// The number of the counts with which it has begun.
+    /// The number of the subscription change with which the feed started at the current leader.
     began_with: u64,
-    /// It may have passed over messages that a subscriber must get. It is asked anew on another link.
+    /// Whether the leader may have skipped messages that a subscriber must get. The feed is then restarted on a new
+    /// link.
     is_spoiled: bool,
     lost_since: Option<Instant>,
-    /// Since when a change of subscriptions has not been confirmed.
+    /// Since when a subscription change has been waiting for this shard's confirmation.
     owes_since: Option<Instant>,
-    /// From when to when the leaders of other shards have reached it, while this node has not.
+    /// The first and the last time that leaders of other shards reported reaching this shard, while this node could
+    /// not.
     seen: Option<(Instant, Instant)>,
-    /// It is no longer listed. It ends when its leader has confirmed this number, and so has sent all that was before.
+    /// Set once the shard is not listed. The feed ends when its leader has confirmed this change number, and so has
+    /// sent all earlier messages.
     ends_at: Option<u64>,
 }
 
-/// What comes.
+/// Input from other shards.
 impl Feeds {
-    /// Hints about owners may name a shard before the plan does.
+    /// Updates the set of shards to listen to. `owners` is used too, because ownership hints may name a shard before
+    /// the plan does.
     pub(super) fn list(
         &mut self,
         me: ShardId,
@@ -110,17 +118,17 @@ impl Feeds {
         (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
     }
 
-    /// Whether it needs the link to a shard.
+    /// Whether a feed needs the link to this shard.
     pub(super) fn needs(&self, shard: ShardId) -> bool {
         self.all.contains_key(&shard) && !flawed(Flaw::DropsLastMessages)
     }
 
-    /// The link to the leader of a shard is new, or is gone.
+    /// Handles gaining or losing the link to the leader of a shard.
     pub(super) fn on_reach(&mut self, shard: ShardId) {
         self.all.entry(shard).and_modify(|feed| (feed.is_asked, feed.is_spoiled) = (false, false));
     }
 
-    /// The leader of another shard reaches this one.
+    /// Records that the leader of another shard can reach `shard`.
     pub(super) fn on_reached(&mut self, (now, timing): (Instant, &Timing), shard: ShardId) {
         let Some(feed) = self.all.get_mut(&shard) else { return };
         let since = feed.seen.filter(|(_, last)| is_recent(*last, (now, timing)));
@@ -133,14 +141,14 @@ impl Feeds {
         Portion { after, last, heard, notes }: &Portion,
     ) {
         let Some(feed) = self.all.get_mut(&shard) else { return };
-        // Subscriptions have taken effect without this leader, which may have made the portion before it knew them.
+        // Subscriptions have taken effect without this leader, which may have built the chunk before it knew of them.
         let is_left_out = self.merge.confirmed > self.merge.heard(shard).max(feed.began_with);
         feed.is_spoiled |= is_left_out && after < last && !flawed(Flaw::TakesEarlyPortions);
         if feed.is_spoiled {
             return;
         }
         feed.owes_since.take_if(|_| *heard > 0);
-        // Later messages of their channels may be out already, if the slots have moved since.
+        // If slots have moved since, later messages of the same channels may already have been delivered.
         let may_be_old = feed.added_after.max(self.merge.heard(shard)) <= self.idle_at
             && self.idle_at < self.merge.confirmed;
         self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
@@ -162,8 +170,9 @@ impl Feeds {
         }
     }
 
-    /// A shard has taken slots. Their last owner may have come and gone while this node has heard nothing. It is waited
-    /// for like one that is removed, and unless a plan still names it, its messages are lost.
+    /// Handles the log note that `shard` has taken over slots. Their previous owner may have been added and removed
+    /// without this node noticing. The node then waits for that owner as for a removed shard, and unless a plan still
+    /// names it, its messages are lost.
     pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
         let (from, last) = succession.from;
         let is_known =
@@ -178,7 +187,7 @@ impl Feeds {
     }
 }
 
-/// A turn.
+/// Work in each turn.
 impl Feeds {
     pub(super) fn is_due(&self, now: Instant, subscriptions: &Subscriptions) -> bool {
         self.due_at.is_some_and(|due| due <= now)
@@ -186,7 +195,8 @@ impl Feeds {
             || subscriptions.has_untold_abroad()
     }
 
-    /// Before the requests of this turn are relayed, for they must not overtake a subscription.
+    /// Sends subscription changes to the leaders and detects lost shards. Must run before the requests of this turn are
+    /// relayed, because they must not overtake a subscription.
     pub(super) fn run(
         &mut self,
         (now, timing): (Instant, &Timing),
@@ -227,7 +237,8 @@ impl Feeds {
             let standing = feed.standing(now, timing);
             self.merge.set_standing(*shard, standing);
             if standing == Standing::Lost {
-                // What waits for the last messages of a removed shard must not pass before the gap is known.
+                // Messages that wait for the last ones of a removed shard must not be delivered before the gap is
+                // recorded.
                 let is_cut_short = feed.ends_at.is_some_and(|end| self.merge.heard(*shard) < end);
                 self.merge.has_gap |= is_cut_short && !flawed(Flaw::DropsLastMessages);
                 self.outage.lost.push(*shard);
@@ -245,7 +256,7 @@ impl Feeds {
         }
     }
 
-    /// A node has been busy until now. Shards that are not lost yet get their full time again.
+    /// Restarts the timeouts of the shards that are not lost yet, because a node has been busy until `now`.
     pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
         for (_, feed) in self.all.iter_mut().filter(|(shard, _)| !self.outage.lost.contains(shard))
         {
@@ -255,7 +266,7 @@ impl Feeds {
         self.recent.changes.iter_mut().for_each(|(until, _)| *until = now + timing.request);
     }
 
-    /// No client listens.
+    /// Drops all queued messages. Called while no client is subscribed.
     pub(super) fn drop_messages(&mut self, subscriptions: &Subscriptions) {
         self.idle_at = subscriptions.last_number();
         self.merge.clear();
@@ -264,7 +275,8 @@ impl Feeds {
 
     fn follow_list(&mut self, relays: &Relays, counts: &mut Subscriptions) {
         for shard in &self.listed {
-            // The first subscriber needs nothing old. Earlier ones need all that a new shard has ever published.
+            // The first subscriber needs no old messages. Existing subscribers need all that a new shard has ever
+            // published.
             let state = relays.get(shard).and_then(|relay| relay.state.as_ref());
             let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
             self.merge.add(*shard, since.unwrap_or_else(|| self.past.received(*shard)));
@@ -295,7 +307,7 @@ impl Feeds {
 }
 
 impl Past {
-    /// Whether this node lacks no message of a shard up to this entry.
+    /// Whether this node needs no more messages of `shard` up to entry `last`.
     fn covers(&self, shard: ShardId, last: Index) -> bool {
         match self.ended.get(&shard) {
             Some(received) => *received >= last,
@@ -303,7 +315,7 @@ impl Past {
         }
     }
 
-    /// The last entry whose messages have come, of a shard to which this node does not listen now.
+    /// Returns the last entry whose messages were received from a shard that currently has no feed.
     fn received(&self, shard: ShardId) -> Index {
         let ended = self.ended.get(&shard).filter(|_| !flawed(Flaw::ListensAgainFromStart));
         ended.copied().unwrap_or_default()
@@ -329,7 +341,8 @@ impl Recent {
 }
 
 impl Feed {
-    /// Returns whether the leader is new. Subscriptions wait for a new one, even if they no longer did for the last.
+    /// Marks the leader as asked, and returns whether it is new. Subscriptions wait for a new leader even if they had
+    /// stopped waiting for the previous one.
     fn begin(&mut self, (now, timing): (Instant, &Timing), number: u64) -> bool {
         let is_new = !std::mem::replace(&mut self.is_asked, true);
         if is_new && self.standing(now, timing) != Standing::Prompt {
@@ -339,7 +352,8 @@ impl Feed {
         is_new
     }
 
-    /// A subscription waits for half of its time, so that it is confirmed before its deadline.
+    /// Classifies the shard by how long it has kept this node waiting. A subscription waits for only half of the
+    /// request timeout, so that it is confirmed before its deadline.
     fn standing(&self, now: Instant, timing: &Timing) -> Standing {
         let has_passed = |since: Option<Instant>, span| since.is_some_and(|at| at + span <= now);
         let half = Millis(timing.request.0 / 2);
@@ -355,7 +369,8 @@ impl Feed {
         }
     }
 
-    /// Others may notice later that a leader is gone, and find the next one sooner. So a moment does not count.
+    /// Whether other leaders have kept reaching this shard for a whole timeout. A short period does not count, because
+    /// they may notice later that a leader is gone, and find the next one sooner.
     fn is_alive(&self, now: Instant, timing: &Timing) -> bool {
         self.seen.is_some_and(|(since, last)| {
             since + patience(timing) <= last && is_recent(last, (now, timing))
@@ -367,7 +382,7 @@ fn patience(timing: &Timing) -> Millis {
     timing.request.max(Millis(SILENCES_UNTIL_LOST * timing.silence.0))
 }
 
-/// Whether an answer of that time was one to the last question, or the one before.
+/// Whether an answer received at `at` is recent enough to belong to one of the last two queries.
 fn is_recent(at: Instant, (now, timing): (Instant, &Timing)) -> bool {
     now <= at + timing.silence + timing.silence
 }
@@ -378,7 +393,8 @@ mod tests {
 
     const OTHER: ShardId = ShardId(1);
 
-    /// Has got the messages of the other shard up to entry 7, and has then taken it for removed.
+    /// Returns feeds that have received the other shard's messages up to entry 7, and have then treated that shard as
+    /// removed.
     fn after_an_end(counts: &mut Subscriptions) -> Feeds {
         let mut feeds = Feeds { number: Some(1), listed: [OTHER].into(), ..Feeds::default() };
         feeds.follow_list(&Relays::default(), counts);

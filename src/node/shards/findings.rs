@@ -1,4 +1,4 @@
-//! What a node keeps about shards that have gone back to older data (S11).
+//! A node's state about shards that have been rolled back to older data (S11).
 
 use crate::strong::Setback;
 use base::{
@@ -6,29 +6,29 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// How long a reminder counts. A guest comes round to each member well within that.
+/// How long a reminder (see `review`) stays valid. The reminding node dials each member again well within this time.
 pub(super) const REMINDER_LIFE: Millis = Millis(30_000);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Review {
-    /// Something was heard since this node last compared its layout.
+    /// Whether new owners or plans were received since this node last compared its layout.
     pub(super) is_due: bool,
-    /// An operator wants this leader to go on in spite of it.
+    /// The rollback in spite of which an operator has told this leader to continue.
     pub(super) accepted: Option<Setback>,
-    /// The last one, of a cluster that this node's log does not know, and when it came.
+    /// When the last reminder came from a cluster that this node's log does not know, and the plan in it.
     pub(super) reminder: Option<(Instant, Plan)>,
 }
 
-/// What a guest has found of the shard at the other end of a relay.
+/// What this node has found out about a rollback of the shard at the other end of a relay.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Finding {
-    /// By the last leader that it has met.
+    /// The kind of rollback, according to the last leader that was reached.
     pub(super) setback: Option<Setback>,
     pub(super) reminded_at: Instant,
 }
 
 impl Finding {
-    /// Unless it is outdated.
+    /// Returns the kind of rollback, unless that information is outdated.
     pub(super) fn setback(&self, now: Instant, has_leader: bool) -> Option<Setback> {
         self.setback.filter(|setback| match setback {
             Setback::Forgotten => now < self.reminded_at + REMINDER_LIFE,

@@ -1,4 +1,4 @@
-//! The links that nodes of any shard have dialed to this one, and what each of them has been told.
+//! The links that nodes of any shard (*guests*) have dialed to this node, and what each guest has been sent.
 
 use super::{
     channel::Channel,
@@ -16,24 +16,25 @@ use std::{
     sync::Arc,
 };
 
-/// One for each node of the largest cluster.
+/// Maximum number of guests: one for each node of the largest cluster.
 const GUESTS_MAX: usize = SHARDS_MAX * MEMBERS_MAX;
-/// An idle guest pings once in the time of `silence`.
+/// A guest is disconnected after this many `silence` periods without a sign of life. An idle guest pings once per
+/// period.
 const SILENCES: u64 = 3;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Guests {
     all: BTreeMap<Guest, Visit>,
-    /// Those that are owed the state.
+    /// Guests that must be sent this node's state.
     pinged: Vec<Guest>,
-    /// What all were last told.
+    /// The role and the layout that were last sent to all guests.
     role: Role,
     layout: Option<Arc<Layout>>,
-    /// Those that have got output since this was last taken.
+    /// Links that have new output since this list was last drained.
     pub(super) written: Vec<LinkId>,
-    /// Those that run protocol 18.
+    /// Guests that run protocol 18.
     old: BTreeSet<Guest>,
-    /// When to look for silent ones.
+    /// When to check next for silent guests.
     pub(super) check_at: Option<Instant>,
 }
 
@@ -41,12 +42,12 @@ pub(super) struct Guests {
 pub(super) struct Visit {
     pub(super) link: LinkId,
     pub(super) channel: Channel,
-    /// That of its plan.
+    /// The cluster ID in the guest's plan.
     pub(super) cluster: u64,
-    /// The number of the newest plan that it has.
+    /// The number of the newest plan that the guest has.
     plan: u64,
     has_holding: bool,
-    /// It has sent [`Question::Keepalive`](super::message::Question::Keepalive).
+    /// Whether the guest has sent [`Question::Keepalive`](super::message::Question::Keepalive).
     has_keepalive: bool,
 }
 
@@ -67,7 +68,7 @@ impl Guests {
         self.all.get_mut(&guest)
     }
 
-    /// It has no other link.
+    /// Adds a guest, which must have no other link.
     pub(super) fn insert(
         &mut self,
         now: Instant,
@@ -94,7 +95,8 @@ impl Guests {
         self.all.remove(&guest).map(|visit| visit.link)
     }
 
-    /// A guest of this cluster has asked something. One of protocol 19 says that first of all.
+    /// Infers the protocol of a guest of this cluster from one of its questions. A guest of protocol 19 sends
+    /// `Keepalive` before any other.
     #[inline]
     pub(super) fn on_question(&mut self, guest: Guest, is_keepalive: bool) {
         let Some(visit) = self.all.get_mut(&guest).filter(|visit| !visit.has_keepalive) else {
@@ -103,7 +105,7 @@ impl Guests {
         visit.has_keepalive = is_keepalive;
         if is_keepalive {
             self.old.remove(&guest);
-            // The states that it has got so far lack the reach.
+            // The states sent to this guest so far lack the unreachable members.
             if self.role.reach != Reach::default() {
                 self.on_ping(guest);
             }
@@ -116,7 +118,7 @@ impl Guests {
         !self.old.is_empty()
     }
 
-    /// This node was too busy to hear its guests.
+    /// Resets the silence timers, because this node was too busy to read from its guests.
     pub(super) fn on_long_turn(&mut self, now: Instant) {
         self.all.values_mut().for_each(|visit| visit.channel.on_alive(now));
     }
@@ -140,7 +142,8 @@ impl Guests {
             .for_each(|guest| self.say(guest, answer));
     }
 
-    /// Tells each guest what it lacks. It must have all answers that the committed entries have caused.
+    /// Sends each guest the state, plan and slot ownership that it lacks. All answers caused by the committed entries
+    /// must already have been queued.
     pub(super) fn tell(
         &mut self,
         role: Role,
@@ -180,7 +183,7 @@ impl Guests {
         }
     }
 
-    /// Those of which nothing was heard for too long.
+    /// Returns the guests that have been silent for too long.
     pub(super) fn silent(&mut self, now: Instant, timing: &Timing) -> Vec<Guest> {
         if self.check_at.is_none_or(|at| now < at) {
             return Vec::new();
@@ -198,7 +201,7 @@ impl Guests {
 mod tests {
     use super::*;
 
-    /// A guest of protocol 18 closes a link whose state has bytes that it does not know.
+    /// A guest of protocol 18 closes the link if a state contains bytes that it does not know.
     #[test]
     fn a_guest_hears_of_unreachable_members_only_when_it_has_said_its_protocol() {
         let (mut guests, guest) = (Guests::default(), Guest(1));

@@ -1,4 +1,5 @@
-//! What the [commons](super::commons) do in a turn, before and after the strong databases.
+//! The work of a turn for the [users and scripts that all shards share](super::commons), before and after the strong
+//! databases run.
 
 use super::{commons::Commons, relay::Relay, state::Shards};
 use crate::client::{
@@ -12,10 +13,10 @@ use base::{
 use data::command::op::Answer;
 use std::sync::Arc;
 
-/// Before.
+/// Before the strong databases run.
 impl Shards {
-    /// `layout` is the last one in the log, if this node leads the first shard. Makes the changes that guests have
-    /// asked for, and returns the roster that is to be logged.
+    /// Makes the changes that connected nodes have requested, and returns the roster to log. `layout` is the last one
+    /// in the log if this node leads the first shard, and otherwise `None`.
     pub(crate) fn keep_house(
         &mut self,
         layout: Option<&Layout>,
@@ -30,25 +31,25 @@ impl Shards {
         home.next_roster(&layout.plan, keeper)
     }
 
-    /// Whether [`Shards::keep_house`] has anything to do at the leader. This also comes before its changes.
+    /// Whether [`Shards::keep_house`] has anything to do at the leader. Must be called before that makes its changes.
     pub(crate) fn is_roster_due(&mut self, layout: &Layout, keeper: &Keeper<'_>) -> bool {
         self.commons.home.look(&layout.plan, keeper)
     }
 }
 
-/// After.
+/// After the strong databases have run.
 impl Shards {
-    /// A client of this node asks for a change.
+    /// Starts a change of users, scripts or settings that a client of this node has requested.
     pub(crate) fn begin_change(&mut self, now: Instant, caller: Caller, change: Change) {
         self.commons.branch.begin(now + self.timing.request, caller, change);
     }
 
-    /// The newest one that this node has heard of, unless it is a member of the first shard.
+    /// Returns the newest roster known to this node, or `None` on a member of the first shard.
     pub(crate) fn foreign_roster(&self) -> Option<&Arc<Roster>> {
         self.plan.as_ref().filter(|_| self.me() != ShardId::FIRST).map(|plan| &plan.roster)
     }
 
-    /// Whether the leader of the first shard has told its plan, or all members have been dialed in vain.
+    /// Whether the leader of the first shard has sent its plan, or dialing has failed for all members of that shard.
     pub(crate) fn has_tried_first(&self) -> bool {
         self.relays.get(&ShardId::FIRST).is_some_and(|relay| match relay.term() {
             Some(_) => relay.holding.is_some(),
@@ -56,7 +57,7 @@ impl Shards {
         })
     }
 
-    /// Returns the changes that are over, with their answers.
+    /// Advances the pending changes. Returns the finished ones, with their answers.
     pub(crate) fn run_commons(
         &mut self,
         keeper: &mut Keeper<'_>,

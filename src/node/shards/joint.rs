@@ -1,4 +1,5 @@
-//! A request that several shards carry out, each its share: how it is divided, and how their replies become one.
+//! A request that several shards execute, each for its share of the keys: how it is split, and how the replies are
+//! merged.
 
 use base::{
     proto::{Args, reply::ReplyWriter},
@@ -13,10 +14,10 @@ use data::{
 const IN_PART: &str =
     "INDOUBT some shards have carried out their part of this write, and others may not have: ";
 
-/// The keys that one shard gets, or those that are left.
+/// The keys or slots that one shard gets, or those that are still unanswered.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Share {
-    /// By their places among the words of the request, which rise.
+    /// Positions of the keys among the arguments of the request, in ascending order.
     Keys(Vec<usize>),
     Slots(SlotSet),
 }
@@ -25,7 +26,7 @@ pub(super) enum Share {
 pub(super) struct Joint {
     pub(super) left: Share,
     merged: Merged,
-    /// That of the first share that has failed.
+    /// The error of the first share that failed. An `INDOUBT` error replaces it.
     error: Option<String>,
     has_answer: bool,
     /// Bytes of the replies so far.
@@ -34,23 +35,23 @@ pub(super) struct Joint {
 
 #[derive(Clone, Debug, Hash)]
 enum Merged {
-    /// RANDOMKEY: what each shard has drawn.
+    /// RANDOMKEY: the key that each shard has picked.
     Drawn(Vec<Vec<u8>>),
-    /// KEYS.
+    /// KEYS: the keys from all shards.
     Names(Vec<Vec<u8>>),
     Ok,
     Sum(i64),
-    /// MGET: one for each key.
+    /// MGET: one value for each key.
     Values(Vec<Answer<'static>>),
 }
 
-/// From one key of a request to the next.
+/// Returns the distance in arguments from one key of a request to the next.
 pub(super) fn step(called: &Spec) -> usize {
     called.keys.first().map_or(1, |keys| keys.step.max(1))
 }
 
 impl Joint {
-    /// For a request that names its keys, or else is about all of so many slots.
+    /// Creates the state for a request that names its keys, or else covers all `slots` slots.
     pub(super) fn new(called: &Spec, args: Args<'_>, slots: u32) -> Self {
         let left = match called.keys {
             [] => Share::Slots(SlotSet::of(0..slots)),
@@ -73,7 +74,7 @@ impl Joint {
         }
     }
 
-    /// The reply of a shard, in RESP.
+    /// Merges a shard's reply, which is in RESP.
     pub(super) fn on_reply(&mut self, share: &Share, mut reply: &[u8]) {
         self.size += reply.len();
         let name =
@@ -114,7 +115,7 @@ impl Joint {
         }
     }
 
-    /// Writes the reply. `may_write` is that of the request.
+    /// Writes the merged reply. `may_write` is whether the request may write.
     pub(super) fn write(&self, may_write: bool, rng: &mut Rng, reply: &mut ReplyWriter<'_>) {
         match (&self.error, &self.merged) {
             (Some(error), _) if may_write && self.has_answer && !error.starts_with("INDOUBT") => {

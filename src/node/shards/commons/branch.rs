@@ -1,5 +1,6 @@
-//! A node as a guest of the first shard's leader: it sends the changes of its clients there, each once, and says when
-//! it has what that leader has. Outside the first shard it compares its scripts for that.
+//! The side of every node in replicating users and scripts. The node sends each change of its clients once to the
+//! leader of the first shard, and reports when it has caught up with that leader. A node outside the first shard
+//! catches up by comparing its scripts with the leader's.
 
 use super::message::{Query, Reply};
 use crate::{
@@ -28,21 +29,22 @@ const IN_DOUBT: &str =
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::shards) struct Branch {
-    /// What the leader has said in this turn.
+    /// Messages received from the leader in this turn.
     pub(in crate::shards) replies: Vec<Reply>,
     line: Option<(LinkId, Term)>,
-    /// By their numbers. A connection has one at a time.
+    /// Pending changes by number. A connection has at most one at a time.
     changes: BTreeMap<u64, Asked>,
     last_number: u64,
-    /// In the first shard: a round, until this node has the records of its roster or that time has come.
+    /// On a member of the first shard: the number of an unfinished sync round, its roster, and its deadline. The round
+    /// ends when this node has the roster's records, or at the deadline.
     round: Option<(u64, Arc<Roster>, Instant)>,
-    /// In the others: the scripts are to be compared.
+    /// On a node of another shard: whether the scripts must be compared with the leader's.
     is_outdated: bool,
-    /// The last flush that a comparison has named.
+    /// Version of the SCRIPT FLUSH that was sent with the last comparison.
     flushed: Version,
-    /// While one is under way: the scripts that it has brought to the leader, and when it is given up.
+    /// While a comparison is in progress: the scripts that it sent to the leader, and its deadline.
     offered: Option<(Vec<Hash>, Instant)>,
-    /// New scripts from EVAL begin none before then.
+    /// New scripts from EVAL start no comparison before this time.
     quiet_until: Instant,
     is_offer_due: bool,
 }
@@ -59,9 +61,10 @@ struct Asked {
 enum Stage {
     Unsent,
     Sent,
-    /// The link or the leader was lost.
+    /// The link or the leader was lost after the change was sent.
     Lost,
-    /// A member of the first shard waits for the records of this roster, which come from its peers.
+    /// The leader has answered. A member of the first shard still waits for the records of this roster, which come from
+    /// its peers.
     Answered(Answer<'static>, Option<Arc<Roster>>),
 }
 
@@ -72,7 +75,7 @@ impl Branch {
             .insert(self.last_number, Asked { caller, change, stage: Stage::Unsent, until });
     }
 
-    /// A client is gone.
+    /// Drops the changes of a client that has disconnected.
     pub(in crate::shards) fn forget(&mut self, client: LinkId) {
         self.changes.retain(|_, asked| asked.caller.0 != client);
     }
@@ -82,14 +85,16 @@ impl Branch {
         changes.chain(self.is_offer_due.then_some(self.quiet_until)).min()
     }
 
-    /// A script works without the first shard, so SCRIPT LOAD does not wait for a busy one.
+    /// Moves the deadlines to `until`, except for SCRIPT LOAD: a script works without the first shard, so it does not
+    /// wait while that is busy.
     pub(super) fn postpone(&mut self, until: Instant) {
         let waits = |asked: &&mut Asked| !matches!(asked.change, Change::LoadScript(_));
         self.changes.values_mut().filter(waits).for_each(|asked| asked.until = until);
         self.offered.iter_mut().for_each(|(_, ends_at)| *ends_at = until);
     }
 
-    /// `roster` is the newest one that this node has heard of. Returns the changes that are over.
+    /// Handles the leader's replies and sends pending queries. `roster` is the newest one known to this node. Returns
+    /// the finished changes with their answers.
     pub(in crate::shards) fn run(
         &mut self,
         relay: Option<&mut Relay>,
@@ -134,7 +139,7 @@ impl Branch {
             }
             Reply::Compared { round, mut surplus, texts, has_more } => {
                 let (offered, _) = self.offered.take()?;
-                // The leader takes none from a node that has missed a flush.
+                // The leader accepts no scripts from a node that has missed a flush.
                 if keeper.accounts.roster()?.version(FLUSHED) == self.flushed {
                     offered.iter().for_each(|hash| _ = keeper.scripts.unshared.remove(hash));
                     let unoffered = surplus.iter().filter(|hash| !offered.contains(hash));
@@ -142,7 +147,7 @@ impl Branch {
                 }
                 let copied = texts.iter().filter(|text| keeper.copy_script(text, &mut surplus));
                 let goes_on = copied.count() > 0 && has_more;
-                // It answers all rounds that have begun before it.
+                // The comparison covers all rounds that started before it.
                 self.is_outdated = goes_on;
                 return (!goes_on).then_some(Query::Synced(round));
             }
@@ -155,7 +160,8 @@ impl Branch {
         None
     }
 
-    /// A script works without the first shard, so its client waits for that only until `soon`.
+    /// Queues the unsent changes. A script works without the first shard, so SCRIPT LOAD waits for the answer only
+    /// until `soon`.
     fn send_changes(&mut self, soon: Instant, queries: &mut Vec<Query>) {
         for (number, asked) in &mut self.changes {
             if matches!(asked.stage, Stage::Unsent) {
@@ -201,7 +207,7 @@ impl Asked {
             (Change::LoadScript(text), stage) => {
                 keeper.end_load(&text, matches!(stage, Stage::Answered(Answer::Ok, _)))
             }
-            // This node may know scripts that the leader does not.
+            // Flush locally too, because this node may have scripts that the leader lacks.
             (Change::FlushScripts, Stage::Answered(Answer::Ok, _)) => keeper.flush_scripts(),
             (_, Stage::Answered(answer, _)) => answer,
             (_, Stage::Unsent) => Answer::Error(NO_LEADER.into()),

@@ -1,7 +1,8 @@
-//! The leader of the first shard, as the one who changes users and scripts.
+//! The side of the first shard's leader in replicating users and scripts.
 //!
-//! It changes its own records, and logs a roster that has them. When that is committed it begins a round: all guests
-//! say when they have what it has. The change is confirmed then, or a heartbeat later.
+//! The leader changes its own records, and logs a roster (the list of users in the plan) that contains them. When that
+//! is committed it starts a sync round, in which each connected node reports once it has caught up with the leader. The
+//! change is confirmed when all have reported, or after one heartbeat.
 
 use super::message::{Query, Reply};
 use crate::{
@@ -24,24 +25,25 @@ use data::{
 };
 use std::collections::BTreeMap;
 
-/// Changes that wait to be confirmed. A connection has one at a time.
+/// Maximum number of changes that wait to be confirmed. A connection has at most one at a time.
 const CHANGES_MAX: usize = 10_000;
 const TOO_MANY: &str = "ERR too many changes of users and scripts are under way; nothing changed";
-/// How often the records are compared with the roster although none has changed: deletions leave it with time.
+/// How often the records are compared with the roster even if none has changed, because deletions are dropped from the
+/// roster over time.
 const LOOK_EVERY: Millis = Millis(1000);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::shards) struct Home {
-    /// What guests have said in this turn.
+    /// Queries received from connected nodes in this turn.
     pub(in crate::shards) queries: Vec<(Guest, Query)>,
     changes: Vec<Made>,
-    /// The number of the last plan whose roster was found to have all records, and until when that counts.
+    /// The number of the last plan whose roster was found to contain all records, and when that result expires.
     checked: Option<(u64, Instant)>,
     is_leading: bool,
     round: u64,
-    /// The last round that each guest has finished.
+    /// The last sync round that each connected node has finished.
     synced: BTreeMap<Guest, u64>,
-    /// Scripts from EVAL begin no round before then.
+    /// Scripts from EVAL start no sync round before this time.
     quiet_until: Instant,
     is_round_due: bool,
 }
@@ -51,11 +53,11 @@ struct Made {
     guest: Guest,
     number: u64,
     answer: Answer<'static>,
-    /// The records that the roster must have.
+    /// Key and version of each record that the roster must contain.
     records: Vec<(Box<[u8]>, Version)>,
-    /// Once it has them.
+    /// The sync round that the change waits for, once the roster contains its records.
     round: Option<u64>,
-    /// Without a round it is given up then; with one it is confirmed.
+    /// At this time the change is dropped if it has no round, and confirmed if it has one.
     until: Instant,
 }
 
@@ -70,14 +72,15 @@ impl Home {
         unlogged.for_each(|made| made.until = until);
     }
 
-    /// This node does not lead the first shard. Its guests find that out by themselves.
+    /// Drops the leader's state, because this node does not lead the first shard. The connected nodes find that out by
+    /// themselves.
     pub(in crate::shards) fn resign(&mut self) {
         if self.is_leading || !self.queries.is_empty() {
             *self = Self { round: self.round, ..Self::default() };
         }
     }
 
-    /// Returns whether there is anything to do.
+    /// Returns whether there are queries to serve, or the roster must be checked again.
     pub(in crate::shards) fn look(&mut self, plan: &Plan, keeper: &Keeper<'_>) -> bool {
         let is_current = |(number, until): &(u64, Instant)| {
             *number == plan.number && keeper.now.mono < *until && !keeper.accounts.is_stirred
@@ -137,7 +140,7 @@ impl Home {
         new: &[Text],
         keeper: &mut Keeper<'_>,
     ) -> Reply {
-        // Otherwise they may be older than the last flush.
+        // If the node has missed the last flush, its scripts may be older than that flush.
         if flushed >= keeper.version(FLUSHED) {
             new.iter().for_each(|text| keeper.take_script(text));
         }
@@ -150,7 +153,7 @@ impl Home {
         Reply::Compared { round: self.round, surplus, has_more: texts.len() < lacking.len(), texts }
     }
 
-    /// The roster that the next plan is to have, if the last one lacks something.
+    /// Returns the roster for the next plan, or `None` if the current roster is up to date.
     pub(in crate::shards) fn next_roster(
         &mut self,
         plan: &Plan,
@@ -171,7 +174,8 @@ impl Home {
         Some(Roster { number: plan.number + 1, ..next })
     }
 
-    /// The guests have been told this committed roster.
+    /// Starts a sync round if one is due, and confirms the changes whose round has ended. `roster` is committed and was
+    /// already sent to the connected nodes.
     pub(in crate::shards) fn confirm(
         &mut self,
         guests: &mut Guests,
@@ -183,7 +187,7 @@ impl Home {
         let mut begins = self.is_round_due && self.quiet_until <= now;
         let is_logged = |(key, version): &(Box<[u8]>, Version)| match roster.entries.get(key) {
             Some(entry) => entry.version >= *version,
-            // All members have had the deletion, and have forgotten it.
+            // The record is a deletion that all members have received and since discarded.
             None => keeper.version(key) == Version::NONE,
         };
         for made in self.changes.iter_mut().filter(|made| made.round.is_none()) {

@@ -1,4 +1,4 @@
-//! What a node and the leader of the first shard say about users and scripts. The kinds are 30 to 39.
+//! Messages about users and scripts between a node and the leader of the first shard. They use the kinds 30 to 39.
 
 use crate::client::{keeper::Change, library::Text, scripts::KEPT_SIZE_MAX};
 use base::{
@@ -17,36 +17,36 @@ use data::{
 };
 use std::sync::Arc;
 
-/// What the node says.
+/// A message from a node to the leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Query {
     Change(u64, Change),
     Compare {
-        /// The last flush that it has carried out.
+        /// Version of the last SCRIPT FLUSH that the node has applied.
         flushed: Version,
-        /// Its scripts, and whether SCRIPT LOAD has brought them.
+        /// The hash of each of the node's scripts, and whether it came from SCRIPT LOAD.
         held: Vec<(Hash, bool)>,
-        /// Some that the first shard may lack.
+        /// Scripts that the first shard may lack.
         new: Vec<Text>,
     },
-    /// It has all that the leader had when this round began.
+    /// The node has everything that the leader had when this sync round started.
     Synced(u64),
 }
 
-/// What the leader says.
+/// A message from the leader to a node.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Reply {
-    /// The plan with that change has come before.
+    /// The answer to the change with this number. The plan that contains the change was sent earlier.
     Changed(u64, Answer<'static>),
     Compared {
         round: u64,
         /// The node's scripts that the leader lacks.
         surplus: Vec<Hash>,
-        /// The first of those that the node lacks.
+        /// Scripts that the node lacks; only the first ones if `has_more` is set.
         texts: Vec<Text>,
         has_more: bool,
     },
-    /// Something has changed.
+    /// Something has changed, and the sync round with this number starts.
     Round(u64),
 }
 
@@ -84,7 +84,7 @@ impl Reply {
                 match answer {
                     Answer::Error(error) => out.u8(1).long(error.as_bytes()),
                     Answer::Integer(count) => out.u8(2).u64(count.cast_unsigned()),
-                    // The client's node knows the hash of a script.
+                    // The hash of a loaded script is not sent, because the client's node knows it.
                     _ => out.u8(0),
                 }
             }

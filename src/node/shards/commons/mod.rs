@@ -1,11 +1,12 @@
-//! What all shards have in common: users, scripts and the keyspace events (`docs/protocol.md#users-of-several-shards`).
+//! State that all shards share: users, scripts and the keyspace event setting
+//! (`docs/protocol.md#users-of-several-shards`).
 //!
-//! The first shard is their home. Its leader makes all changes, and logs the users in the plan. Each node gets that on
-//! its link to this leader, and fetches the scripts there.
+//! The first shard owns this state. Its leader makes all changes, and logs the users as part of the plan (the
+//! *roster*). Each node receives the plan on its link to that leader, and fetches the scripts from it.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `message` | what is said about them |
+//! | `message` | the wire messages |
 //! | `home` | at the leader of the first shard: the changes that are not confirmed yet |
 //! | `branch` | at each node: the changes of its clients, and the comparison of its scripts |
 
@@ -24,7 +25,7 @@ pub(super) struct Commons {
 }
 
 impl Commons {
-    /// No change is given up before this time.
+    /// Moves the deadlines of pending changes to `until`.
     pub(super) fn postpone(&mut self, until: Instant) {
         self.home.postpone(until);
         self.branch.postpone(until);

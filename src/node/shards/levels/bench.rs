@@ -1,4 +1,4 @@
-//! The parts of the node that databases 1 and 2 need with several shards.
+//! Borrows the parts of the node that databases 1 and 2 need when there are several shards.
 
 use crate::{
     capacity::Capacity, client::connections::Connections, ctx::Ctx, quorum::Quorum, shards::Shards,
@@ -16,9 +16,9 @@ pub(crate) struct Bench<'a> {
     pub(crate) capacity: &'a mut Capacity,
     pub(crate) members: &'a Members,
     pub(crate) settings: &'a Settings,
-    /// The node has as much under way as it may.
+    /// Whether the node has reached its limit of operations in progress.
     pub(crate) is_busy: bool,
     pub(crate) stops: bool,
-    /// A command on many keys that began without shards has yet to write to this node's copy.
+    /// Whether a command on many keys that started before there were shards has yet to write to this node's replica.
     pub(crate) has_long_write: bool,
 }

@@ -1,8 +1,8 @@
-//! The requests of this node's clients that are for other shards, or must wait.
+//! Pending requests of this node's clients to databases 1 and 2: those that go to other shards, or must wait.
 //!
-//! Those of one client go in rounds. A round gives each shard one *part*, and the next one begins when all parts are
-//! back. A host takes all tasks of a part for one slot or none of them, up to where it has enough. So they take effect
-//! in order, even while that slot moves.
+//! The requests of one client (an *errand*) are sent in rounds. A round gives each shard one batch (a *part*), and the
+//! next round starts when all parts are answered. The serving node (*host*) accepts either all or none of a part's
+//! tasks for one slot, up to its size limit. So they take effect in order, even while that slot moves.
 
 use super::{
     bench::Bench,
@@ -30,7 +30,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// The pause after a round in which nothing was answered.
 const RETRY: Millis = Millis(5);
-/// How long a reading of a host's clock is used. Two clocks drift apart by about a millisecond in this time.
+/// How long a reading of a host's clock stays valid. Two clocks drift apart by about a millisecond in this time.
 const READING_AGE_MAX: Millis = Millis(10_000);
 const NO_LAYOUT: &str = "this node does not know yet which shard has the key, use another one";
 const TOO_LARGE: &str =
@@ -39,14 +39,14 @@ const TOO_LARGE: &str =
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Errands {
     clients: BTreeMap<LinkId, Errand>,
-    /// The clients without a part under way, by when their next round begins.
+    /// The clients without a part in flight, ordered by when their next round starts.
     due: BTreeSet<(Instant, LinkId)>,
     parts: BTreeMap<u64, Sent>,
     hosts: BTreeMap<ShardId, Host>,
     last_number: u64,
     /// The last time at which a node was busy.
     busy_at: Instant,
-    /// Items, and their bytes.
+    /// Number of pending items, and their size in bytes.
     pub(super) load: (usize, usize),
     pub(super) answers: VecDeque<(ReplyTo, Answer<'static>)>,
 }
@@ -54,28 +54,29 @@ pub(super) struct Errands {
 #[derive(Clone, Debug, Default, Hash)]
 struct Errand {
     queue: VecDeque<Item>,
-    /// Those of the present round that are left for the next one.
+    /// Items of the current round that are left for the next one.
     left: Vec<Item>,
-    /// Parts that are not back.
+    /// Number of unanswered parts.
     open: usize,
-    /// The next round need not pause.
+    /// Whether this round has made progress, so that the next one starts without a pause.
     has_progress: bool,
-    /// The last shard that it has given up on, and when. Items from before then don't wait for it anew.
+    /// The last shard for which an item timed out, and when. Items submitted before then fail without waiting for that
+    /// shard again.
     given_up: Option<(ShardId, Instant)>,
     due_at: Instant,
-    /// The last request on several keys that has got values, and their bytes.
+    /// The ID of the last multi-key request that received values, and their total size in bytes.
     gathered: (u64, usize),
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Item {
-    /// Its place among all.
+    /// Sequence number, which orders the items.
     number: u64,
     origin: ReplyTo,
     db: Db,
     job: Job,
     since: Instant,
-    /// When it was first refused, or found no way.
+    /// When the item was first refused, or could not be routed.
     put_off_at: Option<Instant>,
 }
 
@@ -85,26 +86,28 @@ pub(super) enum Job {
     Whole(Box<Whole>),
 }
 
-/// A part under way.
+/// A part that was sent and is not answered yet.
 #[derive(Clone, Debug, Hash)]
 struct Sent {
     client: LinkId,
     shard: ShardId,
-    /// None if this node is its host.
+    /// Sequence number of the link that the part was sent on. `None` if this node serves the part itself.
     line: Option<u64>,
     items: Vec<Item>,
     at: Instant,
-    /// From then on none of them gets a version. None if the host's clock was not known, so that it takes none at all.
+    /// After this time none of the part's writes gets a version. `None` if the host's clock was unknown, in which case
+    /// the host refuses the whole part.
     until: Option<Instant>,
     ends_at: Instant,
 }
 
-/// What the members of a shard have said.
+/// The clock readings received from the members of a shard.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 struct Host {
-    /// A line, the time at its other end, and this node's time when that was heard.
+    /// The sequence number of a link, the monotonic time at its other end, and this node's time when that reading
+    /// arrived.
     reading: Option<(u64, Instant, Instant)>,
-    /// The highest reading of their hybrid clocks.
+    /// The highest reading of the members' hybrid clocks.
     clock: u64,
 }
 
@@ -182,7 +185,7 @@ impl Errands {
         let sent = self.parts.extract_if(.., |_, sent| sent.client == client);
         let sent = Vec::from_iter(sent.flat_map(|(_, sent)| sent.items));
         for item in queue.into_iter().chain(left).chain(sent) {
-            // The answers of a request on several keys are kept until all have come.
+            // Fail each item, because the answers of a multi-key request are kept until all have arrived.
             self.fail(&item, Answer::Error("ERR the connection is closed".into()));
         }
     }
@@ -197,7 +200,8 @@ impl Errands {
         due.get()
     }
 
-    /// A node has been busy until now. Parts whose line is lost still end on time: see [`Errands::watch_lines`].
+    /// Extends the deadlines, because a node has been busy until `now`. Parts whose link is lost still end on time: see
+    /// [`Errands::watch_lines`].
     pub(super) fn postpone(&mut self, now: Instant, timing: &Timing) {
         self.busy_at = now;
         let ends_at = now + timing.progress + timing.heartbeat;
@@ -235,7 +239,7 @@ impl Errands {
         }
     }
 
-    /// Takes the items of the next round out of the queue, and ends those whose time is over.
+    /// Takes the items of the next round from the queue, grouped by destination, and fails those that have timed out.
     fn divide(
         &mut self,
         bench: &Bench<'_>,
@@ -262,7 +266,7 @@ impl Errands {
         parts
     }
 
-    /// Leaves an item for the next round, unless its time is over. It was not carried out.
+    /// Leaves an item that was not executed for the next round, or fails it if it has timed out.
     fn put_off(
         &mut self,
         bench: &Bench<'_>,
@@ -309,11 +313,11 @@ impl Errands {
         let (host, until) =
             (*self.hosts.entry(shard).or_default(), now + Millis(timing.request.0 / 2));
         let reading = host.reading.filter(|(of, _, at)| *of == line && now < *at + READING_AGE_MAX);
-        // The host's clock has gone on at least as far as this one since it was heard.
+        // The host's clock has advanced at least as far as this node's since the reading arrived.
         part.until = reading.map_or(Instant::ZERO, |(_, time, at)| time + until.since(at));
         part.clock = host.clock.max(if shard == me { bench.ctx.replica.clock() } else { 0 });
         bench.shards.ask_levels(shard, Question::Part(part));
-        // The host gives up first, and knows more.
+        // Let the host time out first, because it knows more about the outcome.
         let (until, ends_at) = (reading.map(|_| until), now + timing.progress + timing.heartbeat);
         self.parts.insert(
             number,
@@ -321,7 +325,8 @@ impl Errands {
         );
     }
 
-    /// If all its parts are back, the round is over.
+    /// Stores the client's errand again, unless it is finished. If all its parts are answered, schedules the next
+    /// round.
     fn put_back(&mut self, now: Instant, client: LinkId, mut errand: Errand) {
         if errand.open == 0 {
             errand.left.sort_unstable_by_key(|item| item.number);
@@ -384,8 +389,8 @@ impl Errands {
         self.put_back(now, sent.client, errand);
     }
 
-    /// Ends the parts that will get no answer. A write is in doubt only when it can't get a version any more, or it
-    /// might replace the next write of its client.
+    /// Ends the parts that will get no answer. A write is reported as in doubt only once it can't get a version any
+    /// more. Otherwise it might overwrite the next write of its client.
     pub(super) fn watch_lines(&mut self, bench: &Bench<'_>) {
         let now = bench.ctx.now.mono;
         let may_write =
@@ -405,7 +410,7 @@ impl Errands {
                     let put_off_at = item.put_off_at.or(Some(sent.at));
                     self.put_off(bench, &mut errand, Item { put_off_at, ..item }, (shard, silent));
                 } else if item.job.is_read() {
-                    // A second try might see a write that is behind it.
+                    // A retry of the read might see a later write of the same part.
                     self.fail(&item, Refusal::new(silent(shard)).reply(true));
                 } else {
                     self.fail(&item, Answer::Error(in_doubt(shard).into()));
@@ -418,7 +423,8 @@ impl Errands {
 }
 
 impl Errand {
-    /// The values for one reply are kept until all have come, so they have a limit.
+    /// Returns `answer`, or an error if the values of a multi-key reply exceed `size_max`. The limit is needed because
+    /// these values are kept until all have arrived.
     fn admit(
         &mut self,
         origin: ReplyTo,
@@ -464,7 +470,8 @@ fn in_doubt(shard: ShardId) -> String {
     )
 }
 
-/// An error about the state of a host, with the shard that it is of. Clients know some errors by their first words.
+/// Adds the shard's number to an error about the state of a host. The first words stay, because clients recognize some
+/// errors by them.
 fn naming(shard: ShardId, error: &str) -> String {
     match error.split_once(' ') {
         Some((code @ ("INDOUBT" | "NOREPLICAS"), rest)) => format!("{code} shard {shard}: {rest}"),

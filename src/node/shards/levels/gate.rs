@@ -8,18 +8,19 @@ use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Gate {
-    /// The last one that it knows to be committed.
+    /// The last layout that this node knows to be committed.
     pub(super) layout: Option<Arc<Layout>>,
-    /// It has forgotten no layout, and has the data of a member.
+    /// Whether this node may serve by that layout: it has lost no layout, and has the data of a member.
     pub(super) is_fit: bool,
-    /// Its disk or a peer has said that there are shards, and it has no layout yet that it could trust instead.
+    /// Whether this node's disk or a peer has indicated that there are shards, while the node has no layout yet that it
+    /// could trust instead.
     pub(super) is_warned: bool,
-    /// Its shard serves nothing for now, even if it seems to be the only one (S11).
+    /// Whether this node's shard must serve nothing for the moment, even if it seems to be the only one (S11).
     pub(super) is_held: bool,
 }
 
 impl Gate {
-    /// Its shard, and what the log of that says, if it serves anything.
+    /// Returns this node's shard and its committed slot ownership, or `None` if the node may serve nothing.
     pub(super) fn own(&self) -> Option<(ShardId, &Levels)> {
         let layout = self.layout.as_ref().filter(|_| self.is_fit)?;
         Some((layout.me, &layout.holding.levels))

@@ -1,5 +1,6 @@
-//! One attempt of a leader to give slots away. Once all members have shown the same values, it sends these. The slots
-//! are the other shard's if that says in time that all its members have them.
+//! The sending leader's side of one attempt to move slots of databases 1 and 2. Once all members have reported the same
+//! digest, the leader sends the values. The other shard becomes the owner if it reports in time that all its members
+//! have them.
 
 use super::{
     bench::Bench,
@@ -15,26 +16,27 @@ use base::{
 };
 use raft::Term;
 
-/// Messages that are sent ahead of what the other shard has logged.
+/// Number of messages that may be sent beyond what the other shard has logged.
 const WINDOW: usize = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Giving {
     pub(super) moving: Move,
-    /// It lasts for one link and one term of the other leader.
+    /// Sequence number of the link to the other leader, and that leader's term. The attempt fails if either changes.
     line: (u64, Term),
     stage: Stage,
-    /// Bytes. The other shard has said nothing until it has deleted what it had of the slots.
+    /// Bytes of values sent, and bytes acknowledged. `taken` is `None` until the other shard has deleted its old keys
+    /// of the slots.
     pub(super) sent: u64,
     taken: Option<u64>,
-    /// How long it may go without progress, and until when that is.
+    /// How long the attempt may go without progress, and the resulting deadline.
     patience: Millis,
     pub(super) until: Instant,
 }
 
 #[derive(Clone, Debug, Hash)]
 enum Stage {
-    /// The other shard must not hear of it before it is committed.
+    /// The other shard must not learn of the move before it is committed.
     Unannounced,
     Announced,
     Sending(Walk),
@@ -64,14 +66,14 @@ impl Giving {
         }
     }
 
-    /// Whether it has more to send at once.
+    /// Whether more values can be sent right away.
     pub(super) fn can_send(&self, bench: &Bench<'_>) -> bool {
         let window = (WINDOW * bench.shards.limits.checkpoint_slice) as u64;
         matches!(self.stage, Stage::Sending(_))
             && self.taken.is_some_and(|taken| self.sent < taken + window)
     }
 
-    /// The move is committed. Returns how it has ended, if it has.
+    /// Advances the attempt, whose move must be committed. Returns the result once the attempt has ended.
     pub(super) fn run(
         &mut self,
         bench: &mut Bench<'_>,

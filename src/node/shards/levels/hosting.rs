@@ -1,5 +1,5 @@
-//! The parts that this node carries out. It begins all tasks of a part in one turn, as if its own client had sent them,
-//! and answers when the last one is over.
+//! Executes batches (*parts*) of operations on databases 1 and 2. The node starts all tasks of a part in one turn, as
+//! if its own client had sent them, and answers when the last one has finished.
 
 use super::{
     bench::Bench,
@@ -23,7 +23,7 @@ use data::{
 use log::Batch;
 use std::collections::BTreeMap;
 
-/// Records after which one count takes no further slot: about a millisecond of work.
+/// After scanning this many records, a key count takes on no further slot: about a millisecond of work.
 const COUNTED_MAX: usize = 16 * 1024;
 const HAVE_MOVED: &str = "TRYAGAIN slots have moved while the flush went from shard to shard";
 
@@ -44,11 +44,11 @@ struct Hosted {
     asker: Asker,
     number: u64,
     outcomes: Vec<Outcome>,
-    /// Answers that database 1 has yet to give.
+    /// Number of answers still expected from database 1.
     missing: usize,
-    /// What the outcomes show is durable with this.
+    /// The log batch that must be durable before the outcomes are sent.
     batch: Option<Batch>,
-    /// Bytes of the values in the outcomes, as far as this node's copy tells.
+    /// Size in bytes of the values in the outcomes, estimated from this node's replica.
     size: usize,
 }
 
@@ -65,7 +65,7 @@ impl Hosting {
             Hosted { asker, number, outcomes: Vec::new(), missing: 0, batch: None, size: 0 };
         let takes =
             !bench.is_busy && (asker == Asker::Own || !bench.stops) && bench.ctx.now.mono < until;
-        // Another member may have a majority, and the guest's link goes there in the end.
+        // Refuse without a majority: another member may have one, and the sender will eventually connect to it.
         let has_quorum = asker == Asker::Own || bench.ctx.peers.have_quorum();
         for ((db, task), index) in tasks.into_iter().zip(0..) {
             let origin = ReplyTo::Hosted { part: self.last, index, until };
@@ -101,7 +101,7 @@ impl Hosting {
 }
 
 impl Hosted {
-    /// None if this node does not serve it.
+    /// Starts a task. Returns `None` if this node does not serve it.
     fn begin(
         &mut self,
         bench: &mut Bench<'_>,
@@ -120,10 +120,10 @@ impl Hosted {
             }
             Task::Count(slots) => count(store, db, among(slots)?),
             Task::Flush(slots) => {
-                // It would take the keys that arrive, or some of those that leave.
+                // During a move a flush would delete the arriving keys, or some of the leaving ones.
                 (gate.own()?.1.moving.is_none() || flawed(Flaw::FlushesMoving)).then_some(())?;
                 let covered = Outcome::Covered(among(slots)?, 0);
-                // It would take what was written to the other slots since they were flushed.
+                // Flushing again would delete what was written to the other slots since they were flushed.
                 if !slots.covers(&gate.served()) && !flawed(Flaw::FlushesLevelsTwice) {
                     return Some(Outcome::Answer(Answer::Error(HAVE_MOVED.into())));
                 }
@@ -148,7 +148,7 @@ impl Hosted {
         Some(outcome)
     }
 
-    /// The answer of database 1 comes later.
+    /// Executes an operation on one key. For database 1 the result is a placeholder, and the answer comes later.
     fn operate(
         &mut self,
         bench: &mut Bench<'_>,
@@ -181,7 +181,7 @@ impl Hosted {
         answer
     }
 
-    /// Returns the error, if it is refused.
+    /// Starts a flush. Returns the error if it is refused.
     fn flush(
         &mut self,
         bench: &mut Bench<'_>,
@@ -201,7 +201,8 @@ impl Hosted {
     }
 }
 
-/// The keys of these slots, or of the first ones. The store counts only those of all slots together.
+/// Counts the keys of `slots`, or of only the first ones if that is too much work. The store keeps a count of live keys
+/// only for all slots together.
 fn count(store: &Store, db: Db, slots: SlotSet) -> Outcome {
     let live = |slot: u32| {
         let mut live = 0;

@@ -1,5 +1,5 @@
-//! The links between shards, as databases 1 and 2 use them. A *line* is the number of a link among all that a relay has
-//! had, so it tells whether what was sent may have been lost.
+//! The links between shards, as databases 1 and 2 use them. A *line* is the sequence number of a link among all that a
+//! relay has had. If it has changed, what was sent may have been lost.
 
 use super::message::{Answer, Question};
 use crate::{
@@ -9,28 +9,28 @@ use crate::{
 use base::{shards::ShardId, time::Instant};
 
 impl Shards {
-    /// The line to any member of a shard.
+    /// Returns the line to a shard, whichever member it leads to.
     pub(super) fn line(&self, shard: ShardId) -> Option<u64> {
         self.relays.get(&shard)?.line()
     }
 
-    /// The same, unless it is about to be given up in the search for a leader.
+    /// Like `line`, but returns `None` if the link is about to be closed in the search for a leader.
     pub(super) fn lasting_line(&self, now: Instant, shard: ShardId) -> Option<u64> {
         self.relays.get(&shard).filter(|relay| relay.lasts(now + self.timing.heartbeat))?.line()
     }
 
-    /// The line to its leader, and the term of that.
+    /// Returns the line to a shard's leader, and that leader's term.
     pub(super) fn line_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
         self.line(shard).zip(self.relays.get(&shard)?.term())
     }
 
-    /// Whether a shard has said that it gives or takes slots.
+    /// Whether a shard has reported that it is sending or receiving slots of databases 1 and 2.
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
         let told = self.relays.get(&shard).and_then(|relay| relay.holding.as_ref());
         told.is_some_and(|(_, holding)| holding.levels.moving.is_some())
     }
 
-    /// Why a shard serves no slots, if it has gone back to older data.
+    /// Returns why a shard serves no slots, if it has been rolled back to older data.
     pub(super) fn excuse(&self, now: Instant, shard: ShardId) -> Option<String> {
         excuse(now, &self.relays, shard).map(|cause| cause + ", see SHARDS")
     }

@@ -1,5 +1,5 @@
-//! What nodes of several shards say to each other about databases 1 and 2. Each message is its kind, u8, and then its
-//! fields in order.
+//! Messages between shards about databases 1 and 2. Each message is encoded as its kind, a u8, followed by its fields
+//! in order.
 
 use crate::strong::{Guest, Obstacle};
 use base::{
@@ -13,38 +13,38 @@ use base::{
 };
 use data::command::op::{self, Action, Expiry, KeptOp, Op, Refusal, TimeForm, Unit};
 
-/// Of one part.
+/// Maximum number of tasks in one part.
 pub(super) const TASKS_MAX: usize = 256;
 const REFUSALS: [Refusal; 4] =
     [Refusal::ExpireTime, Refusal::Frequency, Refusal::IdleTime, Refusal::NotAnInteger];
 
-/// What a guest says.
+/// A message from the node that dialed the link (the guest).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Question {
-    /// Of the attempt with this name.
+    /// A step of the move attempt with this ID.
     Move(u64, Step),
     Part(Part),
 }
 
-/// What its host says.
+/// A message from the node that accepted the link (the host).
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Answer {
     Move(u64, Progress),
     Part(Back),
 }
 
-/// What has come in this turn.
+/// A message received in this turn, with its sender.
 #[derive(Clone, Debug, Hash)]
 pub(in crate::shards) enum Mail {
     Answer(ShardId, Answer),
     Question(Guest, Question),
 }
 
-/// Some tasks of one client, in their order.
+/// A batch of tasks of one client, in order.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) struct Part {
     pub(super) number: u64,
-    /// By the host's clock. From then on none of them gets a version.
+    /// Deadline by the host's clock. After it none of the tasks gets a version.
     pub(super) until: Instant,
     /// New versions must be above this reading of that shard's hybrid clocks.
     pub(super) clock: u64,
@@ -53,12 +53,12 @@ pub(in crate::shards) struct Part {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Task {
-    /// The keys of as many of these slots as the host likes.
+    /// Counts the keys in as many of these slots as the host chooses.
     Count(SlotSet),
-    /// The whole database, if the host serves one of these slots.
+    /// Flushes the whole database, if the host serves one of these slots.
     Flush(SlotSet),
     Op(KeptOp),
-    /// One page, which goes no further than the slot before `end`.
+    /// Scans one page, which stops before slot `end`.
     Scan {
         cursor: u64,
         end: u32,
@@ -67,52 +67,53 @@ pub(super) enum Task {
     },
 }
 
-/// What became of a part.
+/// The answer to a part.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) struct Back {
     pub(super) number: u64,
-    /// The host's clocks.
+    /// The host's monotonic time, and its hybrid clock.
     pub(super) now: Instant,
     pub(super) clock: u64,
-    /// Of the first tasks. The others were too much at once, and were not begun.
+    /// The outcomes of the first tasks. The remaining ones exceeded the size limit, and were not started.
     pub(super) outcomes: Vec<Outcome>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Outcome {
     Answer(op::Answer<'static>),
-    /// These slots are flushed, or have so many keys.
+    /// The slots that a flush or count has covered, and for a count the number of their keys.
     Covered(SlotSet, u64),
-    /// The next cursor, and keys.
+    /// The next cursor, and the keys found.
     Page(u64, Vec<Vec<u8>>),
-    /// It was not begun, and may be sent again.
+    /// The task was not started, and may be sent again.
     Refused,
 }
 
-/// To a leader.
+/// A message about a slot move, sent to a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Step {
     /// The sender has committed that these slots are leaving.
     Begin(Move),
-    /// All values are sent, and had so many bytes.
+    /// All values are sent; this is their total size in bytes.
     End(u64),
-    /// From a member of the leader's own shard: the digest of its values, since it has stopped writing.
+    /// From a member of the leader's own shard: the digest of its values in the moving slots, after it has stopped
+    /// writing to them.
     Holds(NodeId, u128),
-    /// Each is written by [`Value::encode`].
+    /// Values, each encoded by [`Value::encode`].
     Values(Vec<u8>),
 }
 
-/// From the leader that is to get the slots.
+/// A message about a slot move, from the leader that receives the slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(in crate::shards) enum Progress {
-    /// All members of its shard have these values and no others.
+    /// All members of the receiving shard have the sent values and no others.
     Ready,
     Refused(Obstacle),
-    /// Its log has so many bytes of the values.
+    /// The receiving leader has logged this many bytes of the values.
     Taken(u64),
 }
 
-/// A key on its way to another shard. Its version stays behind.
+/// A key and its value, sent to another shard. The version is not transferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Value<'a> {
     pub(super) db: Db,
@@ -281,7 +282,7 @@ impl<'a> Value<'a> {
     }
 }
 
-/// The rest of a message, with at most [`TASKS_MAX`] items.
+/// Decodes the rest of a message as a list of at most [`TASKS_MAX`] items.
 fn list<T>(fields: &mut Fields<'_>, item: impl Fn(&mut Fields<'_>) -> Option<T>) -> Option<Vec<T>> {
     let mut all = Vec::new();
     while !fields.is_empty() {

@@ -1,7 +1,7 @@
-//! What a leader does for the moves of databases 1 and 2. Its shard has one at a time.
+//! A leader's control of the slot moves of databases 1 and 2. A shard takes part in one move at a time.
 //!
-//! All here is for one term. The next leader of the owner gives the attempt up, and the next one of the other shard
-//! waits to hear how it has ended.
+//! All state here lasts for one term. A new leader of the sending shard aborts the attempt, and a new leader of the
+//! receiving shard waits to learn how it has ended.
 
 use super::{
     bench::Bench,
@@ -24,15 +24,16 @@ use data::store::Store;
 use raft::Term;
 use std::collections::BTreeMap;
 
-/// Requests wait for a whole move, so it takes no more slots once they fill about so many messages.
+/// A move takes no more slots once their values fill about this many messages, because requests wait for the whole
+/// move.
 const MESSAGES_PER_MOVE: u64 = 8;
-/// Between two moves. A flush can begin only then.
+/// The pause between two moves. A flush can start only in this pause.
 const REST: Millis = Millis(20);
-/// How long a shard is left alone that lacks a member, or has no room.
+/// The pause before retrying a move to a shard that lacks a member or has no room.
 const RETRY: Millis = Millis(1000);
-/// How often a leader looks at what no message announces.
+/// How often a leader polls for changes that no message announces.
 const LOOK: Millis = Millis(10);
-/// Records that the members are expected to compare in a millisecond, at least.
+/// Minimum number of records that the members are expected to compare in a millisecond.
 const RECORDS_PER_MS: u64 = 500;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -42,20 +43,23 @@ pub(super) struct Mover {
     shown: Shown,
     /// The move that the committed layout had in the last turn.
     open: Option<Move>,
-    /// No attempt begins before then, and none to these shards before their time.
+    /// No attempt starts before `rests_until`, and none to a shard in `spared` before the time given there.
     rests_until: Instant,
     spared: BTreeMap<ShardId, Instant>,
-    /// The last flushes of this shard, and until when no slot comes or goes, so that these can reach the other shards.
+    /// The versions of the last flushes of databases 1 and 2 in this shard, and until when no slot moves, so that these
+    /// flushes can reach the other shards.
     flushed: (Option<[Version; 2]>, Instant),
-    /// When the last attempt has ended, and the bytes that it has sent. The rate of the plan may change meanwhile.
+    /// When the last attempt ended, and how many bytes it sent. The pause is computed from these each time, because the
+    /// plan's rate may change.
     last_sent: (Instant, u64),
-    /// The plan wants all slots where they are.
+    /// Whether all slots of this shard are where the plan wants them.
     is_settled: bool,
-    /// Outside these slots no key is left over from a move.
+    /// The slots still to be cleared of keys left over from a move. No other slot has such keys.
     leftovers: Walk,
-    /// When it next looks at all slots. What an earlier leader has taken may reach this one at any time.
+    /// When all slots are next scanned for leftover keys. Keys that an earlier leader imported may reach this node at
+    /// any time.
     sweeps_at: Instant,
-    /// A shard that takes no slots of this one, and why.
+    /// A shard to which this one can't move slots, and why.
     pub(super) obstacle: Option<(ShardId, Obstacle)>,
     pub(super) due_at: Option<Instant>,
 }
@@ -74,7 +78,7 @@ impl Attempt {
     }
 }
 
-/// What the links bring.
+/// Input from the links.
 impl Mover {
     pub(super) fn on_step(
         &mut self,
@@ -116,7 +120,7 @@ impl Mover {
         }
     }
 
-    /// A node has been busy until now, so the attempt gets its full time again.
+    /// Restarts the attempt's timeout, because a node has been busy until `now`.
     pub(super) fn postpone(&mut self, now: Instant) {
         match &mut self.attempt {
             Some(Attempt::Giving(giving)) => giving.postpone(now),
@@ -125,7 +129,7 @@ impl Mover {
         }
     }
 
-    /// Why this shard does not take these slots now.
+    /// Returns why this shard can't accept these slots at the moment, or `None` if it can.
     fn objection(
         &self,
         bench: &Bench<'_>,
@@ -158,7 +162,8 @@ impl Mover {
         }
     }
 
-    /// Whether a flush has come since the attempt began: a member takes one until it knows that the move is committed.
+    /// Whether a flush has happened since the attempt started. A member accepts flushes until it knows that the move is
+    /// committed.
     fn is_flushed(&self, bench: &Bench<'_>) -> bool {
         bench.ctx.now.mono < self.flushed.1 && !flawed(Flaw::FlushesMoving)
     }
@@ -168,13 +173,13 @@ impl Mover {
     }
 }
 
-/// In a turn.
+/// Work in each turn.
 impl Mover {
     pub(super) fn is_outdated(&self, strong: &Engine) -> bool {
         self.term != strong.hosts()
     }
 
-    /// Comes first.
+    /// Resets the state if the term has changed or the shard may serve nothing. Must be called first in a turn.
     pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
         if self.is_outdated(bench.strong) || bench.strong.is_held() {
             *self = Self { term: bench.strong.hosts(), ..Self::default() };
@@ -182,7 +187,7 @@ impl Mover {
         self.is_settled &= !has_news;
     }
 
-    /// Returns what is to be logged. It does so in each turn until that is committed.
+    /// Advances the moves. Returns the slot ownership to log, and returns it again in each turn until it is committed.
     pub(super) fn run(&mut self, bench: &mut Bench<'_>, gate: &Gate) -> Option<Levels> {
         self.due_at = None;
         self.watch_flushes(bench);
@@ -217,7 +222,8 @@ impl Mover {
         next
     }
 
-    /// Returns whether this shard owns the slots, once their last owner has committed that.
+    /// Advances the receiving side of a move. Once the previous owner has committed the outcome, returns whether this
+    /// shard owns the slots.
     fn take(&mut self, bench: &mut Bench<'_>, moving: &Move) -> Option<bool> {
         let heard = bench.shards.level_owners.of(moving.slots.start);
         if heard.epoch >= moving.to.epoch {
@@ -236,7 +242,7 @@ impl Mover {
         None
     }
 
-    /// Returns the owner in the new epoch, once that is decided.
+    /// Advances the sending side of a move. Returns the owner in the new epoch, once that is decided.
     fn give(&mut self, bench: &mut Bench<'_>, me: ShardId, moving: &Move) -> Option<Owner> {
         let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(bench));
         let Some(Attempt::Giving(giving)) = &mut self.attempt else {
@@ -256,7 +262,7 @@ impl Mover {
     }
 
     fn spare(&mut self, bench: &mut Bench<'_>, shard: ShardId, obstacle: Obstacle) {
-        // Two shards that are in each other's way must not try again together.
+        // Randomize the pause, so that two shards whose attempts conflict don't retry at the same time.
         let pause = if obstacle == Obstacle::Disturbed {
             Millis(REST.0 + bench.ctx.rng.below(4 * REST.0))
         } else {
@@ -282,7 +288,7 @@ impl Mover {
         self.leftovers = Walk::new(known.start.min(*start)..known.end.max(*end));
     }
 
-    /// Deletes the keys of slots that have moved away, or have not arrived.
+    /// Deletes the keys of slots that have moved away, or whose move to this shard has failed.
     fn clear_leftovers(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
         let (levels, now) = (&layout.holding.levels, bench.ctx.now.mono);
         let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
@@ -300,7 +306,7 @@ impl Mover {
         }
     }
 
-    /// No move is committed. Returns the one that is to be.
+    /// Returns the next move to log, if any. Called while the committed layout has no open move.
     fn next_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) -> Option<Move> {
         let (now, patience) = (bench.ctx.now.mono, bench.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
@@ -337,7 +343,7 @@ impl Mover {
             }
             let size = MESSAGES_PER_MOVE * bench.shards.limits.checkpoint_slice as u64;
             let (slots, records) = few(slots, &bench.ctx.replica.store, size);
-            // Requests for the slots must outlast an attempt that fails.
+            // The attempt must time out before the requests that wait for its slots do.
             let patience = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
             let moving = Move { slots, to, at_ms: now.wall_ms };
             return self.begin(Attempt::Giving(Giving::new(now.mono, moving, line, patience)));
@@ -353,13 +359,13 @@ impl Mover {
     }
 }
 
-/// Whether an attempt has a chance. One that has none would only make requests wait.
+/// Whether all members are reachable and vote. Otherwise an attempt would fail, and only make requests wait.
 fn has_all_members(bench: &Bench<'_>) -> bool {
     let peers = &bench.ctx.peers;
     peers.refusal().is_none() && peers.iter().all(|peer| peer.votes_in_reach())
 }
 
-/// The slots of this shard that should be at others, each run with its next owner.
+/// Returns the slot ranges of this shard that the plan assigns to others, each with its next owner.
 fn misplaced(Layout { me, holding, plan, .. }: &Layout) -> Vec<(Slots, Owner)> {
     let mut all = Vec::new();
     for (run, owner) in
@@ -373,7 +379,7 @@ fn misplaced(Layout { me, holding, plan, .. }: &Layout) -> Vec<(Slots, Owner)> {
     all
 }
 
-/// The first of these slots that have about so many bytes, and how many records they have.
+/// Returns a prefix of `slots` that holds about `size_max` bytes, and the number of its records.
 fn few(slots: Slots, store: &Store, size_max: u64) -> (Slots, u64) {
     let average = LEVELS.map(|db| store.bytes(db) / (store.live(db) + store.tombstones(db)).max(1));
     let (mut end, mut records, mut size) = (slots.start, 0, 0);

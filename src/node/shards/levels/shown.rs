@@ -1,4 +1,4 @@
-//! What the members of a shard have told their leader of slots that move.
+//! The digests of moving slots that the members of a shard have sent to their leader.
 
 use super::bench::Bench;
 use base::{
@@ -7,7 +7,7 @@ use base::{
 };
 use std::collections::BTreeMap;
 
-/// The last digest that each member has told in this attempt.
+/// The last digest that each member has sent in this attempt.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Shown(BTreeMap<NodeId, u128>);
 

@@ -1,4 +1,4 @@
-//! The parts for databases 1 and 2 together, and their turn.
+//! The combined sharding state of databases 1 and 2, and its work in each turn.
 
 use super::{
     bench::Bench,
@@ -29,31 +29,32 @@ pub(crate) struct Levels {
     hosting: Hosting,
     witness: Option<Witness>,
     mover: Mover,
-    /// The gate has changed since the parts last had their turn.
+    /// Whether the gate or the leader's term has changed since the last `begin_turn`.
     has_news: bool,
 }
 
-/// For the requests of clients.
+/// Client requests.
 impl Levels {
     /// Whether a request must ask [`Levels::is_here`] first.
     pub(crate) fn is_on(&self) -> bool {
         self.has_shards() || self.gate.is_warned || self.gate.is_held || !self.errands.is_empty()
     }
 
-    /// Whether an operation of this client may be carried out at once, as in a cluster without shards.
+    /// Whether an operation of this client on `key` may be executed at once, as in a cluster without shards.
     pub(crate) fn is_here(&self, client: LinkId, key: &[u8]) -> bool {
         let Some((_, levels)) = self.gate.own() else { return false };
         self.gate.serves(Slot::of(key, levels.owners.slots()).0)
             && (!self.errands.has(client) || flawed(Flaw::OvertakesErrands))
     }
 
-    /// Which of so many slots a request on all keys is about. A client that `is_direct` asks each shard by itself.
+    /// Returns which of the `slots` slots a request on all keys covers. A client that `is_direct` asks each shard
+    /// itself, so its request covers only this shard's slots.
     pub(crate) fn extent(&self, is_direct: bool, slots: u32) -> SlotSet {
         let own = self.gate.layout.as_ref().filter(|_| is_direct);
         own.map_or_else(|| SlotSet::of(0..slots), |own| own.holding.levels.owners.slots_of(own.me))
     }
 
-    /// Slots whose keys are being compared, and must not be evicted.
+    /// Returns the slots that are moving. Their keys are being compared, and must not be evicted.
     pub(crate) fn moving(&self) -> Option<&shards::Slots> {
         Some(&self.gate.layout.as_ref()?.holding.levels.moving.as_ref()?.slots)
     }
@@ -72,35 +73,35 @@ impl Levels {
         self.errands.submit(now, to, db, Job::Whole(Box::new(whole)));
     }
 
-    /// The next answer for a client of this node.
+    /// Returns the next answer for a client of this node.
     pub(crate) fn poll_answer(&mut self) -> Option<(ReplyTo, op::Answer<'static>)> {
         self.errands.answers.pop_front()
     }
 
-    /// A client is gone. What it has under way may still take effect.
+    /// Drops the requests of a client that has disconnected. Those in flight may still take effect.
     pub(crate) fn forget(&mut self, client: LinkId) {
         self.errands.forget(client);
     }
 
-    /// Operations in progress, and the bytes that they hold.
+    /// Returns the number of operations in progress, and the bytes that they hold.
     pub(crate) const fn load(&self) -> (usize, usize) {
         self.errands.load
     }
 }
 
-/// For the node.
+/// Calls from the rest of the node.
 impl Levels {
-    /// Whether peers are to be told that there are shards.
+    /// Whether this node knows that there are shards, and must tell its peers.
     pub(crate) fn has_shards(&self) -> bool {
         self.gate.layout.as_ref().map_or(self.gate.is_warned, |layout| layout.is_sharded())
     }
 
-    /// There are shards, whatever this node has of the log.
+    /// Records that there are shards, even if this node's log does not show it.
     pub(crate) fn warn(&mut self) {
         self.gate.is_warned |= self.gate.own().is_none() && !flawed(Flaw::IgnoresShardsOfPeers);
     }
 
-    /// Takes the committed layout, and whether this node may serve by it.
+    /// Updates the committed layout, and whether this node may serve by it.
     pub(crate) fn follow(&mut self, layout: Option<&Arc<Layout>>, is_fit: bool, is_held: bool) {
         let (gate, is_fit) = (&mut self.gate, is_fit && !is_held);
         gate.is_held = is_held;
@@ -111,17 +112,17 @@ impl Levels {
         }
     }
 
-    /// A shard that takes no slots of this one, and why.
+    /// Returns a shard to which this one can't move slots, and why.
     pub(crate) const fn obstacle(&self) -> Option<(ShardId, Obstacle)> {
         self.mover.obstacle
     }
 
-    /// Database 1 has answered an operation that this node hosts.
+    /// Handles the answer of database 1 to task `index` of a part that this node executes.
     pub(crate) fn on_hosted(&mut self, part: u32, index: u16, answer: op::Answer<'static>) {
         self.hosting.on_answer(part, index, answer);
     }
 
-    /// Before the databases have their turn. Returns what a leader is to log in place of what is committed.
+    /// Runs before the databases do. On a leader, returns the slot ownership to log in place of the committed one.
     pub(crate) fn begin_turn(&mut self, bench: &mut Bench<'_>) -> Option<shards::Levels> {
         let Self { gate, errands, hosting, witness, mover, has_news } = self;
         mover.follow(bench, std::mem::take(has_news));
@@ -144,7 +145,7 @@ impl Levels {
         mover.run(bench, gate)
     }
 
-    /// After it.
+    /// Runs after the databases. Answers the finished parts, and ends those that will get no answer.
     pub(crate) fn end_turn(&mut self, bench: &mut Bench<'_>) {
         for (asker, back) in self.hosting.take_finished(&bench.ctx) {
             match asker {
@@ -156,7 +157,7 @@ impl Levels {
         self.has_news |= self.mover.is_outdated(bench.strong);
     }
 
-    /// A node has been busy until now, so requests and moves get their full time again.
+    /// Restarts the timeouts of requests and moves, because a node has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
         self.errands.postpone(now, timing);
         self.mover.postpone(now);

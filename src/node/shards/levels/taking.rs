@@ -1,5 +1,6 @@
-//! One attempt of a leader to take slots. It deletes what it has of them, writes the values that come as new ones, and
-//! waits until each member has exactly these. The other shard decides what comes of it.
+//! The receiving leader's side of one attempt to move slots of databases 1 and 2. The leader deletes its old keys of
+//! the slots, stores the incoming values as new writes, and waits until each member has exactly these. The sending
+//! shard decides the outcome.
 
 use super::{
     bench::Bench,
@@ -23,17 +24,18 @@ pub(super) struct Taking {
     guest: Guest,
     pub(super) since: Instant,
     stage: Stage,
-    /// Bytes of values, and the digest of what it has written.
+    /// Bytes of values received, and the digest of the values written.
     taken: u64,
     digest: u128,
-    /// The other shard is told of so many bytes when this is durable.
+    /// A pending acknowledgement: the log batch that must be durable first, and the number of bytes to acknowledge
+    /// then.
     untold: Option<(Option<Batch>, u64)>,
     told: Option<u64>,
 }
 
 #[derive(Clone, Debug, Hash)]
 enum Stage {
-    /// It begins when the move is committed.
+    /// Deleting the old keys of the slots. This starts when the move is committed.
     Clearing(Walk),
     Writing,
     Checking,
@@ -50,7 +52,7 @@ impl Taking {
         matches!(self.stage, Stage::Clearing(_))
     }
 
-    /// The move is committed, and still open.
+    /// Writes received values. The move must be committed and still open.
     pub(super) fn on_values(&mut self, bench: &mut Bench<'_>, values: &[u8]) {
         if !matches!(self.stage, Stage::Writing) {
             return;
@@ -69,7 +71,7 @@ impl Taking {
         self.taken += values.len() as u64;
     }
 
-    /// A key may come twice.
+    /// Writes one value and updates the digest. The same key may arrive twice.
     fn write(&mut self, bench: &mut Bench<'_>, Value { db, key, value, expires_at_ms }: Value<'_>) {
         let (ctx, at_ms) = (&mut bench.ctx, self.moving.at_ms);
         let before = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
@@ -87,7 +89,7 @@ impl Taking {
         }
     }
 
-    /// The move is committed, and still open.
+    /// Advances the attempt. The move must be committed and still open.
     pub(super) fn run(&mut self, bench: &mut Bench<'_>, shown: &Shown) {
         match &mut self.stage {
             Stage::Clearing(_) if flawed(Flaw::KeepsLeftovers) => self.stage = Stage::Writing,

@@ -1,4 +1,4 @@
-//! A look at all records that databases 1 and 2 have in some slots, a slice in each turn.
+//! An incremental scan of all records that databases 1 and 2 have in some slots, one slice per turn.
 
 use crate::ctx::Ctx;
 use base::{
@@ -10,16 +10,17 @@ use data::store::{PageCursor, Store};
 use xxhash_rust::xxh3::{xxh3_128, xxh3_128_with_seed};
 
 pub(super) const LEVELS: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
-/// Records and tables of one slice, and the keys that it deletes: about a millisecond of work each.
+/// Limits of one slice: the records and tables visited, and the keys deleted. Each is about a millisecond of work.
 const LOOKS_PER_TURN: usize = 4096;
 const DELETED_PER_TURN: usize = 1024;
 
-/// It misses no record that is there all the time. It repeats some if a table moves its records.
+/// A scan in progress. It misses no record that exists for the whole scan, and may repeat some if a table moves its
+/// records.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Walk {
-    /// Those that are left.
+    /// The slots that are left to scan.
     pub(super) slots: Slots,
-    /// Where it is in the first one.
+    /// The position within the first slot: an index into `LEVELS`, and the cursor in that database.
     level: usize,
     page: PageCursor,
 }
@@ -29,8 +30,8 @@ impl Walk {
         Self { slots, ..Self::default() }
     }
 
-    /// Shows the records of the next slice that are in `wanted` slots, or fewer if `visit` returns false. Returns
-    /// whether that was the last one.
+    /// Calls `visit` with the records of the next slice that are in `wanted` slots, and stops early if it returns
+    /// false. Returns whether the scan is complete.
     pub(super) fn slice(
         &mut self,
         store: &Store,
@@ -57,8 +58,9 @@ impl Walk {
         self.slots.is_empty()
     }
 
-    /// Deletes the keys of the next slice as a client would, so the other members delete them too. That includes
-    /// values that have expired here: a member with a slower clock would show them when their slot returns.
+    /// Deletes the keys of the next slice as a client would, so the other members delete them too. That includes values
+    /// that have expired here: a member with a slower clock would serve them when their slot returns. Returns whether
+    /// the scan is complete.
     pub(super) fn clear(&mut self, ctx: &mut Ctx<'_>, wanted: impl Fn(u32) -> bool) -> bool {
         let mut keys = Vec::new();
         let is_over = self.slice(&ctx.replica.store, wanted, |record| {
@@ -74,13 +76,14 @@ impl Walk {
     }
 }
 
-/// Another member may still have a value that has expired and is freed here.
+/// Whether a record holds a value, or held one that has expired and was freed here. Another member may still have such
+/// a value.
 const fn is_no_tombstone(record: &Record<'_>) -> bool {
     record.value.is_some() || record.expires_at_ms.is_some()
 }
 
-/// What a record adds to the digest of a move that began at `at_ms`. Members remove tombstones and free expired values
-/// at different times, so neither may change it.
+/// Returns what a record adds to the digest of a move that started at `at_ms`. Members remove tombstones and free
+/// expired values at different times, so neither may change the digest.
 pub(super) fn digest_of(record: &Record<'_>, at_ms: u64) -> u128 {
     if !record.expires_at_ms.map_or_else(|| record.value.is_some(), |end| end > at_ms) {
         return 0;
