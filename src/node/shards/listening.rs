@@ -1,5 +1,5 @@
-//! What a node with subscribers or caches and the leader of another shard say to each other
-//! (`docs/protocol.md#messages-between-shards`). The form is that of [`super::message`].
+//! Messages between a node with subscribers or caching clients and the leader of another shard
+//! (`docs/protocol.md#messages-between-shards`). They are encoded like those of [`super::message`].
 
 use crate::strong::Interest;
 use base::{
@@ -11,38 +11,41 @@ use raft::{Index, Term};
 /// No shard has this number.
 const NO_SHARD: ShardId = ShardId(u16::MAX);
 
-/// From the node.
+/// A message from the node to the leader.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Wish<'a> {
-    /// How many of its clients have subscribed to what, up to the change with this number. With `since` these are all
-    /// counts, and it wants the messages behind that entry.
+    /// How many of the node's clients subscribe to each channel and pattern, as of change `number`. With `since`,
+    /// `counts` is complete rather than a delta, and the node wants the messages after that entry.
     Listen { term: Term, since: Option<Index>, number: u64, counts: &'a [u8] },
-    /// Is the leader of this shard in reach from there?
+    /// Asks whether the receiver can reach the leader of this shard.
     Reaches(ShardId),
-    /// Only for a leader that has said [`Word::Tracks`].
+    /// Updates the keys and prefixes to track. Sent only to a leader that has answered [`Word::Tracks`].
     Track(Term, Interest<'a>),
-    /// Does it track keys for guests? To a release that does not, this asks for a shard that is not in reach.
+    /// Asks whether the leader tracks keys for other nodes. A release that does not reads this as `Reaches` for an
+    /// unreachable shard.
     Tracks,
 }
 
-/// From the leader.
+/// A message from the leader to the node.
 #[derive(Clone, Debug)]
 pub(super) enum Word {
     Fed(Portion),
-    /// Some [`crate::strong::Notice`]s, with their serial number.
+    /// A serial number, and encoded [`crate::strong::Notice`]s.
     Notices(u64, Vec<u8>),
-    /// It is. Otherwise there is no answer.
+    /// The leader of this shard is reachable. If it is not, `Wish::Reaches` gets no answer.
     Reached(ShardId),
     Tracks,
 }
 
-/// All that a listener wants of some committed entries.
+/// A chunk of the Pub/Sub stream: all that the receiving node wants from a range of committed entries.
 #[derive(Clone, Debug)]
 pub(super) struct Portion {
-    /// The entries are those behind `after`, up to `last`. Unless the last portion has ended at `after`, some are lost.
+    /// The chunk covers the entries after `after`, up to `last`. Unless the previous chunk ended at `after`, some are
+    /// lost.
     pub(super) after: Index,
     pub(super) last: Index,
-    /// The leader counts the subscriptions up to this number in all later entries. 0 if that says nothing new.
+    /// The leader applies the subscription changes up to this number to all later entries. 0 if there is nothing new to
+    /// confirm.
     pub(super) heard: u64,
     pub(super) notes: Vec<u8>,
 }

@@ -1,14 +1,14 @@
-//! The messages of several logs on their way to this node's subscribers. Each log keeps its order, and waits for the
-//! others at two kinds of places:
+//! Merges the Pub/Sub messages of several shards' logs for this node's subscribers. Each log keeps its order, and waits
+//! for the others at two kinds of positions:
 //!
-//! - Where its leader has heard of a subscription, until that is confirmed. So the subscriber gets exactly the messages
-//!   whose PUBLISH has counted it.
-//! - Where its shard has taken slots, until the last owner's messages from before are out. So a channel keeps its
+//! - Where its leader learned of a subscription, until that subscription is confirmed. So the subscriber gets exactly
+//!   the messages whose PUBLISH has counted it.
+//! - Where its shard took over slots, until the previous owner's earlier messages are delivered. So a channel keeps its
 //!   order.
 //!
-//! A subscription is confirmed only when all earlier messages are out. Leaders leave out what no client has subscribed
-//! to, so a new subscriber would get those messages with holes. If they wait for a last owner, and that waits for the
-//! confirmation, the last owner goes on without it. So no two logs wait for each other.
+//! A subscription is confirmed only when all earlier messages are delivered. Leaders omit what no client has subscribed
+//! to, so a new subscriber would get those messages with holes. If they wait for a previous owner, and that owner's log
+//! waits for the confirmation, that log proceeds without it. So no two logs wait for each other.
 
 use crate::strong::{Released, Succession};
 use base::{
@@ -19,16 +19,16 @@ use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, VecDeque};
 
-/// Bytes that may wait. With more they are dropped, which is a gap.
+/// Maximum bytes of queued messages. Beyond this all are dropped, which counts as a gap.
 const SIZE_MAX: usize = 128 * 1024 * 1024;
 const ITEM_COST: usize = 64;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Merge {
-    /// That of this node's shard is among them.
+    /// One stream per shard, including this node's own.
     streams: BTreeMap<ShardId, Stream>,
     size: usize,
-    /// Messages were lost, or have come too late.
+    /// Whether messages were lost, or arrived too late to be delivered in order.
     pub(crate) has_gap: bool,
     /// The number of the last change of subscriptions that has taken effect.
     pub(super) confirmed: u64,
@@ -37,15 +37,15 @@ pub(crate) struct Merge {
 #[derive(Clone, Debug, Default, Hash)]
 struct Stream {
     items: VecDeque<Item>,
-    /// The last entry whose messages have come, and the last one whose messages are out.
+    /// The last entry whose messages were received, and the last one whose messages were delivered.
     received: Index,
     passed: Index,
-    /// The last change of subscriptions that its leader is known to count.
+    /// The last subscription change that the shard's leader has confirmed.
     heard: u64,
     /// The last change of subscriptions that the delivery of this log has passed.
     heard_passed: u64,
     standing: Standing,
-    /// Later messages of another shard have not waited for those up to this entry.
+    /// Later messages of another shard were delivered without waiting for this log's messages up to this entry.
     overtaken: Index,
 }
 
@@ -54,45 +54,46 @@ struct Stream {
 pub(super) enum Standing {
     #[default]
     Prompt,
-    /// Subscriptions no longer wait for it.
+    /// Subscriptions don't wait for this shard.
     Slow,
-    /// Nothing does.
+    /// Neither subscriptions nor messages wait for this shard.
     Lost,
 }
 
 #[derive(Clone, Debug, Hash)]
 enum Item {
-    /// What follows waits until that shard has passed this entry.
+    /// The following items wait until this shard's messages are delivered up to this entry.
     After(ShardId, Index),
     Heard(u64),
-    /// As the notes of an entry, with those that say where a transaction subscribes, and where slots are released.
+    /// Messages, encoded as the notes of a log entry, together with the notes that mark where a transaction subscribes
+    /// and where slots are released.
     Messages(Vec<u8>),
     Reached(Index),
 }
 
-/// What is to be done next.
+/// The next step of delivery.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Next {
     /// The subscriptions up to this number take effect.
     Confirm(u64),
-    /// The notes of this shard.
+    /// Deliver these encoded notes from this shard's log.
     Deliver(ShardId, Vec<u8>),
 }
 
-/// Shards.
+/// The set of shards.
 impl Merge {
-    /// Whether messages have to come this way.
+    /// Whether messages must pass through the merge.
     pub(crate) fn is_on(&self) -> bool {
         self.streams.len() > 1 || self.size > 0
     }
 
-    /// Its messages begin behind this entry, unless it is there already.
+    /// Adds a stream for the shard's messages after entry `since`, unless it has one already.
     pub(super) fn add(&mut self, shard: ShardId, since: Index) {
         let new = || Stream { received: since, passed: since, ..Stream::default() };
         self.streams.entry(shard).or_insert_with(new);
     }
 
-    /// Returns false while some of its messages wait.
+    /// Removes the shard's stream. Returns false, and keeps it, while it still has queued items.
     pub(super) fn remove(&mut self, shard: ShardId) -> bool {
         self.streams.retain(|id, stream| *id != shard || !stream.items.is_empty());
         !self.streams.contains_key(&shard)
@@ -110,7 +111,7 @@ impl Merge {
         self.streams.entry(shard).and_modify(|stream| stream.standing = standing);
     }
 
-    /// Drops all that waits.
+    /// Drops all queued items.
     pub(super) fn clear(&mut self) {
         if std::mem::take(&mut self.size) > 0 {
             for stream in self.streams.values_mut() {
@@ -121,13 +122,13 @@ impl Merge {
     }
 }
 
-/// What the log of a shard brings, in its order.
+/// Input from the log of a shard, in log order.
 impl Merge {
     pub(crate) fn on_message(&mut self, shard: ShardId, message: Message<'_>) {
         self.add_note((shard, true), |notes| message.encode(notes));
     }
 
-    /// The transaction with this name has come to its next SUBSCRIBE, or one of its kin.
+    /// Queues the marker for the next SUBSCRIBE, or similar command, of the transaction with this name.
     pub(crate) fn on_place(&mut self, shard: ShardId, name: &[u8]) {
         self.add_note((shard, true), |notes| Listening::Subscribes(name).encode(notes));
     }
@@ -136,7 +137,7 @@ impl Merge {
         self.add_note((shard, false), |notes| released.encode(notes));
     }
 
-    /// With `is_ordered` it is a gap if the note was overtaken.
+    /// Queues a note. With `is_ordered`, it is a gap if later messages of another shard have overtaken the note.
     fn add_note(
         &mut self,
         (shard, is_ordered): (ShardId, bool),
@@ -168,7 +169,7 @@ impl Merge {
         self.push(shard, Item::Heard(number));
     }
 
-    /// All messages up to this entry have come.
+    /// Records that all of the shard's messages up to this entry were received.
     pub(crate) fn on_reached(&mut self, shard: ShardId, index: Index) {
         let Some(stream) = self.streams.get_mut(&shard) else { return };
         stream.received = index;
@@ -195,9 +196,9 @@ impl Merge {
     }
 }
 
-/// For subscribers.
+/// Delivery to subscribers.
 impl Merge {
-    /// `open` is the number of the first subscription that is not confirmed.
+    /// Returns the next step of delivery, if any. `open` is the number of the first unconfirmed subscription.
     pub(crate) fn next(&mut self, open: Option<u64>) -> Option<Next> {
         while self.size > 0
             && let Some((&shard, _)) =
@@ -229,7 +230,8 @@ impl Merge {
         Some(Next::Confirm(self.confirmed))
     }
 
-    /// Whether a log can come to this change of subscriptions only if this shard goes on, perhaps by way of others.
+    /// Whether some log can reach subscription change `number` only if `shard` proceeds, directly or through other
+    /// logs.
     fn is_awaited(&self, shard: ShardId, number: u64) -> bool {
         let awaited_by = |id: &ShardId| match self.streams.get(id)?.items.front()? {
             Item::After(other, index) => {
@@ -244,7 +246,7 @@ impl Merge {
         })
     }
 
-    /// Whether it has an item that need not wait.
+    /// Whether the stream has a first item that need not wait.
     fn is_free(&self, (shard, stream): (ShardId, &Stream), open: Option<u64>) -> bool {
         stream.items.front().is_some_and(|item| match item {
             Item::After(other, index) => self.streams.get(other).is_none_or(|other| {
@@ -261,7 +263,7 @@ impl Merge {
 }
 
 impl Stream {
-    /// Whether all its messages from before this change of subscriptions are out.
+    /// Whether all of the stream's messages from before this subscription change are delivered.
     fn has_come_to(&self, number: u64) -> bool {
         self.heard_passed >= number
             || matches!(self.items.front(), Some(Item::Heard(next)) if *next >= number)
@@ -287,7 +289,7 @@ mod tests {
         merge.on_message(shard, Message { topic: Topic::Channel, channel: b"c", payload });
     }
 
-    /// The payloads that are free to go.
+    /// Returns the payloads that can be delivered.
     fn drain(merge: &mut Merge) -> Vec<u8> {
         let mut out = Vec::new();
         while let Some(Next::Deliver(_, notes)) = merge.next(None) {
@@ -311,7 +313,7 @@ mod tests {
         assert_eq!((merge.size, merge.has_gap), (0, false));
     }
 
-    /// The payloads that are free to go, and `!` where the first subscription is confirmed.
+    /// Returns the payloads that can be delivered, with `!` where the first subscription is confirmed.
     fn drain_around_confirmation(merge: &mut Merge) -> Vec<u8> {
         let mut out = Vec::new();
         while let Some(next) = merge.next((merge.confirmed == 0).then_some(1)) {

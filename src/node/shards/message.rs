@@ -1,5 +1,6 @@
-//! What a node and the shard that it has dialed say to each other, behind [`Frame::Shard`](crate::wire::Frame::Shard).
-//! Each message is its kind, u8, and then its fields in order. Integers are little-endian.
+//! Messages between a node (the *guest*) and the shard member that it has dialed (the *host*), sent after
+//! [`Frame::Shard`](crate::wire::Frame::Shard). Each message is encoded as its kind, a u8, followed by its fields in
+//! order. Integers are little-endian.
 
 use super::commons::{Query, Reply};
 use super::doors::Doors;
@@ -18,41 +19,44 @@ use base::{
 };
 use raft::{Index, Term};
 
-/// What a guest says. Only the leader of the term that a question names takes it.
+/// A message from a guest. If it names a term, only the leader of that term accepts it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question<'a> {
     /// To the leader of the first shard, about users and scripts.
     Commons(Query),
-    /// From a member of the first shard, while a second one is to join.
+    /// A member's count of cross-slot requests. Members of the first shard send it while a second shard is waiting to
+    /// join.
     Crossings(Count),
-    /// A blocking command is to end now.
+    /// Unblocks the blocking command with this number.
     EndWait {
         number: u64,
     },
-    /// Nobody wants the replies any more.
+    /// Cancels the batch with this number, because its replies are not needed.
     Gone {
         number: u64,
     },
-    /// What became of requests that were addressed to this term, or an earlier one, after this entry was committed?
+    /// Asks for the outcome of batch `number`, which was addressed to `term` or an earlier one, after entry `since` was
+    /// committed.
     Inquire {
         term: Term,
         number: u64,
         since: Index,
     },
-    /// The first shard asks an empty cluster to be the shard with this number. With that of the first shard it is a
-    /// [reminder](super::review).
+    /// The first shard asks an empty cluster to become the shard with this ID. With the ID of the first shard, the
+    /// message is a [reminder](super::review) of the plan instead.
     Invite {
         id: ShardId,
         plan: Plan,
     },
     Listening(Wish<'a>),
-    /// Any member takes it.
+    /// About databases 1 and 2. Any member accepts it.
     Levels(levels::Question),
     /// The guest speaks protocol 19. To a host of protocol 18 this is a `Gone` for requests that were never sent.
     Keepalive,
-    /// To a cluster that is to become a shard, and differs in `strong-databases`. A host of protocol 18 hangs up.
+    /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it. A host of
+    /// protocol 18 closes the link.
     Numbering(Proposal),
-    /// It is answered with the state.
+    /// Asks for the host's state.
     Ping,
     Relay {
         term: Term,
@@ -66,63 +70,63 @@ pub(super) enum Question<'a> {
     },
 }
 
-/// What its host says.
+/// A message from a host.
 #[derive(Clone, Debug)]
 pub(super) enum Answer {
-    /// The host may be silent for so long. It is for rolling upgrades: see `strong::upgrade`.
+    /// The host may be silent for this long. Used in rolling upgrades: see `strong::upgrade`.
     Busy(Millis),
     /// To [`Question::Keepalive`]: the host speaks protocol 19 too.
     Keepalive,
     Commons(Reply),
-    /// What its shard has committed, and the number of the plan that it goes by.
+    /// The number of the plan that the host's shard uses, and its committed slot ownership.
     Holding(u64, Holding),
     Listening(Word),
     Levels(levels::Answer),
-    /// From a member of the first shard.
+    /// The plan, sent by a member of the first shard.
     Plan(Plan),
     Said(u64, Said),
-    /// At the start, with each change of the leader, and to each ping.
+    /// Sent when the link opens, with each change of the leader, and in answer to each ping.
     State(State),
 }
 
-/// Of a node, and its shard.
+/// The state of a node and its shard, as reported to guests.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct State {
     pub(super) role: Role,
-    /// The guest has all answers that the entries up to this one have caused.
+    /// The guest has been sent all answers caused by the entries up to this one.
     pub(super) committed: Index,
     pub(super) members: Vec<MemberAddress>,
     pub(super) doors: Doors,
-    /// Of all databases, with those of slots that are on their way.
+    /// Number of keys and bytes in all databases, including those of slots that are moving.
     pub(super) keys: u64,
     pub(super) bytes: u64,
-    /// 0 for no limit.
+    /// The `max-memory` setting; 0 for no limit.
     pub(super) memory_max: u64,
     pub(super) all_are_strong: bool,
     pub(super) all_know_shards: bool,
-    /// A shard that takes no slots of this one.
+    /// A shard to which this one can't move slots, and why.
     pub(super) obstacle: Option<(ShardId, Obstacle)>,
 }
 
-/// The part of a state whose change guests must hear of at once.
+/// The part of a state whose changes are sent to guests immediately.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Role {
-    /// That of the plan; 0 if the node knows of no shards.
+    /// The cluster ID from the plan; 0 if the node knows of no shards.
     pub(super) cluster: u64,
     pub(super) shard: ShardId,
     pub(super) token: u64,
-    /// The term in which it takes requests.
+    /// The term in which the node, as leader, accepts relayed requests.
     pub(super) hosts: Option<Term>,
-    /// The place of the leader among the members.
+    /// The position of the leader in the list of members.
     pub(super) leader: Option<u8>,
     /// The shard is making progress with a large request or has a busy member, so it may commit nothing for a while.
     pub(super) is_held_up: bool,
-    /// Of the writes that it acknowledges.
+    /// How widely a write is replicated, and whether it is synced, when the shard acknowledges it.
     pub(super) spread: Spread,
-    /// Its shard joins, and some member may still go by the users of the empty cluster (S7). Before it has agreed:
-    /// some member is away, and may be taking writes (S8).
+    /// Whether the shard is joining and some member may still have the users of the empty cluster (S7). Before the
+    /// cluster has agreed to join: whether some member is unreachable, and may be accepting writes (S8).
     pub(super) lacks_users: bool,
-    /// It is sent as an obstacle between the shard and itself.
+    /// The kind of rollback that the shard is in, if any. Encoded as an obstacle between the shard and itself.
     pub(super) setback: Option<Setback>,
     /// The members that the node can't reach. Sent at the end of the state if there are any, and only in protocol 19.
     pub(super) reach: Reach,
@@ -138,7 +142,7 @@ pub(super) struct Reach {
 }
 
 impl State {
-    /// Whether they differ only in what each write changes.
+    /// Whether two states are equal apart from the counters that every write changes.
     pub(super) fn is_like(&self, other: &Self) -> bool {
         let Self { committed, keys, bytes, .. } = *other;
         Self { committed, keys, bytes, ..self.clone() } == *other

@@ -1,31 +1,32 @@
-//! A node among those of other shards (`docs/protocol.md#shards`). It has a link to the leader of each shard, its own
-//! included. On these it relays the requests of its clients, hears who owns what, and as a leader moves slots.
+//! A node's dealings with other shards (`docs/protocol.md#shards`). The node has a link to the leader of each shard,
+//! its own included. On these links it relays the requests of its clients, learns which shard owns which slots, and as
+//! a leader moves slots.
 //!
-//! A node has none of this until its cluster is given a shard, or is asked to become one.
+//! A node has none of this state until its cluster is given a shard, or is asked to become one.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `message`, `channel` | what is said on a link, and its bytes |
-//! | `doors` | the cluster ports of a shard |
-//! | `guests` | the links that others have dialed |
-//! | `search`, `relay` | the link to the leader of one shard, and what is open there |
-//! | `relays` | those of all shards, and their timers |
-//! | `ways` | where a request goes |
+//! | `message`, `channel` | the messages on a link, and their framing |
+//! | `doors` | the advertised cluster ports of a shard |
+//! | `guests` | the links that other nodes have dialed to this one |
+//! | `search`, `relay` | the link to the leader of one shard, and the requests pending there |
+//! | `relays` | the relays of all shards, and their timers |
+//! | `ways` | the choice of the shard for a request |
 //! | `joint`, `scatter` | one request for several shards; the requests of one client |
-//! | `router` | those of all clients, and their timers |
-//! | `listening`, `feeding` | what is said for the sake of subscribers; the nodes to which a leader sends messages |
-//! | `feeds`, `merge` | the shards that this node listens to; their messages until they can be delivered |
-//! | `caches` | what the other shards are asked to tell, for the clients that cache keys |
+//! | `router` | the requests of all clients, and their timers |
+//! | `listening`, `feeding` | the wire format of Pub/Sub and caching; the nodes to which a leader streams messages |
+//! | `feeds`, `merge` | the shards that this node gets Pub/Sub messages from; those messages until their delivery |
+//! | `caches` | the keys that other shards track for this node's caching clients |
 //! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
-//! | `survey` | what the members have counted of requests that a second shard would refuse |
+//! | `survey` | the members' counts of requests that would fail with a second shard |
 //! | `levels` | all that concerns databases 1 and 2 |
-//! | `planner` | the changes of the plan that follow from what the shards tell |
-//! | `comparison` | the layout of a leader beside what the other shards tell |
-//! | `findings`, `review` | what is known of shards that have gone back to older data; what is done about them |
-//! | `report` | what operators are told |
+//! | `planner` | the changes of the plan that follow from what the shards report |
+//! | `comparison` | the comparison of a leader's layout with what the other shards report |
+//! | `findings`, `review` | what is known of shards that were rolled back to older data; what is done about them |
+//! | `report` | the status shown to operators |
 //! | `state` | all of these together |
-//! | `talk` | what each link and message leads to |
-//! | `turn` | what is done before and after the strong databases have their turn |
+//! | `talk` | the handling of link events and messages |
+//! | `turn` | the work of a turn, before and after the strong databases run |
 
 mod caches;
 mod channel;

@@ -1,4 +1,4 @@
-//! What the leader of the first shard makes of the plan, by what the shards tell (S3).
+//! How the leader of the first shard updates the plan from what the shards report (S3).
 
 use super::{
     message::State,
@@ -31,18 +31,18 @@ const UNTOLD: &str = "not all members of shard 0 have told whether requests need
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,
-    /// A node has just been busy, so this one may not have had time to reach a cluster that is to join.
+    /// Whether a node has just been busy, so that this one may not have had time to reach a joining cluster.
     pub(super) was_busy_lately: bool,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
-    /// That of this node.
+    /// This node's state.
     pub(super) own: &'a State,
     pub(super) survey: &'a Survey,
-    /// The members of this shard that this node reaches, and itself.
+    /// The members of this shard that this node reaches, including itself.
     pub(super) in_reach: Votes,
 }
 
 impl Planner<'_> {
-    /// The next plan, if there is a reason for one.
+    /// Returns the next plan, or `None` if nothing needs to change.
     pub(super) fn next(&self, plan: &Plan) -> Option<Plan> {
         let mut next = plan.clone();
         for shard in &plan.shards {
@@ -91,7 +91,8 @@ impl Planner<'_> {
         (next.number > plan.number).then_some(next)
     }
 
-    /// The clusters that may be asked to become a shard now. They will need the addresses of the first shard.
+    /// Returns the joining clusters that may be asked to become a shard. There are none until the plan has the
+    /// addresses of the first shard, which they will need.
     pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
         let is_fit = |shard: &&Shard| {
             self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
@@ -104,7 +105,8 @@ impl Planner<'_> {
         joining.filter(|_| is_clear).filter(is_fit).map(|shard| shard.id).collect()
     }
 
-    /// The clusters that are to join, and must first change what the numbers 1 and 2 name.
+    /// Returns the joining clusters that must first change `strong-databases`, which decides what databases 1 and 2
+    /// are.
     pub(super) fn to_renumber(&self, plan: &Plan) -> Vec<ShardId> {
         plan.those(Phase::Joining)
             .map(|shard| shard.id)
@@ -120,13 +122,13 @@ impl Planner<'_> {
         self.relays.get(&shard).filter(|relay| relay.term().is_some())?.state.as_ref()
     }
 
-    /// The state of the leader of a cluster that is to join.
+    /// Returns the state of the leader of a joining cluster.
     fn candidate(&self, shard: ShardId) -> Option<&State> {
         self.relays.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
     }
 
-    /// Whether the cluster that is to join is no shard. It may have agreed to be one in an attempt that was given up
-    /// before it got slots.
+    /// Whether the joining cluster is not already a shard. It also counts as free if it agreed to be one in an attempt
+    /// that was abandoned before it got slots.
     fn is_free(&self, plan: &Plan, shard: ShardId) -> bool {
         let is_unused =
             self.relays.get(&shard).is_some_and(|relay| relay.has_had_slots == Some(false));
@@ -136,7 +138,7 @@ impl Planner<'_> {
         })
     }
 
-    /// Why a cluster can't become a shard, as far as that is known.
+    /// Returns why a cluster can't become a shard, if a reason is known.
     fn objection(&self, plan: &Plan, shard: &Shard) -> Option<String> {
         if let Some(why) = self.loopback_among_others(shard) {
             return Some(why);
@@ -178,7 +180,7 @@ impl Planner<'_> {
                 Finding::Incomplete if is_late => UNTOLD.to_owned(),
                 Finding::Clear | Finding::Incomplete => return None,
             },
-            // It has agreed, and the link to its leader has ended since.
+            // The cluster has agreed to join, and the link to its leader has closed since.
             own if own == plan.cluster && state.role.shard == shard.id => {
                 return is_late.then(|| UNREACHED.to_owned());
             }
@@ -190,7 +192,8 @@ impl Planner<'_> {
         })
     }
 
-    /// Every node must reach every other one by its address.
+    /// Returns an objection if loopback addresses are mixed with others, because every node must reach every other one
+    /// by its address.
     fn loopback_among_others(&self, shard: &Shard) -> Option<String> {
         let told = self.candidate(shard.id).into_iter().flat_map(|state| &state.members);
         let all = || self.own.members.iter().chain(&shard.members).chain(told.clone());
@@ -202,8 +205,8 @@ impl Planner<'_> {
         ))
     }
 
-    /// Whether each active shard serves all its slots, and goes by this plan. Then none will give a slot to another.
-    /// None may have released slots either: only the shard that has taken them can tell it to drop them.
+    /// Whether each active shard serves all its slots and uses this plan, so that none will give a slot to another. No
+    /// shard may still hold released slots either, because only the shard that took them can tell it to drop them.
     fn is_balanced(&self, plan: &Plan) -> bool {
         plan.those(Phase::Active).all(|shard| {
             let told = self.relays.get(&shard.id).and_then(|relay| relay.holding.as_ref());

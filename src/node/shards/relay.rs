@@ -1,7 +1,7 @@
-//! This node's link to the leader of one shard, and the requests that are open there (S4).
+//! This node's link to the leader of one shard, and the requests that are pending there (S4).
 //!
-//! Requests are sent once, addressed to one term. If that leader or the link is lost, the next leader is asked what
-//! became of the writes. Reads count as not carried out.
+//! Requests are sent once, addressed to one term. If that leader or the link is lost, the next leader is asked for the
+//! outcome of the writes. Reads count as not executed.
 
 use super::{
     channel::Channel,
@@ -30,24 +30,24 @@ use std::collections::BTreeMap;
 pub(super) struct Relay {
     pub(super) search: Search,
     line: Line,
-    /// The term of the leader at the other end, and the last entry that it has said is committed.
+    /// The term of the leader at the other end, and the last commit index that it has reported.
     leader: Option<(Term, Index)>,
-    /// Since when there is none, or when a follower last said that the leader is held up.
+    /// When the leader was lost, or when a follower last reported that the leader is busy.
     lost_at: Instant,
-    /// Until when its leader has said that it may be silent.
+    /// The end of the period of silence that the leader has announced.
     notice_until: Instant,
     pub(super) deadlines: Deadlines,
-    /// What it has last told. The number is that of its plan.
+    /// The state and the slot ownership last received from the shard. The number is that of the shard's plan.
     pub(super) state: Option<State>,
     pub(super) holding: Option<(u64, Holding)>,
-    /// Whether a cluster that is to join has owned slots under an earlier number. None until it has told that.
+    /// Whether a joining cluster has owned slots under an earlier shard ID. `None` until it has reported that.
     pub(super) has_had_slots: Option<bool>,
-    /// Why TLS has failed with one of its members, since a leader was last reached.
+    /// Why TLS with one of the shard's members has failed, if it has since a leader was last reached.
     pub(super) refusal: Option<String>,
     pub(super) finding: Finding,
     open: BTreeMap<u64, Open>,
     last_number: u64,
-    /// How many links it has had.
+    /// Number of links that this relay has opened.
     opened: u64,
     events: Vec<Event>,
 }
@@ -64,19 +64,21 @@ struct Link {
     id: LinkId,
     channel: Channel,
     pinged_at: Instant,
-    /// The first ping that has no answer, or the opening of the link.
+    /// When the oldest unanswered ping was sent, or when the link opened if no state has arrived yet.
     awaits_since: Option<Instant>,
-    /// Unless it leads to the leader by then, another member is tried.
+    /// Unless the link leads to the leader by this time, another member is tried.
     until: Instant,
-    /// Nothing may be sent before its first state has come.
+    /// Whether the first state has arrived. No question may be sent before that.
     has_state: bool,
-    /// By its last state it leads to the shard that is meant.
+    /// Whether the last state shows that the link leads to the intended shard.
     is_known: bool,
-    /// This node has not given its real name on it. It ends when it turns out to lead to that shard.
+    /// Whether this node used a temporary name on this link. Such a link is closed once it turns out to lead to the
+    /// intended shard.
     is_probe: bool,
-    /// Parts for databases 1 and 2 that are not back.
+    /// Number of unanswered batches for databases 1 and 2.
     parts: usize,
-    /// Its member has named another one as the leader, or is cut off. It ends when these parts are back.
+    /// Whether the member has named another one as the leader, or is cut off. The link is then closed once `parts`
+    /// is 0.
     is_given_up: bool,
 }
 
@@ -85,32 +87,34 @@ struct Open {
     client: LinkId,
     term: Term,
     may_write: bool,
-    /// Once its leader is lost: it is in no entry up to this one.
+    /// Set once the leader is lost: the batch is in no entry up to this one.
     since: Option<Index>,
     /// The number of requests, and the style of their replies.
     count: usize,
     style: Style,
-    /// The leader was seen to run the requests for a long time (L14).
+    /// Whether the leader was seen to run the requests for a long time (L14).
     is_suspect: bool,
 }
 
 impl Open {
-    /// What the client gets if the requests were not carried out. Without replies they are sent again.
+    /// Returns the replies for the client if the requests were not executed. Empty replies mean that the requests are
+    /// sent again.
     fn without_effect(&self) -> Replies {
         let is_retried = !self.is_suspect || flawed(Flaw::RetriesSuspect);
         if is_retried { Replies::default() } else { suspect_replies(self.count, self.style) }
     }
 }
 
-/// What the owner of a relay must act on, in this order.
+/// An event that the owner of a relay must handle. Events must be handled in order.
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Event {
     Close(LinkId),
-    /// The current member of its search.
+    /// Dial the current member of the relay's search.
     Dial,
-    /// There is a leader now, or there is none.
+    /// The shard's leader has become reachable (true) or unreachable (false).
     Reach(bool),
-    /// None says that a leader has lost the wait, if the requests are one.
+    /// The leader's answer to a batch. `None` means that the leader was lost, so a blocking command in the batch is not
+    /// blocked there any more.
     Said {
         client: LinkId,
         number: u64,
@@ -164,12 +168,12 @@ impl Relay {
         matches!(self.line, Line::Open(Link { is_known: true, .. }))
     }
 
-    /// The number of its link among all that it has had, if that leads to a member of the shard.
+    /// Returns the sequence number of the current link, if that leads to a member of the shard.
     pub(super) fn line(&self) -> Option<u64> {
         self.is_known().then_some(self.opened)
     }
 
-    /// Whether it keeps its link until then, unless that fails or a leader is named.
+    /// Whether the current link will stay open until `until`, unless it fails or another member is named as the leader.
     pub(super) fn lasts(&self, until: Instant) -> bool {
         matches!(&self.line, Line::Open(link) if self.leader.is_some() || until <= link.until)
     }
@@ -178,7 +182,7 @@ impl Relay {
         self.leader.map(|(term, _)| term)
     }
 
-    /// What the present leader has told, and the number of its plan.
+    /// Returns the plan number and the slot ownership last received, if the shard's leader is reachable.
     pub(super) fn told(&self) -> Option<&(u64, Holding)> {
         self.holding.as_ref().filter(|_| self.leader.is_some())
     }
@@ -187,18 +191,18 @@ impl Relay {
         self.finding.setback(now, self.leader.is_some())
     }
 
-    /// What clients in cluster mode are told of the shard. None if it has no cluster port.
+    /// Returns the shard as shown to clients in cluster mode, or `None` if it has no cluster port.
     pub(super) fn for_clients(&self) -> Option<cluster::Shard> {
         Some(self.state.as_ref()?.doors.shard(self.leader.is_some()))
             .filter(|shard| !shard.nodes.is_empty())
     }
 
-    /// For how long it has had no leader.
+    /// Returns how long the leader has been unreachable, or `None` if it is reachable.
     pub(super) fn lost_for(&self, now: Instant) -> Option<Millis> {
         self.leader.is_none().then(|| now.since(self.lost_at))
     }
 
-    /// The members of the shard. If they are new, a search that has become slow begins again.
+    /// Sets the members of the shard. If they have changed, a search that has already tried all members starts over.
     pub(super) fn list(&mut self, now: Instant, members: &[MemberAddress]) {
         if self.search.listed == members {
             return;
@@ -212,7 +216,7 @@ impl Relay {
         self.search.listed = members.to_vec();
     }
 
-    /// Returns the channel, unless no dial is under way.
+    /// Adopts a newly opened link. Returns its channel, or `None` if no dial is in progress.
     pub(super) fn on_opened(
         &mut self,
         now: Instant,
@@ -243,7 +247,7 @@ impl Relay {
         }
     }
 
-    /// The link is gone already.
+    /// Handles a link that is already closed.
     pub(super) fn on_closed(&mut self, now: Instant, timing: &Timing) {
         self.line = Line::Idle { until: now };
         if self.leader.is_some() {
@@ -254,7 +258,7 @@ impl Relay {
         }
     }
 
-    /// The member that was dialed is of no use.
+    /// Gives up on the member that was dialed, and schedules the next dial.
     pub(super) fn fail(&mut self, now: Instant, timing: &Timing) {
         let pause = self.search.on_failed(now, timing);
         self.hang_up(now, pause);
@@ -266,7 +270,7 @@ impl Relay {
         self.lose_leader(now);
     }
 
-    /// Ends its link for good. Returns whether events are left to take.
+    /// Closes the link for good. Returns whether events are left to take.
     pub(super) fn retire(&mut self, now: Instant) -> bool {
         self.hang_up(now, Millis(1));
         self.has_events()
@@ -285,12 +289,13 @@ impl Relay {
         });
     }
 
-    /// Whether a state says only what the last one on this link has said, but for its counts.
+    /// Whether `state` repeats the last one on this link, apart from its counters.
     pub(super) fn is_repeated(&self, state: &State) -> bool {
         self.leader.is_some() && self.state.as_ref().is_some_and(|last| last.is_like(state))
     }
 
-    /// `is_known` says that it is of the shard that is meant. A cluster that `joins` is not yet.
+    /// Handles a state from the other end. `is_known` is whether the sender belongs to the intended shard, and `joins`
+    /// is whether it is a joining cluster, which may not be that shard yet.
     pub(super) fn on_state(
         &mut self,
         now: Instant,
@@ -349,9 +354,9 @@ impl Relay {
         }
     }
 
-    /// Whether to dial another member than this one, which does not lead. One that reaches a majority will soon name
-    /// a leader, but one that is cut off never does. When all have been tried the link stays, because even such a
-    /// member serves database 2.
+    /// Whether to dial another member instead of this one, which is not the leader. A member that reaches a majority
+    /// will soon name a leader, but one that is cut off never does. When all have been tried the link stays, because
+    /// even such a member serves database 2.
     fn moves_on(&mut self, now: Instant, state: &State, timing: &Timing) -> bool {
         if let Some(leader) = state.leader() {
             return self.search.on_named(now, leader);
@@ -371,13 +376,14 @@ impl Relay {
         }
     }
 
-    /// The leader has said that it may be silent for `span`.
+    /// Handles the leader's announcement that it may be silent for `span`.
     pub(super) fn on_notice(&mut self, now: Instant, span: Millis) {
         self.notice_until = now + span;
         self.deadlines.expect_progress_at(now + span);
     }
 
-    /// One end of the link has been busy until now. `running` numbers the requests that the leader is running.
+    /// Resets the timeouts, because one end of the link has been busy until `now`. `running` is the number of the batch
+    /// that the leader is executing.
     pub(super) fn on_busy(&mut self, now: Instant, running: Option<u64>) {
         self.channel().into_iter().for_each(|channel| channel.on_alive(now));
         self.deadlines.on_progress(now);
@@ -386,7 +392,7 @@ impl Relay {
         }
     }
 
-    /// Returns when it must be called again.
+    /// Dials, pings and times out the link as needed. Returns when to call this again.
     pub(super) fn run_timers(&mut self, now: Instant, timing: &Timing) -> Instant {
         let is_idle = self.leader.is_some() && self.open.is_empty();
         let due = match &mut self.line {
@@ -438,7 +444,8 @@ impl Relay {
         self.open.is_empty() && !matches!(self.line, Line::Open(Link { parts: 1.., .. }))
     }
 
-    /// A part for databases 1 and 2 is sent. It keeps its link for that, or its writes would be in doubt.
+    /// Counts a sent batch for databases 1 and 2. The link is kept until the answer, or the batch's writes would be in
+    /// doubt.
     pub(super) const fn on_part_sent(&mut self) {
         if let Line::Open(link) = &mut self.line {
             link.parts += 1;
@@ -458,7 +465,7 @@ impl Relay {
         }
     }
 
-    /// Returns their number, unless there is no leader.
+    /// Sends a batch of requests. Returns its number, or `None` if there is no leader.
     pub(super) fn send(
         &mut self,
         client: LinkId,
@@ -480,7 +487,7 @@ impl Relay {
         Some(number)
     }
 
-    /// Nobody wants the replies any more.
+    /// Cancels a batch whose replies are not needed.
     pub(super) fn cancel(&mut self, number: u64) {
         if self.open.remove(&number).is_some() {
             self.ask(&Question::Gone { number });
@@ -489,7 +496,7 @@ impl Relay {
 
     pub(super) fn on_said(&mut self, number: u64, said: Said) {
         let open = match said {
-            // A leader that is lost may still be heard.
+            // Messages may still arrive from a leader that counts as lost.
             Said::Waits(_) => self.open.get(&number).copied().filter(|open| open.since.is_none()),
             _ => self.open.remove(&number),
         };

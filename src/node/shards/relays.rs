@@ -12,9 +12,9 @@ use std::{
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Relays {
     all: BTreeMap<ShardId, Relay>,
-    /// Only these can have events, new output or an earlier timer.
+    /// The relays that were changed. Only these can have events, new output or an earlier timer.
     changed: BTreeSet<ShardId>,
-    /// When each must run its timers: by shard, and by time.
+    /// When each relay must next run its timers, indexed by shard and by time.
     due: BTreeMap<ShardId, Instant>,
     timers: BTreeSet<(Instant, ShardId)>,
 }
@@ -27,7 +27,7 @@ impl Deref for Relays {
     }
 }
 
-/// Changes.
+/// Mutable access, which marks the relays as changed.
 impl Relays {
     pub(super) fn get_mut(&mut self, shard: &ShardId) -> Option<&mut Relay> {
         self.all.get_mut(shard).inspect(|_| _ = self.changed.insert(*shard))
@@ -49,7 +49,7 @@ impl Relays {
     }
 }
 
-/// A turn.
+/// Work in each turn.
 impl Relays {
     pub(super) fn due_at(&self) -> Option<Instant> {
         self.timers.first().map(|(at, _)| *at)
@@ -80,7 +80,7 @@ impl Relays {
         all
     }
 
-    /// Comes right after [`Relays::run_timers`]. Names the links that have output.
+    /// Calls `on_output` with each link that has output. Must come right after [`Relays::run_timers`].
     pub(super) fn end_turn(&mut self, mut on_output: impl FnMut(LinkId)) {
         self.changed.retain(|shard| {
             let Some(relay) = self.all.get(shard) else { return false };
@@ -112,7 +112,7 @@ mod tests {
             .for_each(|shard| _ = relays.entry(ShardId(shard)).or_insert_with(|| Relay::new(now)));
         assert_eq!([turn(&mut relays, now), turn(&mut relays, now)], [(100, vec![]), (0, vec![])]);
 
-        // The others look for an address again after a heartbeat. This one has one, and dials it.
+        // The other relays look for an address again after a heartbeat. This relay gets an address, and dials it.
         let listed = &mut relays.get_mut(&ShardId(7)).unwrap().search.listed;
         listed.push(MemberAddress::parse("localhost:1").unwrap());
         assert_eq!(turn(&mut relays, now), (1, vec![]));

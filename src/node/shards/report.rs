@@ -1,4 +1,4 @@
-//! SHARDS: the shards, and how far their moves are, as this node has heard.
+//! The reply to SHARDS: the shards and the progress of their slot moves, as known to this node.
 
 use super::{message::State, relay::Relay};
 use crate::{
@@ -13,7 +13,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 const PROBLEMS_MAX: usize = 16;
-/// Moves stand still if no slot has arrived in so many seconds, and the time of so many bytes at the plan's rate.
+/// Moves count as stalled if no slot has arrived for `STANDSTILL_S` seconds, plus the time that `STANDSTILL_SIZE` bytes
+/// take at the plan's rate.
 const STANDSTILL_S: u64 = 60;
 const STANDSTILL_SIZE: u64 = 32 * 1024 * 1024;
 const NO_LEADER: &str = "has no leader that this node reaches, so requests for its slots fail";
@@ -25,7 +26,7 @@ const INCOMPLETE: &str = "databases 1 and 2 move only while all members of both 
 const MISFIT: &str = "their logs contradict each other; one of them may have been set back to earlier data. Or the \
     slots have a value above 16 MiB, which moves only when all nodes are upgraded";
 
-/// When this node first saw the present moves, and when it last saw one end; each with the slots that were left then.
+/// When this node first saw the current moves, and when it last saw one end; each with the number of slots left then.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Pace {
     began: (Instant, u32),
@@ -42,19 +43,19 @@ impl Pace {
 
 pub(crate) struct Report<'a> {
     pub(super) now: Instant,
-    /// Requests wait so long for a leader, so a shorter election is no problem.
+    /// How long requests wait for a leader. A shorter election is not reported as a problem.
     pub(super) patience: Millis,
     pub(super) me: ShardId,
     pub(super) plan: &'a Plan,
     pub(super) owners: &'a Owners,
     pub(super) level_owners: &'a Owners,
     pub(super) relays: &'a BTreeMap<ShardId, Relay>,
-    /// It stands in for that of this node's shard while there is no link to its leader.
+    /// This node's own state, which is used for its shard while there is no link to that shard's leader.
     pub(super) own: Option<&'a State>,
     pub(super) pace: Option<Pace>,
 }
 
-/// The slots of which some database is not where the plan wants it.
+/// Returns the number of slots for which some database is not on the shard that the plan wants.
 pub(super) fn slots_left(plan: &Plan, all: [&Owners; 2]) -> u32 {
     let [strong, levels] = all.map(|owners| {
         let placed = |(slots, target): (_, Owner)| {
@@ -71,7 +72,7 @@ impl Report<'_> {
         told.or_else(|| self.own.filter(|_| shard == self.me))
     }
 
-    /// Unless it may be outdated, because this node reaches no leader of the shard.
+    /// Returns the shard's state, or `None` if it may be outdated because this node reaches no leader of the shard.
     fn current_state(&self, shard: ShardId) -> Option<&State> {
         let is_reached =
             self.relays.get(&shard).map_or(shard == self.me, |relay| relay.term().is_some());
@@ -105,7 +106,7 @@ impl Report<'_> {
         }
     }
 
-    /// Why a shard does not serve its slots although it has a leader, and what to do.
+    /// Describes why a rolled-back shard does not serve its slots although it has a leader, and what to do.
     fn setback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
         let setback = self.setback(id)?;
         let (first, then) = match setback {
@@ -129,7 +130,7 @@ impl Report<'_> {
             .collect()
     }
 
-    /// The percentage that is done, and the seconds that the rest will take at the pace so far.
+    /// Returns the percentage that is done, and the seconds that the rest will take at the pace so far.
     fn progress(&self, left: u32) -> (u32, Option<u64>) {
         let began = self.pace.map(|pace| pace.began);
         let Some((at, all)) = began.filter(|(_, all)| *all > left) else { return (0, None) };
@@ -138,8 +139,9 @@ impl Report<'_> {
         ((all - left) * 100 / all, Some(seconds).filter(|_| !self.plan.is_stopped))
     }
 
-    /// What keeps slots from being served or from moving, which members are down, and what to do. Only the list of
-    /// shards names this node's own shard for lack of a leader or a member, and one that is still joining.
+    /// Describes what keeps slots from being served or from moving, which members are down, and what to do. Only with
+    /// `is_for_list`, which is for the list of shards, does this cover a missing leader or member of this node's own
+    /// shard, and shards that are still joining.
     pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
         let is_down = |shard: &&Shard| {
             let lost_for = self.relays.get(&shard.id).and_then(|relay| relay.lost_for(self.now));
@@ -188,7 +190,7 @@ impl Report<'_> {
             .collect()
     }
 
-    /// Why a shard can't give its slots away.
+    /// Describes why a shard can't move its slots away.
     fn obstacle(&self, id: ShardId) -> Option<String> {
         self.state(id)?.obstacle.map(|(to, obstacle)| match obstacle {
             Obstacle::Incomplete => {
@@ -207,7 +209,7 @@ impl Report<'_> {
         })
     }
 
-    /// This node's place among the shards.
+    /// Describes this node's shard: its ID, phase and number of slots.
     pub(crate) fn place(&self) -> String {
         let (me, count) =
             (self.me, self.plan.shards.len() - self.plan.those(Phase::Joining).count());
@@ -220,7 +222,7 @@ impl Report<'_> {
         }
     }
 
-    /// None unless slots are left to move.
+    /// Describes the progress of the moves. Returns `None` unless slots are left to move.
     pub(crate) fn moves(&self) -> Option<String> {
         let (_, left) = self.pace?.last;
         Some(match self.progress(left) {

@@ -1,7 +1,8 @@
-//! What a node does about a shard that has gone back to older data, its own or another one (S11).
+//! What a node does about a shard that has been rolled back to older data, its own or another one (S11).
 //!
-//! A leader [compares](super::comparison) its layout whenever it hears of owners or of a plan. A guest *reminds* a host
-//! that lacks the plan: it sends that in an invitation to be the first shard, which no cluster follows.
+//! A leader [compares](super::comparison) its layout whenever it receives slot owners or a plan. A node *reminds* a
+//! member that it has dialed if that lacks the plan: it sends the plan in an invitation to become the first shard,
+//! which no cluster accepts.
 
 use super::{
     comparison::Comparison,
@@ -19,12 +20,13 @@ use base::{
 };
 use std::collections::BTreeMap;
 
-/// As a guest.
+/// On the node that dialed the link.
 impl Shards {
-    /// Before the relay gets a state. Returns whether to remind its sender then.
+    /// Checks a received state for a rollback, before the relay gets it. Returns whether to remind its sender
+    /// afterwards.
     pub(super) fn look_at_host(&mut self, now: Instant, shard: ShardId, state: &mut State) -> bool {
         let (me, Some(plan)) = (self.me(), &self.plan) else { return false };
-        // By an outdated plan it might take a new cluster for a shard that was removed.
+        // With an outdated plan this node might mistake a new cluster for a shard that was removed.
         let is_current = shard == ShardId::FIRST
             || self.relays.get(&ShardId::FIRST).is_some_and(|first| first.told().is_some());
         let Some(relay) = self.relays.get_mut(&shard) else { return false };
@@ -37,13 +39,13 @@ impl Shards {
             relay.finding.setback =
                 has_forgotten.then_some(Setback::Forgotten).or(state.role.setback);
         }
-        // A member without a leader may have no peer either, from which it could hear of shards (S8).
+        // A member without a leader may also have no peer from which it could learn of the shards (S8).
         let is_untold =
             state.role.leader.is_none() || relay.finding.setback == Some(Setback::Forgotten);
         if !has_forgotten || !is_untold {
             return false;
         }
-        // Each member must hear it, so the link stays with a follower too.
+        // Each member must get the reminder, so hide the leader to keep the link to this follower.
         state.role.leader = None;
         relay.finding.reminded_at + self.timing.silence <= now
     }
@@ -55,7 +57,8 @@ impl Shards {
         }
     }
 
-    /// A shard has just told its holding. `leads` says that this node leads its own.
+    /// Checks the slot ownership that a shard has just reported for a rollback. `leads` is whether this node leads its
+    /// own shard.
     pub(super) fn look_at_holding(&mut self, now: Instant, shard: ShardId, leads: bool) {
         self.review.is_due = true;
         let Some((number, told)) = self.relays.get(&shard).and_then(Relay::told) else { return };
@@ -64,7 +67,8 @@ impl Shards {
             let mut own = known.runs().filter(|(_, owner)| owner.shard == shard);
             own.any(|(run, owner)| told.within(&run).any(|(_, of)| of.epoch < owner.epoch))
         };
-        // It may give those epochs again, and hints that no log has any more would win over them.
+        // Rebuild the ownership hints. The shard may assign those epochs again, and hints that are in no log would win
+        // over them.
         if is_ahead(&self.owners, &told.owners) || is_ahead(&self.level_owners, &told.levels.owners)
         {
             let first = Owners::first(self.owners.slots());
@@ -75,7 +79,7 @@ impl Shards {
                 self.level_owners.merge(&holding.levels.owners);
             }
         }
-        // Two shards that go by different plans would hand slots back and forth.
+        // Two shards with different plans would move slots back and forth.
         let passes_on = leads && !flawed(Flaw::KeepsPlanToItself);
         if has_old_plan && (shard == ShardId::FIRST || passes_on) {
             self.remind(now, shard);
@@ -83,9 +87,9 @@ impl Shards {
     }
 }
 
-/// As a host.
+/// On the node that accepted the link.
 impl Shards {
-    /// `own` is the last layout in this node's log.
+    /// Handles a reminder of the plan. `own` is the last layout in this node's log.
     pub(super) fn on_reminder(&mut self, now: Instant, plan: Plan, own: Option<&Layout>) {
         match own {
             Some(own) if own.plan.cluster == plan.cluster => self.on_plan(now, &plan),
@@ -96,7 +100,7 @@ impl Shards {
         }
     }
 
-    /// Whether running shards list the node at this address as one of theirs, although its log has no layout.
+    /// Whether running shards list this node's address `own` as a member of a shard, although its log has no layout.
     pub(crate) fn is_reminded(
         &mut self,
         now: Instant,
@@ -108,7 +112,7 @@ impl Shards {
         listed.any(|shard| shard.members.contains(own)) && !flawed(Flaw::IgnoresReminders)
     }
 
-    /// SHARDS RECOVER, at the leader.
+    /// Handles SHARDS RECOVER at the leader.
     pub(crate) fn accept(&mut self, setback: Option<Setback>) {
         (self.review.accepted, self.review.is_due, self.is_stirred) = (setback, true, true);
     }
@@ -119,7 +123,8 @@ impl Shards {
             && (self.review.is_due || strong.setback() == Some(Setback::Unsure))
     }
 
-    /// A leader logs what follows from the comparison. `own` is the state of this node.
+    /// On a leader, compares the layout with the other shards and logs any resulting change. `own` is the state of this
+    /// node.
     pub(crate) fn review(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
         let (now, mut has_orphans) = (turn.now.mono, None);
         strong.review_layout(turn, |layout, certainty| {
@@ -160,7 +165,7 @@ impl Shards {
         has_orphans.into_iter().for_each(|has_orphans| strong.set_orphans(has_orphans));
     }
 
-    /// The first layout of a cluster that has forgotten that it is a shard.
+    /// Returns the first layout for a cluster that has forgotten that it is a shard, based on the last reminder.
     fn as_reminded(&self, own: &State) -> Option<Layout> {
         let (_, plan) = self.review.reminder.as_ref().filter(|_| own.all_know_shards)?;
         let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
@@ -177,7 +182,7 @@ impl Shards {
                 told.insert(shard.id, holding);
                 is_complete &= *number <= plan.number;
             } else {
-                // It may never have agreed to be a shard.
+                // A joining cluster that stays unreachable may never have agreed to be a shard.
                 is_complete &= shard.phase == Phase::Joining
                     && relay.and_then(|relay| relay.lost_for(now)) >= Some(self.timing.request);
             }
@@ -186,7 +191,7 @@ impl Shards {
     }
 }
 
-/// Whether a shard has joined with just these members.
+/// Whether a shard has joined, and has exactly these members.
 fn is_listed(shard: &Shard, members: &[MemberAddress]) -> bool {
     shard.phase != Phase::Joining
         && shard.members.len() == members.len()

@@ -1,4 +1,5 @@
-//! The clients whose requests are at other shards: when their next round begins, and when they give up.
+//! The clients whose requests are relayed to shard leaders: when their next round starts, and when their requests time
+//! out.
 
 use super::{caches::Caches, message::Question, relays::Relays, scatter::Scatter, ways::Ways};
 use crate::{
@@ -21,45 +22,45 @@ use std::{
     net::IpAddr,
 };
 
-/// The pause before requests are sent again that a shard has refused, unless a hint comes first.
+/// The pause before requests that a shard has refused are sent again, unless a new ownership hint arrives first.
 const RETRY: Millis = Millis(5);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Router {
     errands: BTreeMap<LinkId, Errand>,
-    /// Those whose next round can begin.
+    /// Clients whose next round can start.
     runnable: VecDeque<LinkId>,
-    /// Those that wait for a hint, or for a leader.
+    /// Clients that wait for an ownership hint, or for a leader.
     stalled: BTreeSet<LinkId>,
     /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
-    /// that it can't overtake them.
+    /// that the write can't overtake them.
     doubted: BTreeSet<LinkId>,
-    /// The last time at which a node was busy. Requests that no shard has taken wait from then on.
+    /// The last time at which a node was busy. The timeout of requests that no shard has accepted counts from then.
     busy_at: Instant,
-    /// No errand has a timer before then.
+    /// No client has a timer before this time.
     pub(super) due_at: Option<Instant>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Errand {
     scatter: Scatter,
-    /// Since when it has had no reply. None between attempts, and while a leader has its wait.
+    /// Since when the client has had no reply. `None` between attempts, and while the client is blocked at a leader.
     since: Option<Instant>,
     is_parked: bool,
-    /// When the present round began.
+    /// When the current round started.
     sent_at: Instant,
-    /// A shard has answered a request in this round.
+    /// Whether a shard has answered a request in this round.
     has_progress: bool,
     retry_at: Option<Instant>,
 }
 
-/// The address at which a client has reached this node.
+/// Returns the address at which a client has reached this node.
 pub(super) type Reached<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
-/// What it knows of the clients.
+/// What the router needs to know of the clients: the address that each has reached, and their key tracking.
 type Clients<'a> = (Reached<'a>, &'a Trackers);
 
-/// What the router works with.
+/// The parts of the node that the router borrows.
 pub(super) struct Bench<'a> {
     pub(super) now: Instant,
     pub(super) me: ShardId,
@@ -93,12 +94,12 @@ impl Router {
         self.busy_at = now;
     }
 
-    /// There are new hints, or a leader is found.
+    /// Retries the stalled clients, because there are new ownership hints or a leader was found.
     pub(super) fn on_news(&mut self) {
         self.runnable.extend(std::mem::take(&mut self.stalled));
     }
 
-    /// A client is gone. What it has under way may still take effect.
+    /// Drops the requests of a client that has disconnected. Those in flight may still take effect.
     pub(super) fn forget(&mut self, client: LinkId, relays: &mut Relays) {
         self.stalled.remove(&client);
         self.doubted.remove(&client);
@@ -108,7 +109,7 @@ impl Router {
         }
     }
 
-    /// See [`super::relay::Event::Said`].
+    /// Handles [`super::relay::Event::Said`].
     pub(super) fn on_said(
         &mut self,
         bench: &mut Bench<'_>,
@@ -143,7 +144,7 @@ impl Router {
         if is_answered {
             (errand.since, errand.has_progress) = (Some(now), true);
         } else if errand.sent_at + bench.timing.silence < now {
-            // The requests have waited for a leader that is lost now. The search for the next one gets its full time.
+            // The requests have waited for a leader that has been lost. The search for the next one gets its full time.
             errand.since = errand.since.max(Some(now.before(bench.timing.silence)));
         }
         if is_answered && writes && shard != bench.me {
@@ -166,7 +167,7 @@ impl Router {
         }
     }
 
-    /// Begins the rounds that can begin, and ends the attempts that have replies.
+    /// Starts the rounds that can start, and ends the attempts that have replies.
     pub(super) fn run(&mut self, bench: &mut Bench<'_>, clients: Clients<'_>) {
         if self.due_at.take_if(|due| *due <= bench.now).is_some() {
             self.run_timers(bench);
@@ -198,7 +199,7 @@ impl Router {
         }
         let since = *errand.since.get_or_insert(bench.now);
         (errand.has_progress, errand.retry_at, errand.sent_at) = (false, None, bench.now);
-        // A person at netcat could not follow it.
+        // A person typing into netcat could not follow a redirect.
         if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
             errand.scatter.redirect(requests, |slot| moved(slot, &ways, reached(client)));
         }
@@ -281,7 +282,8 @@ impl Router {
     }
 }
 
-/// The error that sends a client of the cluster port to another shard. Without one this node relays the request.
+/// Returns the `MOVED` error that sends a client of the cluster port to another shard. With `None` this node relays the
+/// request.
 fn moved(slot: Slot, ways: &Ways<'_>, reached: IpAddr) -> Option<String> {
     let owner = Some(ways.owners.of(slot.0).shard).filter(|owner| *owner != ways.me)?;
     let owner = if flawed(Flaw::RedirectsToFirst) { ShardId::FIRST } else { owner };

@@ -1,8 +1,8 @@
-//! Some requests of one client on their way to several shards, and their replies on the way back.
+//! Distributes a batch of one client's requests over several shards, and collects the replies in order.
 //!
-//! They go in rounds. A round gives each shard its *part*: all open requests for it, in their order. A shard carries
-//! out the first of them, and stops at one that it does not serve. The next round begins when all parts are back. So
-//! the requests for one slot take effect in order, even while that slot moves (S6).
+//! The requests are sent in rounds. A round gives each shard its *part*: all unanswered requests for it, in order. A
+//! shard executes them until it reaches one that it does not serve. The next round starts when all parts are answered.
+//! So the requests for one slot take effect in order, even while that slot moves (S6).
 
 use super::{
     joint::{Joint, Share, step},
@@ -22,10 +22,10 @@ use std::collections::{BTreeMap, VecDeque};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {
-    /// The place in its batch of the first item.
+    /// The position of the first item in the client's batch.
     first: usize,
     items: VecDeque<Item>,
-    /// Those that are not back.
+    /// The parts that were sent and are not answered yet.
     pub(super) parts: Vec<Part>,
     /// Bytes of the replies that wait for earlier ones.
     size: usize,
@@ -42,19 +42,19 @@ enum Item {
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Part {
     pub(super) shard: ShardId,
-    /// Its relay gives it one.
+    /// The number that the relay assigns when it sends the part.
     pub(super) number: u64,
-    /// If its client caches the replies, it will hear when they grow stale.
+    /// Whether a client that caches the replies will get invalidations for them.
     pub(super) is_tracked: bool,
-    /// By their places in the batch. A share belongs to a joint request.
+    /// The position of each request in the batch, with this shard's share if the request is split over several shards.
     pieces: Vec<(usize, Option<Share>)>,
 }
 
-/// A request, or a share of one, and where it goes.
+/// The destination of a request, its position in the batch, and the share if the request is split.
 type Piece = (Way, usize, Option<Share>);
 
 impl Scatter {
-    /// For as many of the first requests as can go together.
+    /// Takes as many of the first requests of the batch as can be sent together.
     pub(super) fn new(
         Routed { batch: Batch { requests, first, .. }, is_fenced, .. }: &Routed<'_>,
         ways: &Ways<'_>,
@@ -89,7 +89,7 @@ impl Scatter {
         self.items.is_empty()
     }
 
-    /// The replies to the first requests, as far as these have one.
+    /// Removes the leading requests that are answered, and returns their replies.
     pub(super) fn take_replies(&mut self, requests: &Requests, rng: &mut Rng) -> Option<Replies> {
         let mut replies = Replies::default();
         while let Some(item) = self.items.pop_front_if(|item| item.is_done()) {
@@ -115,14 +115,15 @@ impl Scatter {
         })
     }
 
-    /// A client of the cluster port is told where to go instead. `redirect` gives the error for a foreign slot.
+    /// Answers the requests of a client of the cluster port with redirects instead of relaying them. `redirect` returns
+    /// the error for a slot of another shard.
     pub(super) fn redirect(
         &mut self,
         requests: &Requests,
         redirect: impl Fn(Slot) -> Option<String>,
     ) {
         for (item, at) in self.items.iter_mut().zip(self.first..) {
-            // In Redis Cluster any node takes PUBLISH.
+            // In Redis Cluster any node accepts PUBLISH.
             if let Item::Open(Route::Slot(slot)) = item
                 && requests.called(at).name != "publish"
                 && let Some(moved) = redirect(*slot)
@@ -132,7 +133,8 @@ impl Scatter {
         }
     }
 
-    /// The parts of the next round. While replies of more than `size_max` bytes wait, only the first request goes on.
+    /// Returns the parts of the next round. While more than `size_max` bytes of replies are waiting, only the first
+    /// request is sent.
     pub(super) fn next_round(
         &mut self,
         requests: &Requests,
@@ -179,7 +181,7 @@ impl Scatter {
         parts.into_values().collect()
     }
 
-    /// Of what is open among so many of the first items.
+    /// Returns the unanswered requests and shares among the first `count` items, with their destinations.
     fn pieces(&self, requests: &Requests, ways: &Ways<'_>, count: usize) -> Vec<Piece> {
         let mut pieces = Vec::with_capacity(count);
         for (item, at) in self.items.iter().zip(self.first..).take(count) {
@@ -224,7 +226,7 @@ impl Scatter {
         Some(self.parts.swap_remove(at))
     }
 
-    /// They answer the first requests of a part.
+    /// Stores `replies`, which answer the first requests of `part`.
     pub(super) fn on_replies(&mut self, part: &Part, replies: &Replies) {
         let Lookups { hits, misses } = replies.lookups;
         self.lookups.hits = self.lookups.hits.saturating_add(hits);
@@ -240,7 +242,7 @@ impl Scatter {
         }
     }
 
-    /// Nothing is known of a part. Returns whether it has a write.
+    /// Fails the requests of a part whose outcome is unknown. Returns whether the part contains a write.
     pub(super) fn on_unknown(
         &mut self,
         Part { shard, pieces, .. }: &Part,
@@ -254,8 +256,8 @@ impl Scatter {
         pieces.iter().any(|(at, _)| requests.may_write(*at))
     }
 
-    /// The time is over. With `all`, also for requests that shards in reach have refused again and again. Returns
-    /// whether there were any.
+    /// Fails the requests whose shard is unavailable, after a timeout. With `all`, also fails those that reachable
+    /// shards have kept refusing. Returns whether any were failed.
     pub(super) fn give_up(&mut self, requests: &Requests, ways: &Ways<'_>, all: bool) -> bool {
         let mut pieces = self.pieces(requests, ways, self.items.len());
         pieces.retain(|(way, ..)| all || !matches!(way, Way::To(_)));
@@ -278,7 +280,7 @@ impl Scatter {
 }
 
 impl Part {
-    /// Whether one of its requests may write, and whether one may read a key.
+    /// Returns whether any request of the part may write, and whether any may read a key.
     pub(super) fn writes_and_reads(&self, requests: &Requests) -> (bool, bool) {
         let all = || self.pieces.iter().map(|(at, _)| *at);
         (
@@ -298,14 +300,14 @@ impl Item {
     }
 }
 
-/// Whether the shares of a request need another context than their neighbours.
+/// Whether a request must be sent alone, because its shares need a different context than the requests around it.
 fn is_alone(route: Route, context: &Context) -> bool {
     route == Route::Every || (route == Route::Split && context.style == Style::Plain)
 }
 
-/// That of a part which begins with this share. Replies that are to be joined must be in RESP.
+/// Returns the context for a part that starts with this share. Replies that are to be merged must be in RESP.
 fn context(requests: &Requests, share: Option<&Share>, is_own_shard: bool) -> Context {
-    // Another shard would take the client for one of its own.
+    // Clear `reader`, or another shard would mistake the client for one of its own.
     let mut context = Context { reader: None, ..requests.context.clone() };
     context.shortage.take_if(|_| !is_own_shard);
     if share.is_some() && context.style == Style::Plain {

@@ -8,18 +8,19 @@ use base::{
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Search {
-    /// What the plan says of the members, and what one of them has said.
+    /// The shard's members according to the plan, and according to one of those members.
     pub(super) listed: Vec<MemberAddress>,
     pub(super) told: Vec<MemberAddress>,
-    /// A member that has dialed this node. All others may have been replaced while this node was away.
+    /// A member that has dialed this node. It is a candidate because all others may have been replaced while this node
+    /// was away.
     pub(super) met: Option<MemberAddress>,
-    /// The one that is dialed, or was last.
+    /// The member that is being dialed, or was dialed last.
     current: Option<MemberAddress>,
-    /// It comes before all others.
+    /// The member to dial next, ahead of the usual order.
     next: Option<MemberAddress>,
-    /// The last one that has not answered, and until when its followers are not believed that it leads.
+    /// The last member that did not answer, and until when followers that name it as their leader are ignored.
     failed: Option<(MemberAddress, Instant)>,
-    /// Since a leader was last found.
+    /// Number of failed attempts since a leader was last found.
     failures: usize,
 }
 
@@ -35,14 +36,14 @@ impl Search {
         all
     }
 
-    /// Chooses the next one. Returns how long it may take to answer, unless none is known.
+    /// Chooses the next member to dial. Returns the dial timeout, or `None` if no member is known.
     pub(super) fn advance(&mut self, timing: &Timing) -> Option<Millis> {
         let all = self.all();
         let following = all
             .iter()
             .find(|member| Some(**member) > self.current.as_ref())
             .or_else(|| all.first());
-        // The first round must end before requests give up.
+        // The first pass over the members must end before requests time out.
         let patience = if self.failures < all.len() {
             timing.silence
         } else {
@@ -62,17 +63,18 @@ impl Search {
         self.failures = 0;
     }
 
-    /// What has failed so far no longer counts.
+    /// Forgets the failures so far.
     pub(super) fn start_over(&mut self) {
         (self.failures, self.failed) = (0, None);
     }
 
-    /// The link to the leader has broken, which need not be its fault.
+    /// Makes the current member the next one to dial, because a broken link to the leader need not be the leader's
+    /// fault.
     pub(super) fn try_again(&mut self) {
         self.next.clone_from(&self.current);
     }
 
-    /// Returns the pause before the next dial.
+    /// Records that the current member has failed. Returns the pause before the next dial.
     pub(super) fn on_failed(&mut self, now: Instant, timing: &Timing) -> Millis {
         self.failed = self.current.clone().map(|member| (member, now + timing.silence));
         self.failures += 1;
@@ -84,7 +86,7 @@ impl Search {
         })
     }
 
-    /// A follower names its leader. Returns whether that is to be dialed now.
+    /// Handles a follower naming its leader. Returns whether to dial that leader next.
     pub(super) fn on_named(&mut self, now: Instant, leader: &MemberAddress) -> bool {
         let has_failed =
             self.failed.as_ref().is_some_and(|(member, until)| member == leader && now < *until);

@@ -1,4 +1,4 @@
-//! The parts for shards together, and the bytes of their links.
+//! The combined sharding state of a node, and the driver's access to the links between shards.
 
 use super::{
     caches::Caches,
@@ -35,7 +35,8 @@ use base::{
 };
 use std::{collections::VecDeque, sync::Arc};
 
-/// A driver knows the link to a shard by a number above those of all members.
+/// The driver identifies the link to a shard by a *route*: the shard's ID plus this offset, which is above all member
+/// IDs.
 const FIRST_ROUTE: u16 = 8192;
 const _: () =
     assert!(members::IDS_MAX < FIRST_ROUTE as usize && shards::IDS_MAX < u16::MAX - FIRST_ROUTE);
@@ -44,14 +45,14 @@ pub(super) const fn route_of(shard: ShardId) -> NodeId {
     NodeId(FIRST_ROUTE + shard.0)
 }
 
-/// None for a member.
+/// Returns the shard that a route leads to, or `None` if the route is a member's ID.
 pub(crate) fn shard_of_route(route: NodeId) -> Option<ShardId> {
     route.0.checked_sub(FIRST_ROUTE).map(ShardId)
 }
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Shards {
-    /// How its hosts know this node.
+    /// The name by which the nodes that this one dials know it.
     pub(super) name: Guest,
     pub(super) limits: Limits,
     pub(super) timing: Timing,
@@ -65,54 +66,55 @@ pub(crate) struct Shards {
     pub(super) caches: Caches,
     /// The last committed layout of this node's shard.
     pub(super) layout: Option<Arc<Layout>>,
-    /// The newest plan that it has heard of, and the newest owners.
+    /// The newest plan and the newest slot owners known to this node.
     pub(super) plan: Option<Plan>,
     pub(super) owners: Owners,
-    /// The same for databases 1 and 2, and what has come about these in this turn.
+    /// The newest known slot owners for databases 1 and 2, and the messages about these databases received in this
+    /// turn.
     pub(super) level_owners: Owners,
     pub(super) mail: Vec<Mail>,
-    /// The first shard asks this node's cluster to be a shard.
+    /// A pending invitation from the first shard for this node's cluster to become a shard: the new ID, and the plan.
     pub(super) invited: Option<(ShardId, Plan)>,
-    /// What the first shard of another cluster has proposed in this turn.
+    /// The `strong-databases` setting that the first shard of another cluster has proposed in this turn.
     pub(crate) proposed_numbering: Option<Proposal>,
     pub(super) survey: Survey,
     pub(super) review: Review,
-    /// None while no slot is left to move.
+    /// Progress of the slot moves. `None` while no slot is left to move.
     pub(super) pace: Option<Pace>,
-    /// A relay may have events or output.
+    /// Dirty flag: whether a relay may have events or output.
     pub(super) is_stirred: bool,
-    /// Something was heard that may change the layout, and the list of relays.
+    /// Whether something was received that may change the layout, and whether the list of relays must be updated.
     pub(super) has_news: bool,
     pub(super) needs_list: bool,
-    /// From then on a state is news even if only its counts have changed.
+    /// From this time on, a received state sets `has_news` even if only its counters have changed.
     pub(super) review_at: Instant,
     /// The last time at which a node was busy.
     pub(super) busy_at: Instant,
-    /// A host has said in this turn that it is held up.
+    /// Whether a dialed node has reported in this turn that its shard is held up by a large request or a busy member.
     pub(super) has_held_up_host: bool,
     pub(super) actions: VecDeque<Action>,
 }
 
-/// What a link is for.
+/// This node's end of a link: one that another node has dialed (`Guest`), or one dialed to a shard (`Relay`).
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum End {
     Guest(Guest),
     Relay(ShardId),
 }
 
-/// What the rest of the node knows.
+/// The facts that the sharding code needs from the rest of the node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Outlook<'a> {
     pub(crate) members: &'a Members,
-    /// Its log is synced before a write is acknowledged.
+    /// Whether the log is synced before a write is acknowledged.
     pub(crate) is_synced: bool,
     pub(crate) directory: &'a Directory,
-    /// Of all databases.
+    /// Number of keys and bytes in all databases.
     pub(crate) keys: u64,
     pub(crate) bytes: u64,
     pub(crate) memory_max: u64,
     pub(crate) all_have_users: bool,
-    /// All members are in reach, and have compared their keys with this one.
+    /// Whether all members are reachable, and have compared their keys with this node.
     pub(crate) all_are_here: bool,
     /// The other members that this one reaches.
     pub(crate) in_reach: Votes,
@@ -120,13 +122,13 @@ pub(crate) struct Outlook<'a> {
     pub(crate) is_cut_off: bool,
     /// Another member is busy. The nodes of other shards get no Busy frames from it, so its leader tells them.
     pub(crate) has_busy_member: bool,
-    /// A shard that takes no keys of databases 1 and 2.
+    /// A shard to which keys of databases 1 and 2 can't move, and why.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
     pub(crate) all_know_shards: bool,
     pub(crate) trackers: &'a Trackers,
 }
 
-/// What the subscribers of this node need, and its clients that cache keys.
+/// The sharding state that this node's subscribers and caching clients need.
 #[derive(Debug)]
 pub(crate) struct Abroad<'a> {
     pub(crate) me: ShardId,
@@ -201,7 +203,7 @@ impl Outlook<'_> {
 }
 
 impl Shards {
-    /// `name` is random, and another one in each incarnation.
+    /// `name` must be random, and different in each incarnation.
     pub(crate) fn new(name: u64, slots: u32, limits: Limits, timing: Timing) -> Self {
         Self {
             name: Guest(name),
@@ -239,7 +241,7 @@ impl Shards {
         self.layout.as_ref().map_or(ShardId::FIRST, |layout| layout.me)
     }
 
-    /// The reply to SHARDS. A cluster that was never given a shard is the first one.
+    /// Returns the reply to SHARDS. A cluster that was never given a shard is shown as the first one.
     pub(crate) fn report(
         &self,
         now: Instant,
@@ -251,7 +253,7 @@ impl Shards {
         if as_json { format!("{}\n", report.json()) } else { report.text() }
     }
 
-    /// For the status of a node. None with one shard.
+    /// Returns the report for the status of a node, or `None` if there is only one shard.
     pub(crate) fn overview(&self, now: Instant) -> Option<Report<'_>> {
         let is_sharded = self.layout.as_ref()?.is_sharded();
         self.plan.as_ref().filter(|_| is_sharded).map(|plan| self.report_on(now, plan, None))
@@ -272,8 +274,8 @@ impl Shards {
         }
     }
 
-    /// Adds the other shards to a topology in which this node's has all slots. It keeps those of shards without a
-    /// cluster port, and relays their requests.
+    /// Adds the other shards to a topology in which this node's shard has all slots. This shard keeps the slots of
+    /// shards without a cluster port, because it relays their requests.
     pub(crate) fn complete(&self, topology: &mut Topology) {
         let runs =
             |slots: &SlotSet| slots.ranges().iter().map(|run| run.start..=run.end - 1).collect();
@@ -310,7 +312,7 @@ impl Shards {
         Abroad { me, feeds: &mut self.feeds, caches: &mut self.caches, owners: &self.owners }
     }
 
-    /// A client is gone.
+    /// Drops the state of a client that has disconnected.
     pub(crate) fn forget_client(&mut self, client: LinkId) {
         self.is_stirred |= !self.router.is_empty();
         self.commons.branch.forget(client);
@@ -330,7 +332,7 @@ impl Shards {
         self.plan.iter().flat_map(|plan| &plan.shards).flat_map(|shard| &shard.members)
     }
 
-    /// Where the next dial of a route goes.
+    /// Returns the address to dial for a shard.
     pub(crate) fn address(&self, shard: ShardId) -> Option<&MemberAddress> {
         self.relays.get(&shard)?.search.current()
     }
@@ -358,7 +360,8 @@ impl Shards {
         self.channel(link).into_iter().for_each(|channel| channel.consume(count));
     }
 
-    /// Questions wait while a guest does not read the answers. Answers are always read.
+    /// Whether to read from a link. A link that another node has dialed is paused while that node does not read its
+    /// answers. A link that this node has dialed is always read.
     pub(crate) fn wants_read(&self, link: LinkId) -> bool {
         matches!(self.links.get(link), Some(End::Relay(_)))
             || self.output(link).len() < self.limits.requests_size_max

@@ -1,4 +1,5 @@
-//! Before there is a second shard, each member tells its leader how many requests it has seen that would fail then.
+//! Before a second shard is added, each member reports to its leader how many cross-slot requests it has seen, because
+//! these would then fail.
 
 use base::{
     members::{MEMBERS_MAX, Votes},
@@ -11,24 +12,25 @@ use base::{
 use data::crossings::Crossings;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names of commands in a refusal, and the bytes of those that one member tells.
+/// Maximum number of command names in a refusal, and maximum bytes of the names that one member reports.
 const NAMED_MAX: usize = 5;
 const NAMES_SIZE_MAX: usize = 256;
 
-/// It has no keys, for the refusal that follows from it is in the plan, which every user may read.
+/// One member's count of cross-slot requests. It contains no keys, because the resulting refusal is stored in the plan,
+/// which every user may read.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Count {
     member: NodeId,
-    /// The last cluster that is listed to join.
+    /// Identifies the survey: the ID of the last cluster that the plan lists as joining.
     occasion: ShardId,
     requests: u64,
-    /// With spaces between them.
+    /// The names of the commands, separated by spaces.
     commands: String,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Survey {
-    /// The leader has been heard, and may lack this node's count.
+    /// Whether a state has arrived from the first shard, whose leader may lack this node's count.
     pub(super) is_owed: bool,
     told: BTreeMap<NodeId, Count>,
 }
@@ -36,12 +38,12 @@ pub(super) struct Survey {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Finding {
     Clear,
-    /// Why no shard is added.
+    /// Cross-slot requests were counted. The text says why no shard is added.
     Crossed(String),
     Incomplete,
 }
 
-/// None unless the plan needs a survey.
+/// Returns the ID of the joining cluster if the plan needs a survey, and otherwise `None`.
 pub(super) fn occasion(plan: &Plan) -> Option<ShardId> {
     let joining = plan.shards.last().map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
     joining.filter(|_| !plan.accepts_cross_slot && !plan.has_several())
@@ -78,7 +80,8 @@ impl Count {
 }
 
 impl Survey {
-    /// A member's first count stands: a cluster that is invited must not be refused afterwards.
+    /// Records a member's count. Only its first one is kept, because a cluster that is invited must not be refused
+    /// afterwards.
     pub(super) fn on_count(&mut self, count: Count) {
         self.told.retain(|_, earlier| earlier.occasion >= count.occasion);
         if self.told.len() < MEMBERS_MAX {
@@ -86,7 +89,7 @@ impl Survey {
         }
     }
 
-    /// `in_reach` are the members that must have told.
+    /// Returns the result of the survey. `in_reach` are the members that must have reported.
     pub(super) fn finding(&self, plan: &Plan, in_reach: Votes) -> Finding {
         let Some(occasion) = occasion(plan) else { return Finding::Clear };
         let told = || self.told.values().filter(|count| count.occasion == occasion);

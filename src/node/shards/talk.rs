@@ -1,4 +1,4 @@
-//! What follows from links between shards that come and go, and from each message on them.
+//! Handles the opening and closing of links between shards, and each message on them.
 
 use super::{
     levels::{self, Mail},
@@ -22,7 +22,7 @@ use data::store::strong::Tables;
 
 /// Links.
 impl Shards {
-    /// A link that this node has dialed to a shard is open. `own` is this node's address.
+    /// Handles the opening of a link that this node has dialed to a shard. `own` is this node's address.
     pub(crate) fn on_dialed(
         &mut self,
         now: Instant,
@@ -33,7 +33,8 @@ impl Shards {
         let Some((relay, plan)) = relay.zip(self.plan.as_ref()) else {
             return self.actions.push_back(Action::Close(link));
         };
-        // A cluster that is to join may be a shard already. Two links to it under one name would close each other.
+        // A joining cluster may be a shard already. Use a temporary name, because two links to it under one name would
+        // close each other.
         let has_joined = relay.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
         let is_probe = joins(plan, shard) && !has_joined && !flawed(Flaw::NamesItselfEarly);
         let Some(channel) = relay.on_opened(now, (link, is_probe), &self.timing) else {
@@ -64,8 +65,8 @@ impl Shards {
         (self.has_news, self.is_stirred) = (true, true);
     }
 
-    /// An accepted link has begun with this frame. What is still on an earlier link of that guest must never be
-    /// carried out, for the guest will be told that it was not (S4).
+    /// Handles an accepted link that has started with the frame `hello`. Requests still on an earlier link of the same
+    /// guest must never be executed, because the guest will be told that they were not (S4).
     pub(crate) fn on_guest(
         &mut self,
         now: Instant,
@@ -101,7 +102,7 @@ impl Shards {
         strong.on_guest_gone(guest, tables);
     }
 
-    /// A link is gone, or brings no more. With `closes` the driver has yet to close it.
+    /// Handles a link that has closed, or has no more input. With `closes` the driver has yet to close it.
     pub(crate) fn on_gone(
         &mut self,
         now: Instant,
@@ -145,7 +146,7 @@ impl Shards {
         }
         let Some(channel) = self.channel(link) else { return };
         channel.keep(input);
-        // The pings of a guest wait behind its long message, so it is answered without one.
+        // The pings of a guest wait behind its long message, so send it the state without a ping.
         if let (End::Guest(guest), true) = (end, channel.has_long_input()) {
             self.guests.on_ping(guest);
         }
@@ -154,8 +155,8 @@ impl Shards {
 
 /// Busy nodes.
 impl Shards {
-    /// A node is busy. `dialed` is the shard to which this node has dialed the connection. Returns whether the sender
-    /// has a link with this node.
+    /// Handles a Busy frame. `dialed` is the shard to which this node has dialed the connection. Returns whether the
+    /// sender has a link with this node.
     pub(crate) fn on_busy(&mut self, now: Instant, dialed: Option<ShardId>, busy: &Busy) -> bool {
         let visit = self.guests.get_mut(Guest(busy.guest));
         let is_guest = visit.map(|visit| visit.channel.on_alive(now)).is_some();
@@ -174,7 +175,7 @@ impl Shards {
         self.is_stirred = true;
     }
 
-    /// A node has been busy until now, so whatever waits for a shard gets its full time again.
+    /// Restarts the timeouts of everything that waits for a shard, because a node has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.busy_at = now;
         self.router.postpone(now);
@@ -182,7 +183,7 @@ impl Shards {
         self.commons.postpone(now + self.timing.request);
     }
 
-    /// Whether a host has said since the last call that it is held up.
+    /// Returns whether a dialed node has reported since the last call that its shard is held up.
     pub(crate) fn take_held_up(&mut self) -> bool {
         std::mem::take(&mut self.has_held_up_host)
     }
@@ -194,7 +195,7 @@ impl Shards {
 
 /// Messages.
 impl Shards {
-    /// None closes the link.
+    /// Handles a message from a guest. Returns `None` if the link must be closed.
     fn on_question(
         &mut self,
         now: Instant,
@@ -204,7 +205,7 @@ impl Shards {
     ) -> Option<()> {
         let cluster = self.guests.get(guest)?.cluster;
         let is_own = strong.committed_layout().is_some_and(|own| own.plan.cluster == cluster);
-        // A guest says nothing of its version before it knows that this node is of the shard that it wants.
+        // A guest reveals its protocol version only once it knows that this node belongs to the intended shard.
         if is_own
             && !matches!(
                 question,
@@ -281,7 +282,8 @@ impl Shards {
             Answer::State(state) => {
                 let is_known = is_of(&state, plan, shard);
                 self.has_held_up_host |= is_known && state.role.is_held_up;
-                // News cost work for each shard, and each shard answers pings.
+                // Limit how often `has_news` is set: handling it costs work for each shard, and each shard answers
+                // pings.
                 if !relay.is_repeated(&state) || self.review_at <= now {
                     (self.has_news, self.review_at) = (true, now + self.timing.heartbeat);
                 }
@@ -294,7 +296,7 @@ impl Shards {
             Answer::Holding(_, holding) if !relay.is_known() => {
                 (relay.has_had_slots, self.has_news) = (Some(!holding.is_unchanged()), true);
             }
-            // An address may lead to another shard by now.
+            // Ignore the answer, because the address may have come to lead to another shard.
             _ if !relay.is_known() => {}
             Answer::Commons(reply) if shard == ShardId::FIRST => {
                 self.commons.branch.replies.push(reply)
@@ -368,7 +370,7 @@ fn joins(plan: &Plan, shard: ShardId) -> bool {
     plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining)
 }
 
-/// Whether a node is of the shard that the plan lists under this number, or has listed.
+/// Whether the sender of a state belongs to the shard that the plan lists, or once listed, under this ID.
 fn is_of(State { role, .. }: &State, plan: &Plan, shard: ShardId) -> bool {
     let has_token = joins(plan, shard) || plan.get(shard).is_none_or(|it| it.token == role.token);
     (role.cluster, role.shard) == (plan.cluster, shard) && has_token

@@ -1,4 +1,4 @@
-//! What the parts for shards do in a turn, before and after the strong databases.
+//! The sharding work of a turn, before and after the strong databases run.
 
 use super::{
     message::{Answer, Question, State},
@@ -39,9 +39,10 @@ macro_rules! bench {
     };
 }
 
-/// Before.
+/// Before the strong databases run.
 impl Shards {
-    /// Hands the engine what the links have brought. Returns whether [`Shards::follow_news`] is due.
+    /// Closes silent links, and passes the relays' events to the engine. Returns whether [`Shards::follow_news`] is
+    /// due.
     pub(crate) fn take_inputs(
         &mut self,
         now: Instant,
@@ -58,7 +59,7 @@ impl Shards {
         std::mem::take(&mut self.has_news) && strong.hosts().is_some()
     }
 
-    /// Tells the leader what this member has counted, if a second shard waits for that.
+    /// Sends the leader this member's count of cross-slot requests, if a second shard is waiting for that.
     pub(crate) fn tell_crossings(&mut self, me: NodeId, found: impl FnOnce() -> Crossings) {
         if std::mem::take(&mut self.survey.is_owed)
             && self.me() == ShardId::FIRST
@@ -71,7 +72,8 @@ impl Shards {
         }
     }
 
-    /// A leader logs what follows for its layout. `own` is the state of this node.
+    /// On a leader, logs the layout change that follows from received plans, states and invitations. `own` is the state
+    /// of this node.
     pub(crate) fn follow_news(
         &mut self,
         own: &State,
@@ -151,9 +153,9 @@ impl Shards {
     }
 }
 
-/// After.
+/// After the strong databases have run.
 impl Shards {
-    /// Sends what the engine has for other shards, and gives it the replies that have come from there.
+    /// Sends the engine's output to other shards, and gives the engine the replies received from them.
     pub(crate) fn end_turn(
         &mut self,
         now: Instant,
@@ -223,12 +225,12 @@ impl Shards {
         self.feeds.run((now, &self.timing), &mut self.relays, &mut strong.subscriptions);
         self.caches.run(self.me(), &mut self.relays, outlook.trackers);
         self.router.run(&mut bench!(self, now, strong, rng), (reached, outlook.trackers));
-        // A relay that has got requests pings more often.
+        // Run the timers again, because a relay with pending requests pings more often.
         self.relays.run_timers(now, &self.timing);
         self.relays.end_turn(|link| self.links.mark_dirty(link));
     }
 
-    /// There is one for each shard of the plan, unless the first shard is alone and nothing is left to relay.
+    /// Keeps one relay for each shard of the plan, unless the first shard is alone and nothing is left to relay.
     fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
         let has_routed = strong.has_routed();
         let (me, Some(plan)) = (self.me(), &self.plan) else { return };
@@ -247,7 +249,7 @@ impl Shards {
             let stays = (is_needed && plan.get(*shard).is_some())
                 || !relay.is_idle()
                 || self.feeds.needs(*shard);
-            // It goes once its last events are taken.
+            // A retired relay is removed once its last events are taken.
             let is_retiring = !stays && relay.retire(now);
             self.needs_list |= is_retiring;
             stays || is_retiring
@@ -255,8 +257,8 @@ impl Shards {
     }
 }
 
-/// Whether a cluster that has agreed to be a shard may follow an invitation with this plan, and take a new number. Its
-/// old number must be off the plan, and must never have owned a slot: no other shard can be waiting for it then.
+/// Whether a cluster that has agreed to be a shard may accept an invitation with this plan, and take a new ID. Its old
+/// ID must not be in the plan, and must never have owned a slot, so that no other shard can be waiting for it.
 fn may_join_again(own: &Layout, plan: &Plan) -> bool {
     plan.cluster == own.plan.cluster
         && plan.number >= own.plan.number

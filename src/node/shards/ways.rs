@@ -1,5 +1,5 @@
-//! Where a request goes, by all that this node has heard. These are only hints: a shard that does not serve a slot
-//! refuses it, and requests are never passed on from there (S2).
+//! Chooses the shard for a request, based on the slot owners known to this node. These are only hints: a shard that
+//! does not serve a slot refuses the request, and never forwards it (S2).
 
 use super::relay::Relay;
 use base::{
@@ -10,11 +10,11 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Way {
-    /// The leader of this shard is in reach.
+    /// The leader of this shard is reachable.
     To(ShardId),
     /// The request must wait for this shard.
     Barred(ShardId),
-    /// This shard has had no leader in reach for as long as a request may wait.
+    /// This shard has had no reachable leader for as long as a request may wait.
     Down(ShardId),
 }
 
@@ -37,7 +37,7 @@ impl Ways<'_> {
         }
     }
 
-    /// The error for a request that a shard has not carried out.
+    /// Returns the error for a request that a shard has not executed.
     pub(super) fn refusal(&self, shard: ShardId, may_write: bool) -> String {
         let outcome = if may_write { "not written" } else { "nothing read" };
         match excuse(self.now, self.relays, shard) {
@@ -46,12 +46,13 @@ impl Ways<'_> {
         }
     }
 
-    /// For a request without keys. This node's shard may have been removed.
+    /// Routes a request without keys to this node's shard, or to the first shard if this one has been removed.
     pub(super) fn to_any(&self) -> Way {
         self.to_shard(if self.relays.contains_key(&self.me) { self.me } else { ShardId::FIRST })
     }
 
-    /// For one that may publish. A shard without slots may be about to be removed.
+    /// Routes a request without keys that may publish. If this node's shard has no slots it may be about to be removed,
+    /// so the request goes to the first shard.
     pub(super) fn to_audience(&self) -> Way {
         let holding = self.relays.get(&self.me).and_then(|relay| relay.holding.as_ref());
         let is_empty = holding.is_some_and(|(_, holding)| holding.served(self.me).is_empty());
@@ -89,13 +90,13 @@ impl Ways<'_> {
     }
 }
 
-/// What a client is told whose request a shard does not serve, if a setback explains that.
+/// Returns the explanation for a client whose request a shard does not serve, if a rollback is the cause.
 pub(super) fn excuse(
     now: Instant,
     relays: &BTreeMap<ShardId, Relay>,
     shard: ShardId,
 ) -> Option<String> {
-    // The last known owner of an orphan may have been removed.
+    // The last known owner of an orphaned slot may have been removed, so check all shards then.
     let is_meant = |id: &ShardId| *id == shard || !relays.contains_key(&shard);
     let mut all = relays.iter().filter(|(id, _)| is_meant(id));
     all.find_map(|(id, relay)| Some(relay.setback(now)?.cause(*id)))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 pub(super) struct Gate {
     /// The last layout that this node knows to be committed.
     pub(super) layout: Option<Arc<Layout>>,
-    /// Whether this node may serve by that layout: it has lost no layout, and has the data of a member.
+    /// Whether this node may serve by that layout: it votes and has the data of a member, and `is_held` is false.
     pub(super) is_fit: bool,
     /// Whether this node's disk or a peer has indicated that there are shards, while the node has no layout yet that it
     /// could trust instead.

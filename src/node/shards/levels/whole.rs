@@ -1,5 +1,5 @@
-//! A request on all keys of database 1 or 2. It goes through the slots, and asks whoever serves the next one. So each
-//! slot counts once, even while slots move.
+//! A request on all keys of database 1 or 2. It walks through the slots, and asks whichever shard serves the next one.
+//! So each slot is covered once, even while slots move.
 
 use super::message::{Outcome, Task};
 use crate::replica::keyspace::{FOUND_SIZE_MAX, Scan, too_many_keys};
@@ -14,18 +14,18 @@ use base::{
 use data::{acl::User, command::op::Answer, store::ScanCursor};
 use std::{collections::BTreeSet, sync::Arc};
 
-/// Records among which RANDOMKEY draws.
+/// Number of records from which RANDOMKEY picks.
 const DRAWN_FROM: u64 = 256;
 const IN_PART: &str = "INDOUBT some shards have been flushed, and others may not have: ";
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Whole {
     kind: Kind,
-    /// The slots that it has yet to ask for, and where in the first of them it goes on.
+    /// The slots still to be requested, and the cursor within the first of them.
     left: SlotSet,
     cursor: u64,
     pattern: Option<Box<[u8]>>,
-    /// Only keys that this user may see in this database.
+    /// If set, only the keys that this user may see in this database are returned.
     viewer: Option<(Arc<User>, Db)>,
     style: Style,
 }
@@ -33,17 +33,17 @@ pub(crate) struct Whole {
 #[derive(Clone, Debug, Hash)]
 enum Kind {
     Count(u64),
-    /// One that `stays` is for this node's shard alone.
+    /// With `stays`, the flush applies only to this node's shard.
     Flush {
         has_begun: bool,
         stays: bool,
     },
-    /// A page may repeat keys.
+    /// The keys are collected in a set, because a page may repeat keys.
     Keys {
         found: BTreeSet<Vec<u8>>,
         size: usize,
     },
-    /// It begins at a random slot. Those before that come last.
+    /// RANDOMKEY starts at a random slot. The `skipped` slots before that one come last.
     Random {
         skipped: SlotSet,
     },
@@ -53,7 +53,7 @@ enum Kind {
     },
 }
 
-/// Each is about the keys of some slots.
+/// Constructors. Each request covers the keys of the given slots.
 impl Whole {
     const fn new(kind: Kind, left: SlotSet, style: Style) -> Self {
         Self { kind, left, cursor: 0, pattern: None, viewer: None, style }
@@ -97,12 +97,12 @@ impl Whole {
         matches!(self.kind, Kind::Flush { .. })
     }
 
-    /// Whether no other shard than this node's may be asked.
+    /// Whether the request must stay within this node's shard.
     pub(super) const fn stays(&self) -> bool {
         matches!(self.kind, Kind::Flush { stays: true, .. })
     }
 
-    /// The next one.
+    /// Returns the next slot to request.
     pub(super) fn slot(&self) -> u32 {
         self.left.ranges().first().map_or(0, |run| run.start)
     }
@@ -110,7 +110,7 @@ impl Whole {
     pub(super) fn task(&self) -> Task {
         let count = match self.kind {
             Kind::Count(_) => return Task::Count(self.left.clone()),
-            // It is done once, whatever slots the shard has by then.
+            // This flush runs once, whichever slots the shard has by then.
             Kind::Flush { stays: true, .. } => return Task::Flush(SlotSet::of(0..SLOTS_MAX)),
             Kind::Flush { .. } => return Task::Flush(self.left.clone()),
             Kind::Keys { .. } => u64::MAX,
@@ -121,7 +121,7 @@ impl Whole {
         Task::Scan { cursor: self.next_cursor(), end, count, pattern: self.pattern.clone() }
     }
 
-    /// Returns the answer, if that is known now.
+    /// Merges the outcome of a task. Returns the answer, if the request is complete.
     pub(super) fn take(&mut self, outcome: Outcome, rng: &mut Rng) -> Option<Answer<'static>> {
         let (mut keys, mut counted) = (Vec::new(), 0);
         match outcome {
@@ -165,7 +165,7 @@ impl Whole {
         self.answer_if_over()
     }
 
-    /// None while slots are left.
+    /// Returns the final answer, or `None` while slots are left.
     pub(super) fn answer_if_over(&self) -> Option<Answer<'static>> {
         self.left.is_empty().then(|| match &self.kind {
             Kind::Count(sum) => Answer::Integer(*sum as i64),
@@ -179,7 +179,7 @@ impl Whole {
         })
     }
 
-    /// The answer if the next step has failed with this error.
+    /// Returns the client's answer for the case that the next task has failed with `error`.
     pub(super) fn failure(&self, error: Answer<'static>) -> Answer<'static> {
         match (&self.kind, error) {
             (Kind::Flush { has_begun: true, .. }, Answer::Error(why))
@@ -196,7 +196,7 @@ impl Whole {
         self.cursor = cursor;
     }
 
-    /// 0 at the end.
+    /// Returns the cursor to continue from, or 0 at the end.
     fn next_cursor(&self) -> u64 {
         let is_within = !self.left.is_empty() && ScanCursor(self.cursor).slot() == self.slot();
         if is_within { self.cursor } else { ScanCursor::at(self.slot()).0 }

@@ -1,5 +1,6 @@
-//! What each member does while slots of its shard move. It takes no request for them, ends what it has begun, and then
-//! tells its leader the digest of their values, again whenever these have changed.
+//! What each member does while slots of databases 1 and 2 move to or from its shard. The member accepts no requests for
+//! those slots, finishes those in progress, and then sends its leader the digest of their values, again whenever these
+//! have changed.
 
 use super::{
     bench::Bench,
@@ -17,14 +18,14 @@ use base::{
 use log::Batch;
 use raft::Index;
 
-/// How often it looks for changes, as long as requests may still be waiting for the move.
+/// How often the member checks the slots for changes, as long as requests may still be waiting for the move.
 const LOOK: Millis = Millis(2);
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Witness {
     moving: Move,
     since: Instant,
-    /// The move is in the log up to here, and no operation of database 1 from this one on is for its slots.
+    /// The move is logged at or before `entry`. No operation of database 1 from `first_task` on touches its slots.
     entry: Index,
     first_task: Number,
     count: Option<Count>,
@@ -34,26 +35,27 @@ pub(super) struct Witness {
 
 #[derive(Clone, Debug, Hash)]
 struct Count {
-    /// The store's own digest of the slots when it began.
+    /// The store's own digest of the slots when the scan started.
     of: u128,
     walk: Walk,
     digest: u128,
-    /// Once the walk is over.
+    /// Set once the scan is complete.
     end: Option<End>,
 }
 
-/// What must have happened before a digest is told.
+/// What a digest waits for before it is sent: a log batch must be durable, and the peers must have acknowledged this
+/// node's streams.
 #[derive(Clone, Debug, Hash)]
 struct End {
     batch: Option<Batch>,
-    /// For each peer its session, and the end of this node's stream.
+    /// For each peer: its ID, its session, and the end of this node's stream to it.
     streams: Vec<(NodeId, u64, u64)>,
-    /// It is told again in case it was lost.
+    /// When the digest is next sent. It is repeated in case it was lost.
     tells_at: Instant,
 }
 
 impl Witness {
-    /// There is one while a move is open.
+    /// Creates, advances or drops the witness, which exists while a move is open.
     pub(super) fn run(witness: &mut Option<Self>, bench: &mut Bench<'_>, gate: &Gate) {
         let Some((me, moving)) =
             gate.own().and_then(|(me, levels)| Some((me, levels.moving.as_ref()?)))
@@ -84,7 +86,7 @@ impl Witness {
         }
     }
 
-    /// Whether this node will write no more of these keys, even after a restart.
+    /// Whether this node will write no more keys of the moving slots, even after a restart.
     fn has_stopped(&self, bench: &mut Bench<'_>) -> bool {
         let is_written = flawed(Flaw::ForgetsFrozen) || bench.strong.raft.write_commit(self.entry);
         let is_drained =
@@ -122,7 +124,7 @@ impl Witness {
             return;
         }
         if !bench.settings.synced {
-            // The other shard deletes its copy on this node's word.
+            // Sync, because the other shard deletes its copy on the strength of this node's digest.
             replica.group_commit.force_sync();
         }
         let stream = |peer: &Peer| (peer.id, peer.generation, peer.outbox.end());
@@ -134,7 +136,7 @@ impl Witness {
     fn tell(&mut self, bench: &mut Bench<'_>, me: ShardId) {
         let Some(Count { digest, end: Some(end), .. }) = &mut self.count else { return };
         let (now, ctx) = (bench.ctx.now.mono, &bench.ctx);
-        // The digest says nothing of deletions, and one that came late could hide a later write.
+        // The digest does not cover tombstones, and one that arrived late could hide a later write.
         let has_arrived = |(id, generation, end): &(NodeId, u64, u64)| {
             let has = |peer: &Peer| peer.generation > *generation || peer.outbox.acked() >= *end;
             ctx.peers.get(*id).is_none_or(|peer| peer.is_whole() && has(peer))
