@@ -1,4 +1,5 @@
-//! Decides tasks once a majority has answered, and brings what their replies show to a majority.
+//! Decides a task once a majority has answered its query, and replicates the state that its reply reveals to a
+//! majority.
 
 use std::borrow::Cow;
 
@@ -28,26 +29,26 @@ use base::{
 };
 use data::command::op::{Action, Answer, Held};
 
-/// The answer if a member has a record that can't be accepted.
+/// The error reply when a member has a record that this node can't accept.
 pub(super) const INVALID_RECORD: Answer<'static> = Answer::Error(Cow::Borrowed(
     "ERR a member sent an invalid record of this key; nothing written",
 ));
-/// What a fetch takes of the room for moving records: the size is not known before.
+/// Bytes that a fetch reserves in the budget for record transfers, because the record's size is not known in advance.
 const FETCH_SIZE: usize = 1024 * 1024;
 
 enum Decided {
-    /// Nothing is left to do.
+    /// The task is complete, with this reply.
     Over(Answer<'static>),
-    /// This node has what the answer shows; a majority must have it too.
+    /// A read has this reply, based on this version. The reply must wait until a majority has the version.
     Read(Version, Answer<'static>),
-    /// There is no room for it now.
+    /// The task must wait, because the budget for record transfers is used up.
     Queued,
-    /// It has a version, and is in the log and all streams.
+    /// A write has been assigned a version, and is in the log and in the streams to all peers.
     Assigned(Replicating),
 }
 
 impl Quorum {
-    /// A member shows what it durably has of a task's key.
+    /// Handles a member's report of what it has durably stored for a task's key.
     pub(super) fn on_report(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -57,7 +58,7 @@ impl Quorum {
     ) {
         let Some(task) = self.tasks.get_mut(number) else { return };
         match &mut task.stage {
-            // [`Quorum::try_flush`] decides flushes: many tasks may have to continue after one.
+            // Flushes are left to [`Quorum::try_flush`], because one flush may unblock many tasks.
             Stage::Querying(querying) => {
                 querying.tally.add(from, shown);
                 if !task.is_flush() {
@@ -69,7 +70,8 @@ impl Quorum {
                     self.on_replicated(task);
                 }
             }
-            // A late answer. What has a version is on its way to that member already.
+            // A late answer from a member that lacks the version. Only reads write back: a version that this node has
+            // assigned is already in the member's stream.
             Stage::Replicating(replicating)
                 if !replicating.assigned && !task.sent.contains(from) =>
             {
@@ -87,7 +89,7 @@ impl Quorum {
         }
     }
 
-    /// Decides the tasks that wait for room, as far as there is some.
+    /// Decides the tasks that are waiting for transfer budget, until the budget is used up.
     pub(super) fn run_queue(&mut self, ctx: &mut Ctx<'_>) {
         for _ in 0..self.queue.len() {
             if self.charged >= self.limits.requests_size_max {
@@ -118,7 +120,7 @@ impl Quorum {
         }
     }
 
-    /// Ends a task. Returns the next one of its key.
+    /// Ends a task with the given reply. Returns the next task on the same key.
     pub(super) fn finish(&mut self, number: Number, answer: Answer<'static>) -> Option<Number> {
         let next = self.leave(number);
         if let Some(task) = self.tasks.take(number) {
@@ -128,7 +130,7 @@ impl Quorum {
         next
     }
 
-    /// A majority has what the task's answer shows.
+    /// Completes a task once a majority has the version that its reply depends on.
     pub(super) fn on_replicated(&mut self, task: Task) {
         self.forget(&task);
         if HEARD && let (Some(op), Stage::Replicating(replicating)) = (task.op(), &task.stage) {
@@ -140,8 +142,8 @@ impl Quorum {
         }
     }
 
-    /// Sends a member this node's record of a task's key and asks it again. If it can't be reached
-    /// now, [`Quorum::on_live`] does so later.
+    /// Sends a member this node's record of a task's key, and queries the member again. If the member is unreachable,
+    /// [`Quorum::on_live`] does this later.
     pub(super) fn write_back(&mut self, ctx: &mut Ctx<'_>, number: Number, to: NodeId) {
         let Some(task) = self.tasks.get_mut(number) else { return };
         let Some(peer) = ctx.peers.get_mut(to).filter(|peer| peer.votes_in_reach()) else { return };
@@ -165,9 +167,10 @@ impl Quorum {
         self.again.entry(to).or_default().push(number);
     }
 
-    /// Does what a task needs next. Returns the next task of its key, if that can continue.
+    /// Performs the next step of a task. Returns the task to try next, if any: the same one, or the next one on its
+    /// key.
     fn decide(&mut self, ctx: &mut Ctx<'_>, number: Number) -> Option<Number> {
-        // A learner that is behind the horizon refuses old records, and would take their keys for deleted.
+        // A learner that is behind the horizon refuses old records, so it would wrongly treat their keys as deleted.
         let is_behind = !self.votes && ctx.replica.horizon.needed().is_some();
         let barred = is_behind || self.waits_for_flush(number);
         let task = self.tasks.get(number).filter(|_| self.serves() && !barred)?;
@@ -192,7 +195,8 @@ impl Quorum {
         }
     }
 
-    /// Whether a flush must be decided before this task, or earlier tasks before this flush.
+    /// Whether the task must wait for an earlier flush or, if it is the oldest flush itself, for earlier undecided
+    /// tasks.
     fn waits_for_flush(&self, number: Number) -> bool {
         match self.flushes.front() {
             None => false,
@@ -204,7 +208,8 @@ impl Quorum {
         }
     }
 
-    /// Executes a task on this node's own copy, which has everything that was shown of the key.
+    /// Executes a task on this node's replica. If the task depends on the key's value, the replica is already as new as
+    /// every report.
     fn execute(&mut self, ctx: &mut Ctx<'_>, number: Number) -> Decided {
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
         let Stage::Querying(querying) = &task.stage else { return Decided::Queued };
@@ -216,7 +221,8 @@ impl Quorum {
         };
         let (key, store) = (op.key, &ctx.replica.store);
         let record = store.get(Db::QUORUM, key);
-        // A copy that has not recovered may hold a value whose deletion the others have forgotten.
+        // A replica that has not recovered may hold a deleted value whose tombstone the other members have already
+        // removed.
         if !self.votes && record.is_some_and(|record| querying.tally.was_deleted(record.version)) {
             return Decided::Over(op.answer(None, ctx.now.wall_ms).into_owned());
         }
@@ -239,7 +245,8 @@ impl Quorum {
         Decided::Read(version, answer)
     }
 
-    /// Writes above everything that was shown, unless this node's clock is wrong.
+    /// Performs a write or flush with a version above `best`, the highest one reported. Refuses it if this node's clock
+    /// is wrong.
     fn assign(&mut self, ctx: &mut Ctx<'_>, number: Number, best: Version) -> Decided {
         if let Some(refusal) = ctx.peers.clock.refusal() {
             return Decided::Over(refusal);
@@ -258,8 +265,8 @@ impl Quorum {
             Some(op) => {
                 let (record, answer) = match op.action {
                     Action::Set { expiry } => {
-                        // An expiry time in the past is kept: a tombstone needs a value that it
-                        // deletes, and there may be one that this node has not seen.
+                        // A SET whose expiry time is in the past is stored as an expired value. A tombstone is only
+                        // written over a local value, and other members may have a value that this node has not seen.
                         let end = expiry.unheld(now.wall_ms).unwrap_or(Some(now.wall_ms));
                         (Some(ctx.replica.set(now, db, op.key, op.value, end)), Answer::Ok)
                     }
@@ -281,7 +288,7 @@ impl Quorum {
         Decided::Assigned(Replicating { version, answer, assigned: true })
     }
 
-    /// Returns the next task of the key, if that can continue.
+    /// Acts on the decision for a task. Returns the next task on the same key, if that can continue.
     fn on_decided(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -311,7 +318,8 @@ impl Quorum {
         }
     }
 
-    /// Returns the next task of the key, who had answered, and who had the version.
+    /// Moves a task to the replicating stage. Returns the next task on the same key, the members that had answered, and
+    /// the members that had the version.
     fn begin_replicating(
         &mut self,
         number: Number,
@@ -329,8 +337,8 @@ impl Quorum {
         (next, answered, holders)
     }
 
-    /// Counts the members that have shown what a read shows, and sends it to those that showed
-    /// less.
+    /// Counts the members that reported the version that a read returns, and writes the record back to those that
+    /// reported an older one.
     fn replicate_read(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -361,7 +369,7 @@ impl Quorum {
         }
     }
 
-    /// Asks a member for the record that it has shown.
+    /// Asks a member that reported `version` for the full record.
     fn fetch(&mut self, ctx: &mut Ctx<'_>, number: Number, version: Version) {
         if !self.charge(number, FETCH_SIZE) {
             self.on_decided(ctx, number, Decided::Queued);
@@ -378,11 +386,13 @@ impl Quorum {
                 return peer.ask(&Frame::QueryFull { id: number, db: Db::QUORUM, keys: &keys });
             }
         }
-        // Nobody in reach has shown it. Another member may have it, or no majority ever had it.
+        // No reachable member has reported this version. Query again: either another member has it, or no majority ever
+        // had it.
         self.restart(ctx, number);
     }
 
-    /// Takes room to move a record. A task alone always gets it.
+    /// Reserves `size` bytes of the transfer budget for a task. Returns whether they fit, which is always so if no
+    /// other task has a reservation.
     fn charge(&mut self, number: Number, size: usize) -> bool {
         let Some(task) = self.tasks.get_mut(number) else { return false };
         let others = self.charged - task.charge;
@@ -394,7 +404,8 @@ impl Quorum {
         fits
     }
 
-    /// A task is decided or given up. Returns the next one of its key, which may continue.
+    /// Removes a decided or abandoned task from the queue of its key, or from the queue of flushes. Returns the next
+    /// task on the same key, which may continue.
     fn leave(&mut self, number: Number) -> Option<Number> {
         let task = self.tasks.get_mut(number)?;
         let hash = (!task.is_flush()).then(|| xxh3_64(task.key()));
@@ -416,8 +427,8 @@ impl Quorum {
     }
 }
 
-/// Tells a member up to where deletions have reached all members: it may not know of one that this
-/// node has forgotten.
+/// Sends a member the GC watermark, up to which deletions have reached all members. The member may not know of a
+/// deletion whose tombstone this node has already removed.
 fn tell_watermark(replica: &Replica, peer: &mut Peer) {
     let (hlc, incarnations) = replica.watermark_told();
     if !incarnations.is_empty() {

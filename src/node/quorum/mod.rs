@@ -1,22 +1,22 @@
 //! Database 1: a register per key that every node reads and writes through a majority
 //! (`docs/protocol.md#quorum-operations`).
 //!
-//! It is the algorithm of Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing
-//! systems" (1995), with the many writers of Lynch and Shvartsman (1997), on versions of hybrid
-//! logical clocks. A write and a read pass these files:
+//! This is the algorithm of Attiya, Bar-Noy and Dolev, "Sharing memory robustly in message-passing systems" (1995),
+//! with the multi-writer extension of Lynch and Shvartsman (1997), using hybrid logical clocks for versions. A write or
+//! a read goes through these modules:
 //!
-//! - [`task`]: the operation and its stage; tasks of one key are decided in the order in which they
-//!   came, so a connection may pipeline.
-//! - [`questions`]: a majority is asked for its versions of the key. [`serve`] answers, [`tally`]
-//!   counts.
-//! - [`decide`]: a write gets a version above all of these. A read takes this node's record, after
-//!   it has fetched a newer one.
-//! - [`decide`]: the reply waits until a majority has what it shows. Members that showed a reader
-//!   less are sent the record.
+//! - [`task`]: holds the operation and its stage. Tasks on the same key are decided in order of arrival, so a
+//!   connection may pipeline.
+//! - [`questions`]: a majority is queried for its versions of the key. [`serve`] answers the queries, and [`tally`]
+//!   counts the answers.
+//! - [`decide`]: a write gets a version above all reported ones. A read uses this node's record, after fetching the
+//!   newest one if necessary.
+//! - [`decide`]: the reply waits until a majority has the version that it depends on. A read writes the record back to
+//!   members that reported an older version.
 //!
-//! A learner does the same for its clients while it still copies the data, but its own copy is no
-//! answer. It never passes a write to another node: that one could assign a version much later, so
-//! a write in doubt could replace the next write of the same client.
+//! A learner serves its clients in the same way while it is still copying the data, but its own replica does not count
+//! as an answer. It never forwards a write: the other node could assign the version much later, so a write in doubt
+//! could overwrite the same client's next write.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -53,50 +53,53 @@ mod task;
 #[cfg(test)]
 mod tests;
 
-/// Bytes of keys in one question.
+/// A query is split once its keys take this many bytes.
 const QUESTION_SIZE: usize = 64 * 1024;
 
-/// This node's part in the quorum database.
+/// This node's state for the quorum database.
 ///
-/// A later operation sees an earlier one, because what a reply shows is durable at a majority,
-/// which shares a member with every majority asked later; what a member shows never goes back (I2);
-/// and a version names one value (I1). So the newest version shown is at least that of any reply
-/// before the question. Clocks have no part in that: they only keep versions near real time.
+/// A later operation sees an earlier one for three reasons: the state that a reply reveals is durable at a majority,
+/// which overlaps every majority queried later; the version that a member reports never decreases (I2); and a version
+/// identifies one value (I1). So the newest reported version is at least that of any reply sent before the query. This
+/// does not depend on clocks, which only keep versions close to real time.
 ///
-/// A flush is to every key what a deletion is to one (see [`Report::version`]), so the argument
-/// holds for flushes too.
+/// A flush acts as a deletion of every key (see [`Report::version`]), so the argument holds for flushes too.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Quorum {
     me: NodeId,
     quorums: Quorums,
     limits: Limits,
     timing: Timing,
-    /// The cluster has formed, with the data that this node has.
+    /// Whether this node's replica counts toward majorities, which requires that the cluster has formed with this
+    /// node's data.
     votes: bool,
-    /// This node is a learner, which serves its clients before it votes.
+    /// Whether this node is a learner, which serves its clients before it votes.
     is_learner: bool,
     tasks: Inflight<Task>,
-    /// Peers whose streams have records from before the map, for which no acknowledgement counts.
+    /// Peers whose streams contain records from before the current configuration. Acknowledgements of those records
+    /// don't count.
     voided: Votes,
     chains: Chains,
-    /// Flushes that are not decided, oldest first.
+    /// Undecided flushes, oldest first.
     flushes: VecDeque<Number>,
-    /// To ask about at the end of the turn: all members, and single ones.
+    /// Tasks to query all voters about at the end of the turn. `again` holds the tasks to query individual members
+    /// about.
     gathering: Vec<Number>,
     again: BTreeMap<NodeId, Vec<Number>>,
     questions: Questions,
-    /// What this node has is an answer too, once the batch is durable.
+    /// This node's own reports, by batch and task. Each counts as an answer once its batch is durable.
     own: BTreeMap<(Batch, Number), Report>,
-    /// Versions sent to a member this turn: once is enough for all tasks.
+    /// Versions that were written back to each member in this turn. Sending a version once is enough for all tasks.
     copied: BTreeSet<(NodeId, Version)>,
-    /// Tasks that wait for room to move records, and how much room is taken.
+    /// Tasks that are waiting for transfer budget, which limits the bytes of records being fetched or written back.
+    /// `charged` is the number of bytes reserved.
     queue: VecDeque<Number>,
     charged: usize,
-    /// Bytes of all tasks.
+    /// Total size of all tasks, in bytes.
     size: usize,
     outcomes: Vec<(ReplyTo, Answer<'static>)>,
     deadlines: Deadlines,
-    /// How many tasks have been given up. Their end is no progress.
+    /// Number of abandoned tasks, which don't count as progress.
     given_up: u64,
 }
 
@@ -128,13 +131,13 @@ impl Quorum {
         }
     }
 
-    /// Tasks in progress, and the bytes they hold. A task that is over counts as long as an older
-    /// one is not, because its place is kept.
+    /// Returns the number of tasks in progress and their size in bytes. A finished task is counted until all older ones
+    /// have finished, because it keeps its place in the queue.
     pub(crate) fn load(&self) -> (usize, usize) {
         (self.tasks.span(), self.size)
     }
 
-    /// That of the next task.
+    /// Returns the number that the next task will get.
     pub(crate) fn next_number(&self) -> Number {
         self.tasks.next_number()
     }
@@ -143,13 +146,12 @@ impl Quorum {
         self.tasks.oldest().is_none_or(|oldest| oldest >= number)
     }
 
-    /// Bytes counted though nothing is in progress: 0, or the accounting is wrong.
+    /// Returns the bytes that are still counted although no task is in progress. Anything but 0 is an accounting bug.
     pub(crate) fn left_over(&self) -> usize {
         if self.tasks.span() == 0 { self.size + self.charged } else { 0 }
     }
 
-    /// An operation that does not depend on a condition: nothing here can read and write a key in
-    /// one step.
+    /// Starts an operation. It must be unconditional, because this protocol can't read and write a key atomically.
     pub(crate) fn submit(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo, op: &Op<'_>) {
         let number = self.open(Task::new(origin, Some(op), ctx.now.mono));
         if let Some(before) = self.chains.begin(xxh3_64(op.key), number) {
@@ -158,9 +160,9 @@ impl Quorum {
         self.ask(ctx, number);
     }
 
-    /// FLUSHDB: one version, below which all records are dead. It asks a majority for their clocks,
-    /// which are above all that these members have, and so above every write acknowledged before.
-    /// The flush gets a version above them, and is acknowledged when a majority has it.
+    /// Starts a FLUSHDB, which is a single version below which all records count as deleted. It queries a majority for
+    /// their clocks, which are above every version that those members have, and so above every write acknowledged
+    /// earlier. The flush gets a higher version, and is acknowledged when a majority has it.
     pub(crate) fn flush(&mut self, ctx: &mut Ctx<'_>, origin: ReplyTo) {
         let number = self.open(Task::new(origin, None, ctx.now.mono));
         self.flushes.push_back(number);
@@ -182,7 +184,7 @@ impl Quorum {
         (self.votes, self.is_learner) = (false, false);
     }
 
-    /// Counts by a new map, and asks everything again that is not decided (M3).
+    /// Switches to the quorums of a new configuration, and repeats the queries of all undecided tasks (M3).
     pub(crate) fn set_members(&mut self, ctx: &mut Ctx<'_>, members: &Members) {
         self.quorums = Quorums::of(members.map());
         self.is_learner = !members.own().is_voter;
@@ -198,13 +200,12 @@ impl Quorum {
         self.all().into_iter().for_each(|number| self.restart(ctx, number));
     }
 
-    /// The link to a peer that votes is live, or the peer votes from now on. `resumed` says that
-    /// the stream continues where it was. The peer is asked what it has not answered.
+    /// Called when the link to a voting peer comes up, or when a peer starts voting. `resumed` is true if the stream
+    /// continues where it left off. Repeats the queries that the peer has not answered.
     pub(crate) fn on_live(&mut self, ctx: &mut Ctx<'_>, peer: NodeId, resumed: bool) {
         let resumed = resumed && !self.voided.contains(peer);
         if !resumed {
-            // Positions in an earlier stream mean nothing any more, nor does what an earlier
-            // incarnation had.
+            // Positions in an earlier stream are meaningless, and so are the reports of an earlier incarnation.
             self.tasks.on_restarted(peer);
             self.discard(ctx, peer);
         }
@@ -227,7 +228,7 @@ impl Quorum {
         }
     }
 
-    /// What a peer has shown no longer counts: it may have lost it.
+    /// Discards a peer's reports and acknowledgements, because it may have lost that data.
     pub(crate) fn discard(&mut self, ctx: &mut Ctx<'_>, peer: NodeId) {
         self.tasks.retract(peer);
         self.questions.on_lost(peer);
@@ -239,7 +240,7 @@ impl Quorum {
         }
     }
 
-    /// The link to a peer is gone: it will not answer what it was asked.
+    /// Called when the link to a peer is lost, so that its open queries will not be answered.
     pub(crate) fn on_lost(&mut self, ctx: &mut Ctx<'_>, peer: NodeId) {
         self.questions.on_lost(peer);
         self.again.remove(&peer);
@@ -256,7 +257,7 @@ impl Quorum {
         restart.into_iter().for_each(|number| self.restart(ctx, number));
     }
 
-    /// A peer that votes has durably applied this node's stream up to `pos`.
+    /// Called when a voting peer has durably applied this node's stream up to `pos`.
     pub(crate) fn on_ack(&mut self, peer: NodeId, pos: u64) {
         while let Some(task) = self.tasks.next_acked(peer, pos) {
             self.on_replicated(task);
@@ -275,7 +276,7 @@ impl Quorum {
         }
     }
 
-    /// Asks members what the tasks of this turn need to know.
+    /// Continues waiting tasks, and sends the queries that were collected in this turn.
     pub(crate) fn end_turn(&mut self, ctx: &mut Ctx<'_>) {
         self.run_queue(ctx);
         self.try_flush(ctx);
@@ -304,12 +305,12 @@ impl Quorum {
         self.tasks.iter().next().map(|task| self.deadlines.of(task.since, &self.timing))
     }
 
-    /// A member has been busy until now, so all tasks get their full time again.
+    /// Restarts the deadlines of all tasks, because a member has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.deadlines.postpone(now);
     }
 
-    /// Gives up the tasks whose time is over. All may wait equally long, so the oldest is the first to end.
+    /// Abandons the tasks whose deadline has passed. All tasks have the same timeout, so the oldest expires first.
     pub(crate) fn expire(&mut self, ctx: &mut Ctx<'_>, refusal: &Refusal) {
         while self.next_deadline().is_some_and(|deadline| deadline <= ctx.now.mono) {
             self.give_up_oldest(ctx, refusal);
@@ -322,7 +323,8 @@ impl Quorum {
         }
     }
 
-    /// Answers that nothing was written, or that the write is in doubt if it has a version.
+    /// Abandons the oldest task. A write that already has a version is answered as in doubt, and any other task gets
+    /// `refusal`.
     fn give_up_oldest(&mut self, ctx: &mut Ctx<'_>, refusal: &Refusal) {
         let Some(number) = self.tasks.oldest() else { return };
         let Some(task) = self.tasks.get(number) else { return };
@@ -340,8 +342,8 @@ impl Quorum {
         }
     }
 
-    /// Updates the deadlines. Only the success of the oldest task is progress, so that newer tasks can't keep one
-    /// waiting forever.
+    /// Updates the deadlines. Only the success of the oldest task counts as progress, so that newer tasks can't keep an
+    /// old one waiting forever.
     fn observe(&mut self, now: Instant, mut voters: Votes) {
         if self.votes {
             voters.add(self.me);
@@ -351,7 +353,7 @@ impl Quorum {
         self.deadlines.observe(now, has_majority, succeeded);
     }
 
-    /// Whether this node asks and decides for its clients.
+    /// Whether this node runs quorum operations for its clients.
     const fn serves(&self) -> bool {
         self.votes || self.is_learner
     }
@@ -365,7 +367,7 @@ impl Quorum {
         self.tasks.numbers().collect()
     }
 
-    /// A task waits for the one before it on its key.
+    /// Makes task `number` wait for `before`, the previous task on the same key.
     fn link(&mut self, before: Number, number: Number) {
         if let Some(querying) = self.tasks.get_mut(before).and_then(Task::querying) {
             querying.next = Some(number);
@@ -375,7 +377,8 @@ impl Quorum {
         }
     }
 
-    /// Asks what members have, this one first if it votes.
+    /// Schedules a task's query for the end of the turn. If this node votes, it also adds its own report, as soon as
+    /// that is durable.
     fn ask(&mut self, ctx: &mut Ctx<'_>, number: Number) {
         let Some(task) = self.tasks.get(number).filter(|_| self.serves()) else { return };
         self.gathering.push(number);
@@ -396,7 +399,7 @@ impl Quorum {
         }
     }
 
-    /// Asks again: what was shown can't be had.
+    /// Discards a task's reports and repeats its query, because the reported state is unavailable or no longer counts.
     fn restart(&mut self, ctx: &mut Ctx<'_>, number: Number) {
         if let Some(querying) = self.tasks.get_mut(number).and_then(Task::querying) {
             (querying.tally, querying.fetching) = Default::default();
@@ -404,7 +407,7 @@ impl Quorum {
         }
     }
 
-    /// Puts a question about tasks to members, in messages of bounded size.
+    /// Sends a query about the given tasks to the members in `to`, split into messages of bounded size.
     fn put(&mut self, ctx: &mut Ctx<'_>, to: Votes, numbers: Vec<Number>) {
         let (mut tasks, mut keys) = (Vec::new(), Vec::new());
         for number in numbers {

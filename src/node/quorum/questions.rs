@@ -1,12 +1,12 @@
-//! Questions that members have not answered, and which tasks each of them is about.
+//! Tracks the queries that members have not answered yet, and the tasks that each query is for.
 
 use std::collections::BTreeMap;
 
 use crate::inflight::Number;
 use base::{members::Votes, record::NodeId};
 
-/// There are at most as many questions as turns fit into the time that a peer takes to answer or to
-/// be given up.
+/// The open queries. Their number is bounded by the number of turns that pass until a peer answers or its link times
+/// out.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Questions {
     open: BTreeMap<u64, Question>,
@@ -15,14 +15,14 @@ pub(crate) struct Questions {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Question {
-    /// One for each entry of the answer.
+    /// The task for each entry of the answer.
     tasks: Vec<Number>,
-    /// Who has not answered.
+    /// Members that have not answered yet.
     missing: Votes,
 }
 
 impl Questions {
-    /// Returns the id of the question.
+    /// Registers a query to `members`, and returns its id.
     pub(crate) fn ask(&mut self, members: Votes, tasks: Vec<Number>) -> u64 {
         self.last_id += 1;
         if members.count() > 0 {
@@ -31,7 +31,7 @@ impl Questions {
         self.last_id
     }
 
-    /// Returns the tasks of the question, if the member was asked.
+    /// Records a member's answer. Returns the tasks of the query, or `None` if no answer was expected from that member.
     pub(crate) fn on_answer(&mut self, from: NodeId, id: u64) -> Option<Vec<Number>> {
         let question = self.open.get_mut(&id).filter(|open| open.missing.contains(from))?;
         question.missing.retract(from);

@@ -1,5 +1,5 @@
-//! What this node answers to members about database 1, and what it does with their answers. An
-//! answer shows only what is durable here, and a replica that does not vote gives none.
+//! Answers other members' queries about database 1, and handles their answers. An answer reveals only what is durable
+//! on this node, and a replica that does not vote gives no answers.
 
 use crate::{
     ctx::Ctx,
@@ -15,8 +15,8 @@ use base::{
 use data::store::PREFETCH_MAX;
 
 impl Quorum {
-    /// Without keys the question is about a flush: the answer is this node's clock and its flush
-    /// version.
+    /// Answers a query with the versions of `keys`. A query without keys is for a flush, and is answered with this
+    /// node's clock and its flush version.
     pub(crate) fn on_query(
         &self,
         ctx: &mut Ctx<'_>,
@@ -48,7 +48,8 @@ impl Quorum {
         Ok(())
     }
 
-    /// A missing record may have been flushed, so the flush is sent first.
+    /// Answers a fetch with the full records of `keys`. The flush version is sent first, because a missing record may
+    /// have been flushed.
     pub(crate) fn on_query_full(
         &self,
         ctx: &mut Ctx<'_>,

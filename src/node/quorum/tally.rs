@@ -1,5 +1,4 @@
-//! What members have shown of one key, as far as an operation must know: the newest version, who
-//! has it, and who has answered.
+//! Summarizes the members' reports on one key: the newest version, which members have it, and which have answered.
 
 use crate::replica::Replica;
 use base::{
@@ -7,21 +6,21 @@ use base::{
     record::{Db, NodeId, Version},
 };
 
-/// What a member has of a key.
+/// A member's state of one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Report {
-    /// The version of its record or, without one, of the last flush. A replica has no record at or
-    /// below its flush version, so this is the newest of the two.
+    /// The version of the member's record or, if there is none, of its last flush. A replica has no record at or below
+    /// its flush version, so this is the newer of the two.
     pub(crate) version: Version,
     /// Whether the version is that of a record.
     pub(crate) record: bool,
-    /// Without a record: versions up to this clock reading are deleted on all members. For a reader
-    /// that counts as much as the tombstone would.
+    /// If there is no record: versions up to this clock reading are deleted on all members. For a reader this is
+    /// equivalent to a tombstone.
     pub(crate) watermark: u64,
 }
 
 impl Report {
-    /// What a replica has of a key.
+    /// Returns a replica's state of a key.
     pub(super) fn of(replica: &Replica, key: &[u8]) -> Self {
         let watermark = replica.known_absent();
         match replica.store.get(Db::QUORUM, key) {
@@ -30,18 +29,18 @@ impl Report {
         }
     }
 
-    /// For a flush: the last flush that a replica has.
+    /// Returns the version of a replica's last flush, as a report for a flush task.
     pub(super) fn flush(replica: &Replica) -> Self {
         Self { version: replica.store.flushed(Db::QUORUM), record: false, watermark: 0 }
     }
 
-    /// For a flush: a version at or above all that a replica has.
+    /// Returns a version at or above every version that a replica has, as a report for a flush task.
     pub(super) fn clock(replica: &Replica, me: NodeId) -> Self {
         Self { version: Version::at(replica.clock(), me, 0), record: false, watermark: 0 }
     }
 
-    /// Whether the member has this version, or something that outlives it: a newer record, a flush,
-    /// or the knowledge that it was deleted.
+    /// Whether the member has this version or something that supersedes it: a newer record, a flush, or a watermark
+    /// which shows that it was deleted.
     pub(crate) const fn reaches(self, version: Version) -> bool {
         self.version.to_bits() >= version.to_bits()
             || (!self.record && version.hlc() <= self.watermark)
@@ -53,13 +52,13 @@ pub(crate) struct Tally {
     answered: Votes,
     best: Report,
     at_best: Votes,
-    /// The highest of all answers.
+    /// The highest watermark in any answer.
     watermark: u64,
 }
 
 impl Tally {
-    /// A later answer of the same member replaces its earlier one: what it has never goes back
-    /// (I2).
+    /// Adds a member's report. A later report from the same member supersedes its earlier one, because its version
+    /// never decreases (I2).
     pub(crate) fn add(&mut self, from: NodeId, shown: Report) {
         self.answered.add(from);
         self.watermark = self.watermark.max(shown.watermark);
@@ -83,13 +82,14 @@ impl Tally {
         self.watermark
     }
 
-    /// Whether a record that nobody has shown is below a watermark, and so deleted on all members.
+    /// Whether `version` is newer than every reported one but covered by a watermark, which means that its record was
+    /// deleted on all members.
     pub(crate) fn was_deleted(&self, version: Version) -> bool {
         version > self.best.version && version.hlc() <= self.watermark
     }
 
-    /// Who has shown at least this version, as far as that is known: all who have shown the newest,
-    /// or nobody.
+    /// Returns the members known to have at least this version: those that reported the newest version, or none if that
+    /// is older.
     pub(crate) fn holders(&self, version: Version) -> Votes {
         if self.best.version >= version { self.at_best } else { Votes::default() }
     }
@@ -137,7 +137,7 @@ mod tests {
         assert_eq!((tally.watermark(), tally.best().version), (7, Version::NONE));
     }
 
-    /// Neither the order of answers nor a repeated one makes a difference.
+    /// The result does not depend on the order of the answers, or on duplicates.
     #[test]
     fn all_orders_of_three_answers_tell_the_same() {
         for code in 0..27_u64 {

@@ -1,5 +1,5 @@
-//! A task: one operation on one key, or a flush, from the question to the reply. There is no input
-//! or output here: [`Task::next_step`] says what comes next.
+//! A task is one operation on one key, or a flush, from its query to its reply. This module does no I/O:
+//! [`Task::next_step`] only returns what to do next.
 
 use crate::{
     inflight::{Number, Replicated},
@@ -14,21 +14,21 @@ use base::{
 };
 use data::command::op::{Action, Answer, KeptOp, Op};
 
-/// Bytes that a task takes besides its operation.
+/// Bytes counted for a task in addition to its operation.
 const TASK_SIZE: usize = 256;
 
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Task {
     pub(crate) origin: ReplyTo,
     pub(crate) since: Instant,
-    /// None for a flush.
+    /// The operation, or `None` for a flush.
     op: Option<KeptOp>,
-    /// It depends on what the key holds.
+    /// Whether the result depends on the key's current value, as for a read or a deletion.
     pub(crate) looks: bool,
     pub(crate) stage: Stage,
-    /// Members that were sent the record, on their present links.
+    /// Members to which the record was written back on their current links.
     pub(crate) sent: Votes,
-    /// Its part of the room for records that are moved outside the streams.
+    /// Bytes that this task has reserved in the budget for records that are transferred outside the streams.
     pub(crate) charge: usize,
 }
 
@@ -38,36 +38,36 @@ pub(crate) enum Stage {
     Replicating(Replicating),
 }
 
-/// A majority is asked for its versions.
+/// The first stage of a task, in which a majority is queried for its versions.
 #[derive(Clone, Debug, Default, PartialEq, Hash)]
 pub(crate) struct Querying {
     pub(crate) tally: Tally,
-    /// The next task of the key, which waits for this one.
+    /// The next task on the same key, which waits for this one.
     pub(crate) next: Option<Number>,
-    /// An earlier task of the key is not decided.
+    /// Whether an earlier task on the same key is still undecided.
     pub(crate) behind: bool,
-    /// Waits for room to move a record.
+    /// Whether the task is waiting for budget to transfer a record.
     pub(crate) queued: bool,
-    /// The member that was asked for its record, and the version that it has shown.
+    /// The member from which the record is being fetched, and the version that it reported.
     pub(crate) fetching: Option<(NodeId, Version)>,
 }
 
-/// A majority must have this version or a newer one before the answer is sent.
+/// The second stage of a task: the reply waits until a majority has this version or a newer one.
 #[derive(Clone, Debug, PartialEq, Hash)]
 pub(crate) struct Replicating {
     pub(crate) version: Version,
     pub(crate) answer: Answer<'static>,
-    /// This node has assigned the version: the record is in all streams and can't be taken back.
+    /// Whether this node assigned the version. If so, the record is in all streams and can't be withdrawn.
     pub(crate) assigned: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    /// On this node's own copy.
+    /// Execute the task on this node's replica.
     Decide,
-    /// This node lacks the newest record.
+    /// Fetch the newest record, which this node lacks.
     Fetch(Version),
-    /// This node lacks a flush.
+    /// Apply a flush that this node lacks.
     TakeFlush(Version),
     Wait,
 }
@@ -88,12 +88,12 @@ impl Task {
         Self { origin, since, op, looks, stage, sent: Votes::default(), charge: 0 }
     }
 
-    /// None for a flush.
+    /// Returns the operation, or `None` for a flush.
     pub(crate) fn op(&self) -> Option<Op<'_>> {
         self.op.as_ref().map(KeptOp::op)
     }
 
-    /// Empty for a flush.
+    /// Returns the key, which is empty for a flush.
     pub(crate) fn key(&self) -> &[u8] {
         self.op().map_or(&[], |op| op.key)
     }
@@ -121,8 +121,8 @@ impl Task {
         matches!(self.stage, Stage::Querying(_))
     }
 
-    /// `own` is what this node has of the key. A SET only needs
-    /// to know above which version to write; all others depend on what the key holds.
+    /// Returns what the task must do next. `own` returns this node's state of the key. A SET only needs to know which
+    /// version to exceed, while other operations on a key need its newest record.
     pub(crate) fn next_step(&self, own: impl FnOnce() -> Report, quorums: Quorums) -> Step {
         let Stage::Querying(querying) = &self.stage else { return Step::Wait };
         let waits = querying.behind || querying.queued || querying.fetching.is_some();

@@ -1,4 +1,4 @@
-//! Database 1 of one node of three, with scripted answers of the other two.
+//! Tests database 1 on one node of three, with scripted answers from the other two.
 
 use super::*;
 use crate::{LinkId, conn::Ticket, peers::Peers, replica::Replica, wire::FrameStep};
@@ -71,7 +71,7 @@ impl World {
         self.submit(Op::set(b"k", value.as_bytes()));
     }
 
-    /// Ends the turn. Returns what a peer was newly asked.
+    /// Ends the turn, and returns the requests sent to a peer since the last call.
     fn asked(&mut self, peer: NodeId) -> Vec<Asked> {
         self.with(Quorum::end_turn);
         let bytes = std::mem::take(&mut self.peers.get_mut(peer).expect("a peer").asks);
@@ -92,7 +92,7 @@ impl World {
         asked
     }
 
-    /// The id of the one query that a peer is newly asked.
+    /// Ends the turn, and returns the id of the query that was just sent to a peer.
     fn query(&mut self, peer: NodeId) -> u64 {
         match *self.asked(peer) {
             [.., Asked::Query(id, _)] => id,
@@ -127,7 +127,7 @@ impl World {
         self.with(|quorum, ctx| quorum.on_durable(ctx, batch));
     }
 
-    /// A peer acknowledges all of this node's stream.
+    /// Lets a peer acknowledge this node's whole stream.
     fn ack(&mut self, from: NodeId) {
         let end = self.peers.get_mut(from).expect("a peer").outbox.take_unsent(1000).len() as u64;
         self.quorum.on_ack(from, end);
@@ -245,8 +245,8 @@ fn a_member_that_showed_less_gets_the_record_before_the_reply() {
     assert_eq!(world.answers(), [bulk("v")]);
 }
 
-/// The member that was sent the record may be gone. Then a late answer of the other one counts as
-/// much.
+/// The member to which the record was written back may be gone. A late answer from the other member then completes the
+/// read.
 #[test]
 fn a_late_answer_counts_for_a_read_that_is_written_back() {
     let mut world = World::new();
@@ -346,8 +346,7 @@ fn a_late_operation_was_not_written_or_is_in_doubt() {
     assert_eq!((world.answers(), world.quorum.load()), (vec![], (0, 0)));
 }
 
-/// Positions of the old stream mean nothing any more, so the peer is asked whether it has the
-/// write.
+/// Positions in the old stream are meaningless, so the peer is asked whether it has the write.
 #[test]
 fn a_peer_with_a_new_stream_is_asked_about_writes_in_flight() {
     let mut world = World::new();
@@ -410,7 +409,7 @@ fn a_pipeline_on_one_key_keeps_its_order() {
     assert_eq!(answers, expected);
 }
 
-/// A SET behind a GET that has to fetch waits with it.
+/// A SET waits while an earlier GET of the same key fetches the record.
 #[test]
 fn nothing_overtakes_a_read_that_fetches() {
     let mut world = World::new();

@@ -1,14 +1,14 @@
-//! Disaster recovery start: how a cluster continues when too many members at once may lack what
-//! they acknowledged (`docs/protocol.md#disaster-recovery-start`).
+//! Disaster recovery start: how a cluster continues when too many members at once may have lost what they acknowledged
+//! (`docs/protocol.md#disaster-recovery-start`).
 //!
-//! A member needs a majority that votes to recover, or in a pair the other one. If too many recover at once there
-//! never are enough: the cluster is safe, but stuck. Then *all* N members merge their disks, and none of them
-//! votes. The strong databases then go on from the most up-to-date log (L12). Acknowledged writes that no disk has are
-//! lost, and deletions that no disk has are undone, so this needs consent. Whoever chose `everysec` has given it for
-//! what a power failure takes from behind the last sync; all else needs an operator's word.
+//! To recover, a member needs a voting majority or, in a cluster of two, the other member. If too many are recovering
+//! at once, that never happens: the cluster is safe, but stuck. In that case *all* N members merge their disks while
+//! none of them votes. The strong databases then continue from the most up-to-date log (L12). Acknowledged writes that
+//! are on no disk are lost, and deletions that are on no disk are undone, so this needs consent. Choosing `everysec`
+//! counts as consent to losing unsynced writes in a power failure. Any other loss needs an operator's approval.
 //!
-//! A link that breaks ends the attempt, up to the decision. A member that goes away after it comes
-//! back as one that recovers: it finds enough that vote, or all are as before.
+//! A link that breaks before the decision ends the attempt. A member that goes down after the decision returns as a
+//! recovering member: either it finds enough voting members, or all members are in the same state as before.
 
 use std::collections::BTreeMap;
 
@@ -28,45 +28,45 @@ use log::Batch;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Disaster {
-    /// This node asks all others whether it has lost anything, before it votes.
+    /// Whether this node is asking all its peers if it has lost data, which it does before it votes.
     pub(super) asks_peers: bool,
-    /// Why this node does not vote; none if it does.
+    /// Why this node does not vote, or `None` if it does.
     pub(super) own: Option<NotVoting>,
     part: Option<Part>,
-    /// In the first member: how far the others are.
+    /// The progress of the attempt that this node coordinates. Only the first member has one.
     round: Option<Round>,
 }
 
-/// An attempt in which this node takes part.
+/// This node's state as a participant in an attempt.
 #[derive(Clone, Debug, Hash)]
 struct Part {
     nonce: u64,
-    /// Of all members' data.
+    /// The encoded directory ids of all members.
     directory_ids: Vec<u8>,
     stage: Stage,
-    /// The cluster forms for the first time, with restored data.
+    /// Whether the cluster is forming for the first time, from restored data.
     first: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// Does not vote, and waits until all others have said the same.
+    /// This node does not vote, and waits until all other members have confirmed the same.
     Standing,
-    /// Gets from the others what it lacks.
+    /// This node fetches the records that it lacks from the other members.
     Merging,
-    /// What was merged must become durable.
+    /// This node waits until the batch with the merged data is durable.
     Logging(Batch),
-    /// It is durable. This node votes as soon as it hears that any member does.
+    /// The merged data is durable. This node votes as soon as it learns that any member does.
     Ready,
 }
 
-/// An attempt, in the member that leads it.
+/// The coordinator's state of an attempt.
 #[derive(Clone, Debug, Hash)]
 struct Round {
     nonce: u64,
-    /// Of the data of the members that stand still.
+    /// The directory ids of the members that have paused their recovery.
     directory_ids: BTreeMap<NodeId, u64>,
-    /// All stand still, and were asked to merge.
+    /// Whether all members have paused their recovery and were asked to merge.
     merging: bool,
     merged: Votes,
 }
@@ -76,8 +76,8 @@ impl Disaster {
         self.part.is_some()
     }
 
-    /// This node votes from now on. Returns whether after a disaster recovery start that may have
-    /// lost something.
+    /// Resets the state when this node starts voting. Returns whether that completes a disaster recovery start, in
+    /// which data may have been lost.
     pub(super) fn end(&mut self) -> bool {
         let disaster = self.part.as_ref().is_some_and(|part| !part.first);
         *self = Self::default();
@@ -90,7 +90,7 @@ impl Disaster {
 }
 
 impl Recovery {
-    /// The member that leads a disaster recovery start, as it leads the formation.
+    /// Returns the first member, which coordinates disaster recovery starts as well as the cluster's bootstrap.
     fn first(&self) -> NodeId {
         self.members.ids().next().unwrap_or(self.me)
     }
@@ -99,7 +99,7 @@ impl Recovery {
         self.disaster.own = Some(why);
     }
 
-    /// The cluster has formed without this node's data, which counts as no data from now on.
+    /// Called when the cluster has formed without this node's restored data. From then on this node counts as empty.
     pub(crate) fn on_formed_without(&mut self, ctx: &mut Ctx<'_>) {
         if self.disaster.own == Some(NotVoting::Restored) {
             self.disaster.own = Some(NotVoting::Empty);
@@ -117,17 +117,17 @@ impl Recovery {
         }
     }
 
-    /// Begins a disaster recovery start in the first member, if now is the time, and continues one:
+    /// On the first member, starts a disaster recovery start if its conditions are met, or advances the current one:
     ///
-    /// 1. All others are asked to stand still. Each confirms that it does not vote, and drops the
-    ///    answers that it has for an ordinary recovery. From then on no member can begin to vote:
-    ///    the first one would need the answer of one that does.
-    /// 2. All merge. Each gets from all others what it lacks, the newest record of each key. Then each records
-    ///    that its data counts for this start alone, and says so when that is durable.
-    /// 3. When all have, the cluster has formed again, and the first member votes. The others learn
-    ///    that as they learn of a formation.
+    /// 1. All other members are asked to pause their recovery. Each confirms that it does not vote, and drops the
+    ///    answers that it has collected for an ordinary recovery. From then on no member can start voting, because the
+    ///    first to do so would need an answer from a voting member.
+    /// 2. All members merge: each fetches the newest record of every key from all the others. Each then logs that its
+    ///    data is valid only for this start, and reports when that is durable.
+    /// 3. When all have reported, the cluster has formed again, and the first member votes. The others learn of this in
+    ///    the same way as of a bootstrap.
     ///
-    /// Returns the directory ids of all members' data once it is decided.
+    /// Returns the directory ids of all members once the start is decided.
     pub(crate) fn lead_disaster_start(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -167,7 +167,8 @@ impl Recovery {
         None
     }
 
-    /// The first member asks this node to take part. `directory_id` is that of this node's data.
+    /// Handles the first member's request to take part or, if it contains directory ids, to merge. `directory_id` is
+    /// this node's own.
     pub(crate) fn on_disaster_start(
         &mut self,
         ctx: &mut Ctx<'_>,
@@ -209,12 +210,13 @@ impl Recovery {
         }
     }
 
-    /// The link to a peer is gone: it may come back with other data.
+    /// Ends the attempt that this node coordinates when a link is lost, because the peer may return with different
+    /// data.
     pub(super) fn on_disaster_lost(&mut self) {
         self.disaster.round = None;
     }
 
-    /// Whether this node waits for the repair passes of all others, by which it merges.
+    /// Whether this node is merging, that is, waiting for repair passes from all other members.
     pub(crate) fn is_merging(&self) -> bool {
         self.disaster.is_at(Stage::Merging)
     }
@@ -223,16 +225,16 @@ impl Recovery {
         self.disaster.part.as_ref().map_or(&[], |part| &part.directory_ids)
     }
 
-    /// `batch` has what was merged, and that this node's data counts for this start alone, unless
-    /// it is the `first` formation.
+    /// Called when the merge is complete. `batch` contains the merged data and, unless the cluster is forming for the
+    /// `first` time, the entry which says that this node's data is valid only for this start.
     pub(crate) fn on_merged(&mut self, batch: Batch, first: bool) {
         if let Some(part) = &mut self.disaster.part {
             (part.stage, part.first) = (Stage::Logging(batch), first);
         }
     }
 
-    /// Whether this node merges for a first formation. Then it has data that another member may
-    /// lack if this attempt is interrupted.
+    /// Returns whether this node is merging for the cluster's first formation. If so, it counts as restored from then
+    /// on, because it has data that another member may lack if the attempt is interrupted.
     pub(crate) fn merges_restored(&mut self, peers: &Peers) -> bool {
         let merges = self.disaster.is_under_way() && !self.disaster.is_at(Stage::Standing);
         let restored = merges && self.forms_restored(peers);
@@ -242,12 +244,11 @@ impl Recovery {
         restored
     }
 
-    /// Whether no cluster has formed yet, as far as members have said, and one has the data of a
-    /// backup.
+    /// Whether, according to the members' reports, no cluster has formed yet and some member has data from a backup.
     ///
-    /// Then all disks are merged in the same way: what the others lack must be on all of them
-    /// before anybody votes. Nothing can be lost by that, so it needs nobody's consent, and a
-    /// member that goes away in the middle comes back as a restored one.
+    /// All disks are then merged as in a disaster recovery start, because every member must have all the data before
+    /// any of them votes. This can't lose anything, so it needs no consent. A member that goes down during the merge
+    /// returns as a restored member.
     pub(super) fn forms_restored(&self, peers: &Peers) -> bool {
         let reasons = self.reasons(peers);
         let unformed =
@@ -280,7 +281,7 @@ impl Recovery {
         self.disaster.is_at(Stage::Ready)
     }
 
-    /// Takes part from now on. No answer that this node has got before will make it vote.
+    /// Joins an attempt, and discards the answers that this node has collected for an ordinary recovery.
     fn join_start(&mut self, ctx: &mut Ctx<'_>, nonce: u64) {
         let (directory_ids, stage) = (Vec::new(), Stage::Standing);
         self.disaster.part = Some(Part { nonce, directory_ids, stage, first: false });

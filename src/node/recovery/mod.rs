@@ -1,10 +1,10 @@
-//! Whether this node votes, and how it comes to vote again after it may have lost something that it acknowledged
+//! Tracks whether this node votes, and lets it vote again after it may have lost something that it acknowledged
 //! (`docs/protocol.md#recovery`).
 //!
-//! Such a node asks the members that vote. Each first records that the node's earlier incarnations are over, and tells
-//! everybody. Their acknowledgements then count for no write of database 1 that is still open. The node votes again
-//! when so many have answered and shown it their records that one of each majority is among them, and when Raft has
-//! taken its mark away. If too many have lost data for that, see [`disaster`].
+//! A recovering node sends a request to the voting members. Each first logs that the node's earlier incarnations have
+//! ended, and tells all its peers. Acknowledgements from those incarnations then count for no open write of database 1.
+//! The node votes again once the members that have answered and sent it their records overlap every majority, and Raft
+//! has cleared its recovering mark. If too many members have lost data for that, see [`disaster`].
 
 mod disaster;
 mod obstacle;
@@ -29,25 +29,26 @@ pub(crate) struct Recovery {
     members: Members,
     quorums: Quorums,
     timing: Timing,
-    /// False until the cluster has formed, and while this node may lack something that it acknowledged.
+    /// Whether this node votes. False until the cluster has formed, and while this node may lack something that it
+    /// acknowledged.
     votes: bool,
     attempt: Option<Attempt>,
     disaster: Disaster,
     obstacle_log: ObstacleLog,
     /// Members that have durably recorded that this node lost data.
     loss_recorded_by: Votes,
-    /// Members whose loss of data the quorum database has not been told yet.
+    /// Members whose data loss has not been reported to the quorum database yet.
     new_losses: Votes,
-    /// By member: incarnations before this one may have lost what they acknowledged.
+    /// For each member, the incarnation before which it may have lost what it acknowledged.
     known_losses: BTreeMap<NodeId, u64>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Attempt {
-    /// Tells its answers from those to earlier attempts.
+    /// Distinguishes the answers to this attempt from those to earlier attempts.
     nonce: u64,
     answered: Votes,
-    /// These are enough.
+    /// Whether enough members have answered.
     is_answered: bool,
 }
 
@@ -68,13 +69,13 @@ impl Recovery {
         }
     }
 
-    /// Replays an entry of the log.
+    /// Replays a known loss from the log.
     pub(crate) fn recover(&mut self, member: NodeId, incarnation: u64) {
         let known = self.known_losses.entry(member).or_default();
         *known = incarnation.max(*known);
     }
 
-    /// All durable state, for a checkpoint.
+    /// Encodes all durable state into `out`, for a checkpoint.
     pub(crate) fn log(&self, out: &mut Vec<u8>) {
         for (&member, &incarnation) in &self.known_losses {
             Entry::Known { member, incarnation }.encode(out);
@@ -85,18 +86,19 @@ impl Recovery {
         self.votes
     }
 
-    /// Returns whether after a disaster recovery start.
+    /// Lets this node vote. Returns whether that completes a disaster recovery start.
     pub(crate) fn start_voting(&mut self) -> bool {
         (self.votes, self.attempt) = (true, None);
         self.disaster.end()
     }
 
-    /// This node neither votes nor recovers any more.
+    /// Stops voting, and abandons any recovery in progress.
     pub(crate) fn stop_voting(&mut self) {
         (self.votes, self.attempt, self.disaster) = (false, None, Disaster::default());
     }
 
-    /// There is a new map, under which other members may have to answer (M8).
+    /// Adopts a new configuration. A recovery in progress starts over, because it may need answers from different
+    /// members (M8).
     pub(crate) fn set_members(&mut self, ctx: &mut Ctx<'_>, members: &Members) {
         (self.members, self.quorums) = (members.clone(), Quorums::of(members.map()));
         self.known_losses.retain(|id, _| members.map().get(*id).is_some());
@@ -123,12 +125,13 @@ impl Recovery {
         self.attempt.is_some_and(|attempt| attempt.is_answered)
     }
 
-    /// The node has all that it lacked, and votes as soon as its log says so.
+    /// Ends the recovery attempt once the node has everything that it lacked. The node votes as soon as that is logged.
     pub(crate) const fn end(&mut self) {
         self.attempt = None;
     }
 
-    /// The link to a peer is up: it is asked again what it has not answered.
+    /// Called when the link to a peer comes up. Sends the peer the reason why this node does not vote, and repeats any
+    /// recovery request.
     pub(crate) fn on_live(&self, ctx: &mut Ctx<'_>, peer: NodeId) {
         self.tell_waiting(ctx, peer);
         self.attempt
@@ -136,23 +139,23 @@ impl Recovery {
             .for_each(|Attempt { nonce, .. }| ctx.ask(peer, &Frame::Recover { nonce: *nonce }));
     }
 
-    /// The link to a peer is gone: it may come back with other data.
+    /// Called when the link to a peer is lost. The peer may return with different data.
     pub(crate) fn on_lost(&mut self, peer: NodeId) {
         self.on_source_lost(peer);
         self.on_disaster_lost();
     }
 
-    /// A member welcomes this node on a link on which it will be shown everything. A member that
-    /// does not vote may have lost data. Then its earlier incarnations are declared over before it
-    /// is shown anything, so that nothing that arrives too late for them is counted together with
-    /// their acknowledgements.
+    /// Handles a member's welcome on a link over which it will be sent all records. A member that does not vote may
+    /// have lost data, so its earlier incarnations are declared ended before it is sent anything. Otherwise a write
+    /// that arrives too late to be sent to it could still reach a majority by counting their acknowledgements.
     pub(crate) fn on_welcome(&mut self, ctx: &mut Ctx<'_>, from: NodeId, incarnation: u64) {
         if self.votes && ctx.peers.get_mut(from).is_some_and(|peer| !peer.formed) {
             self.learn_loss(ctx, from, incarnation);
         }
     }
 
-    /// A node that may have lost something asks. It is answered once its earlier incarnations are durably over.
+    /// Handles the recovery request of a node that may have lost data. The answer is sent once the end of its earlier
+    /// incarnations is durably logged.
     pub(crate) fn on_recover(&mut self, ctx: &mut Ctx<'_>, from: NodeId, nonce: u64) {
         if self.votes {
             let incarnation = ctx.peers.get_mut(from).map_or(0, |peer| peer.cursor.incarnation);
@@ -183,14 +186,14 @@ impl Recovery {
         self.loss_recorded_by.contains(member)
     }
 
-    /// Members that have lost data since this was last asked, and whose present incarnation this
-    /// node has not met.
+    /// Returns the members whose data loss became known since the last call, and whose current incarnation this node
+    /// has not met yet.
     pub(crate) fn take_new_losses(&mut self) -> Votes {
         std::mem::take(&mut self.new_losses)
     }
 
-    /// Incarnations of a member before `incarnation` are over, and may have lost what they
-    /// acknowledged. All peers are told, before anything that this node says later.
+    /// Logs that a member's incarnations before `incarnation` have ended and may have lost what they acknowledged. All
+    /// peers receive this before any later message from this node.
     pub(crate) fn learn_loss(&mut self, ctx: &mut Ctx<'_>, member: NodeId, incarnation: u64) {
         let known = self.known_losses.get(&member).copied().unwrap_or_default();
         let is_new =
@@ -206,25 +209,26 @@ impl Recovery {
         {
             peer.votes = false;
             self.new_losses.add(member);
-            // It may have been the only one that knew of this node (M8).
+            // The member's answer to this node's own recovery request stops counting: it may have been the only member
+            // that knew of this node (M8).
             self.on_source_lost(member);
         }
         ctx.peers.iter_mut().for_each(|peer| peer.say(&Frame::Known { member, incarnation }));
     }
 
-    /// A peer has introduced itself. It is told which incarnations are over before anything else.
+    /// Sends all known losses to a peer that has just introduced itself, before anything else.
     pub(crate) fn tell_known_losses(&self, ctx: &mut Ctx<'_>, to: NodeId) {
         for (&member, &incarnation) in &self.known_losses {
             ctx.say(to, &Frame::Known { member, incarnation });
         }
     }
 
-    /// Whether this incarnation of a member is known to be over, with a possible loss.
+    /// Whether this incarnation of a member is known to have ended with a possible data loss.
     pub(crate) fn has_known_loss(&self, member: NodeId, incarnation: u64) -> bool {
         self.known_losses.get(&member).is_some_and(|known| incarnation < *known)
     }
 
-    /// No answer that this node has got so far will make it vote.
+    /// Restarts the recovery in progress, if any, so that the answers received so far don't count.
     fn begin_again(&mut self, ctx: &mut Ctx<'_>) {
         if self.attempt.is_some() {
             self.begin(ctx);

@@ -1,5 +1,5 @@
-//! What keeps the cluster from continuing when members have lost too much, in the words of the log, of
-//! errors and of INFO.
+//! Explains what keeps the cluster from continuing when members have lost too much data. The text appears in log
+//! messages, error replies and INFO.
 
 use crate::{
     loss::NotVoting,
@@ -9,17 +9,17 @@ use crate::{
 use base::members::Votes;
 use base::{record::NodeId, time::Instant};
 
-/// What was logged last of the obstacles.
+/// The obstacle that was logged last.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct ObstacleLog {
     said: Option<String>,
-    /// Since when something else is to be logged.
+    /// When the current obstacle began to differ from the logged one.
     new_since: Option<Instant>,
 }
 
 impl Recovery {
-    /// The members, this one included, that prevent a disaster recovery start without an operator's
-    /// consent, and what to do about each.
+    /// Returns a line of advice for each member, including this one, that prevents a disaster recovery start without an
+    /// operator's consent.
     pub(super) fn blockers(&self, peers: &Peers) -> Vec<String> {
         let reasons = self.reasons(peers);
         let told = reasons.iter().any(|(_, why)| *why == NotVoting::Requested)
@@ -55,20 +55,21 @@ impl Recovery {
         reasons.iter().filter(|(member, why)| counts(*member) && blocks(*why)).map(advise).collect()
     }
 
-    /// Whether all members have said that only a power failure keeps them from voting.
+    /// Whether all members have reported that they don't vote only because a power failure may have lost unsynced
+    /// writes.
     pub(crate) fn all_have_what_was_synced(&self, peers: &Peers) -> bool {
         let reasons = self.reasons(peers).into_iter();
         reasons.filter(|(_, why)| *why == NotVoting::UnsyncedTail).count() == self.members.len()
     }
 
-    /// As far as members have said.
+    /// Returns the non-voting members with their reasons, as far as they have reported them.
     pub(super) fn reasons(&self, peers: &Peers) -> Vec<(NodeId, NotVoting)> {
         let others = peers.iter().filter_map(|peer| Some((peer.id, peer.waits?)));
         self.disaster.own.map(|why| (self.me, why)).into_iter().chain(others).collect()
     }
 
-    /// What keeps the cluster from continuing if members have lost too much for it to recover by
-    /// itself, and what to do about it.
+    /// Describes what keeps the cluster from continuing, and what to do about it, if members have lost too much data
+    /// for an automatic recovery.
     pub(crate) fn obstacle(&self, peers: &Peers) -> Option<String> {
         if let Some(advice) = peers.backup_guard.advice(&self.members) {
             return Some(advice);
@@ -81,12 +82,13 @@ impl Recovery {
         let forgetful =
             peers.iter().filter(|peer| peer.live && !peer.votes && peer.waits.is_some());
         let forgetful = forgetful.map(|peer| peer.id).chain((!me).then_some(self.me));
-        // While the members change, the set with the fewest others counts.
+        // During a membership change, the new voter set counts if too few of its members have kept their data, and
+        // otherwise the old set.
         let (others, all, _) =
             self.quorums.tally(self.quorums.voters().without(forgetful.collect()));
         let forgetful = all - others;
         let formed = || self.reasons(peers).iter().any(|(_, why)| *why != NotVoting::Empty);
-        // Of a pair, one has all that is committed (L11).
+        // In a cluster of two, either member has everything that is committed (L11).
         let needed_of = |count: usize| if count == 2 { 1 } else { count / 2 + 1 };
         let (needed, is_stuck) = (needed_of(count), others < needed_of(all));
         let well = if me { !is_stuck } else { !(self.is_recovering() || formed()) };
@@ -129,7 +131,7 @@ impl Recovery {
         Some(format!("{stuck}; a disaster recovery start waits: {}", blockers.join("; ")))
     }
 
-    /// The members that run a release before Raft, if there is no majority without them.
+    /// Returns a message that names the members running a release before Raft, if there is no majority without them.
     fn outdated(&self, peers: &Peers) -> Option<String> {
         let outdated: Votes =
             peers.iter().filter(|peer| peer.is_outdated).map(|peer| peer.id).collect();
@@ -144,8 +146,8 @@ impl Recovery {
         })
     }
 
-    /// The same for the log, if it is new. It must have lasted for a while: when a cluster forms,
-    /// the first member votes a moment before the others.
+    /// Returns the obstacle if it has changed and should be logged. The change must have lasted for a while, because
+    /// when a cluster forms, the first member votes a moment before the others.
     pub(crate) fn new_obstacle(&mut self, peers: &Peers, now: Instant) -> Option<String> {
         let obstacle = self.obstacle(peers);
         let log = &mut self.obstacle_log;

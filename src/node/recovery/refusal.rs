@@ -1,9 +1,9 @@
-//! The reply NOREPLICAS: why a request was not carried out.
+//! The NOREPLICAS reply, which explains why a request was not executed.
 
 use crate::{peers::Peers, recovery::Recovery};
 use data::command::op::Answer;
 
-/// Why requests are not carried out. Nothing of them was written.
+/// The reason why requests are not executed. A refused request has written nothing.
 #[derive(Clone, Debug)]
 pub(crate) struct Refusal(String);
 
@@ -12,7 +12,7 @@ impl Refusal {
         Self(why)
     }
 
-    /// The reply to a request that only reads, or to one that writes.
+    /// Returns the error reply. `is_read` selects the wording for a read or for a write.
     pub(crate) fn reply(&self, is_read: bool) -> Answer<'static> {
         let outcome = if is_read { "not read" } else { "not written" };
         Answer::Error(format!("NOREPLICAS {}; {outcome}", self.0).into())
@@ -26,7 +26,8 @@ impl std::fmt::Display for Refusal {
 }
 
 impl Recovery {
-    /// `else_why` is the reason if this node votes and reaches a majority.
+    /// Returns the reason why this node can't serve requests. `else_why` is used if this node votes and reaches a
+    /// majority.
     pub(crate) fn refusal(&self, peers: &Peers, else_why: &str) -> Refusal {
         let why = if !self.votes() && !self.members.own().is_voter {
             "this node is joining the cluster".to_owned()
@@ -49,7 +50,8 @@ impl Recovery {
         Refusal::new(why)
     }
 
-    /// The members that must connect before the cluster can form; `else_why` if all are connected.
+    /// Returns a message that names the members that must connect before the cluster can form, or that gives `else_why`
+    /// if all are connected.
     fn unformed(&self, peers: &Peers, else_why: &str) -> String {
         let missing = peers.iter().filter(|peer| !peer.live);
         let missing: Vec<&str> = missing.map(|peer| self.members.name(peer.id)).collect();

@@ -1,11 +1,11 @@
-//! A node that is behind a peer's [horizon](super::horizon) catches up (`docs/protocol.md#horizon`).
+//! How a node that is behind a peer's [horizon](super::horizon) catches up (`docs/protocol.md#horizon`).
 //!
-//! A horizon is told before anything else on each link, so a node learns that it is behind before it
-//! can act on old records. It then takes no part in database 1, and picks a member with that horizon as
-//! its *source*. Three repair passes follow: it removes what the source has deleted, copies what the source
-//! holds, and removes what the source has deleted meanwhile.
+//! The horizon is sent first on each link, so a node learns that it is behind before it can act on old records. It then
+//! stops taking part in database 1, and picks a member with that horizon as its *source*. Three repair passes follow:
+//! the node removes what the source has deleted, copies what the source holds, and removes what the source has deleted
+//! in the meantime.
 //!
-//! A value that it removes may be a write that no other member ever had, so it is [saved](super::unmerged).
+//! A removed value may be a write that no other member ever had, so it is [saved](super::unmerged).
 
 use crate::{
     LinkId,
@@ -21,8 +21,8 @@ use base::{
     record::{NodeId, Record},
 };
 
-/// The parts that follow the horizon: a sweep removes what it covers, and database 1 pauses while this node
-/// lacks it.
+/// The components that react to the horizon: a sweep removes the tombstones that it covers, and database 1 pauses while
+/// this node is behind it.
 pub(crate) struct HorizonParts<'a> {
     pub(crate) removal: &'a mut Removal,
     pub(crate) quorum: &'a mut Quorum,
@@ -30,7 +30,8 @@ pub(crate) struct HorizonParts<'a> {
 }
 
 impl HorizonParts<'_> {
-    /// This node holds all that the cluster has up to `hlc`, and nothing else.
+    /// Raises and logs the horizon, starts a sweep, and notifies all peers. Up to `hlc`, this node must hold exactly
+    /// the records that the cluster has.
     pub(super) fn raise_horizon(&mut self, ctx: &mut Exchange<'_>, hlc: u64) {
         ctx.replica.horizon.raise(hlc);
         ctx.replica.log_horizon();
@@ -41,7 +42,7 @@ impl HorizonParts<'_> {
         links.into_iter().for_each(|link| ctx.tell_horizon(link));
     }
 
-    /// A peer tells its horizon. Returns whether this node has fallen behind by that.
+    /// Handles the horizon that a peer has sent. Returns whether this node has fallen behind as a result.
     pub(crate) fn on_horizon(&mut self, ctx: &mut Exchange<'_>, from: NodeId, hlc: u64) -> bool {
         let horizon = &mut ctx.replica.horizon;
         if hlc <= horizon.known() {
@@ -64,7 +65,7 @@ impl HorizonParts<'_> {
         true
     }
 
-    /// Ends all operations of database 1, for peers may refuse their records and still acknowledge them.
+    /// Pauses database 1 and aborts its operations, because peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, ctx: &mut Exchange<'_>) {
         let refusal = self.recovery.refusal(ctx.peers, "this node catches up with the others");
 
@@ -96,7 +97,8 @@ impl HorizonParts<'_> {
         }
     }
 
-    /// No member has the horizon that this node waits for. It has refused the records up to there, and now needs them.
+    /// Gives up the awaited horizon because no member has it. This node has been refusing records up to that horizon,
+    /// and needs them after all.
     fn give_up_horizon(&mut self, ctx: &mut Exchange<'_>) {
         self.raise_horizon(ctx, ctx.replica.horizon.hlc());
         if !flawed(Flaw::KeepsRefusedPasses) {
@@ -106,7 +108,7 @@ impl HorizonParts<'_> {
         self.maybe_resume_quorum(ctx);
     }
 
-    /// This node's repair pass towards a peer is over.
+    /// Called when this node's repair pass towards a peer has ended.
     pub(crate) fn on_cleaned_by(&mut self, ctx: &mut Exchange<'_>, member: NodeId) {
         let horizon = &mut ctx.replica.horizon;
         if horizon.source() == Some((member, Step::Cleaning)) {
@@ -120,8 +122,7 @@ impl HorizonParts<'_> {
         }
     }
 
-    /// Takes part in database 1 again, if this node has paused and every quorum has a member with the
-    /// horizon that it needs.
+    /// Resumes database 1 if it is paused and every quorum contains a member with the horizon that this node needs.
     pub(crate) fn maybe_resume_quorum(&mut self, ctx: &mut Exchange<'_>) {
         let horizon = &mut ctx.replica.horizon;
         if let Some(needed) = horizon.needed() {
@@ -141,7 +142,7 @@ impl HorizonParts<'_> {
 }
 
 impl Removal {
-    /// A peer's repair pass is over.
+    /// Called when a peer's repair pass towards this node has ended.
     pub(crate) fn on_pass_ended(&mut self, ctx: &mut Ctx<'_>, member: NodeId) {
         let horizon = &mut ctx.replica.horizon;
         if horizon.source() == Some((member, Step::Copying)) {
@@ -153,7 +154,8 @@ impl Removal {
         }
     }
 
-    /// A repair pass brings a record. Removes a newer one of its key that gives way to it.
+    /// Called for a record from a repair pass. Removes the newer local record of its key if that was never acknowledged
+    /// and must be replaced by the older one.
     pub(crate) fn give_way(&mut self, ctx: &mut Ctx<'_>, from: NodeId, encoded: &[u8]) {
         let decoded = ctx.replica.horizon.is_behind().then(|| Record::decode(encoded));
         let Some(Ok(Record { db, key, version, .. })) = decoded else { return };
@@ -166,19 +168,22 @@ impl Removal {
         }
     }
 
-    /// A peer does not keep these records of an offer. A node with a GC watermark has a tombstone for each
-    /// that the watermark covers. Other nodes, and all below the horizon, could not find out by themselves.
+    /// Handles the offered records that a peer has rejected as deleted. A node with a GC watermark already has a
+    /// tombstone for each record that the watermark covers. A node without one could not detect these deletions by
+    /// itself, and neither could any node below the horizon, so in those cases the records are removed here.
     pub(crate) fn drop_dead(&mut self, ctx: &mut Ctx<'_>, from: NodeId, dead: &[Dead]) {
         for Dead { db, key, version } in dead {
             let (replica, unmerged) = (&mut *ctx.replica, &mut self.unmerged);
             let gives_up = replica.horizon.gives_up(*db, *version);
-            // The source could give back what another peer has removed a moment earlier.
+            // While behind, only the source's rejections count. Otherwise the source could send back a record that was
+            // just removed because of another peer.
             let is_source = replica.horizon.source().is_some_and(|(source, _)| source == from);
             let is_heeded = gives_up && (is_source || !replica.horizon.is_behind());
             if !is_heeded && replica.watermarks.is_sound() {
                 continue;
             }
-            // Once it has caught up, the watermark passes records that a peer has acknowledged and refused.
+            // The watermark proves that all members had a record only while this node is behind. Once it has caught up,
+            // the watermark also passes records that a peer has acknowledged but refused.
             let is_common = replica.horizon.is_behind()
                 && (replica.horizon.is_common(*version)
                     || replica.watermarks.known().covers(*version));

@@ -1,9 +1,9 @@
-//! Checkpoints: all tables are written out in slices, while writes go on.
+//! Checkpoints: all tables are written out in slices while writes continue.
 //!
-//! A checkpoint begins with a new segment of the log, when all entries before it are applied. Each
-//! record is written as it is at some moment after that, and replaying the log from the new segment on
-//! gives the rest, for records are merged by version. So no copy or pause is needed: a slice takes a
-//! fraction of a millisecond, and waits until the disk has room.
+//! A checkpoint starts with a new log segment, once all earlier entries are applied. Each record is written in the
+//! state that it has at some later moment. Replaying the log from the new segment supplies the rest, because records
+//! are merged by version. So no copy or pause is needed: a slice takes a fraction of a millisecond, and waits until the
+//! disk can accept it.
 
 use base::{
     record::Db,
@@ -13,17 +13,17 @@ use base::{
 use data::store::{PageCursor, Store};
 use log::{Batch, Entry};
 
-/// Slots that one slice looks at, for empty ones cost time, too.
+/// Maximum number of slots that one slice visits. Empty slots take time too.
 const SLOTS_PER_SLICE: u32 = 1024;
 
-/// The age of the last checkpoint at which another one is taken, so that it is complete within the day
-/// that common alerts allow.
+/// A new checkpoint starts when the last one reaches this age, so that it completes within the one day that common
+/// alerts allow.
 const AGE_MAX: Millis = Millis(20 * 60 * 60 * 1000);
 
 /// See [`base::limits::Limits::checkpoint_rest`].
 const GROWTH_AT_REST: u64 = 4;
 
-/// Fewer deleted bytes are not worth a checkpoint of their own.
+/// Minimum number of deleted bytes that triggers a checkpoint.
 const FREED_MIN: u64 = 8 * 1024 * 1024;
 
 /// The checkpoint in progress, and facts about the last one.
@@ -34,20 +34,20 @@ pub(crate) struct Checkpoint {
     size: u64,
     /// Bytes of the last complete checkpoint.
     last_size: u64,
-    /// Bytes of the log from earlier incarnations, until the first checkpoint of this one.
+    /// Bytes of log left by earlier incarnations. Reset to 0 by the first checkpoint of this incarnation.
     log_before: u64,
     /// Bytes that this incarnation had logged when the last checkpoint began.
     logged_at: u64,
-    /// How many were completed in this incarnation, and when the last one was.
+    /// Number of checkpoints completed in this incarnation. `completed_at_ms` is when the last one completed.
     completed: u64,
     completed_at_ms: u64,
-    /// The last one was completed a moment ago.
+    /// Whether the last checkpoint completed so recently that the log may grow further before the next one.
     rests: bool,
     /// Whether the checkpoint in progress stores a snapshot from the leader.
     is_urgent: bool,
-    /// The largest size of the data that was seen since the last checkpoint began. The files may still have all that.
+    /// The largest data size seen since the last checkpoint began. The files may still contain that much.
     peak_size: u64,
-    /// None begins, because it would not fit on the disk.
+    /// Whether checkpoints are suspended because one would not fit on the disk.
     pub(crate) has_no_room: bool,
 }
 
@@ -57,24 +57,24 @@ enum Stage {
     Idle,
     /// The next batch must open a new segment.
     Wanted,
-    /// This batch opens it.
+    /// This batch opens the new segment, and is not durable yet.
     Rotating(Batch),
-    /// The new segment is there.
+    /// The new segment exists, so writing can start.
     Beginning,
-    /// The next slice begins here.
+    /// Slices are being written, and the next one starts at this position.
     Writing { db: usize, slot: u32, cursor: PageCursor },
-    /// All slices are written. They may have records that the log lacks until this batch is durable.
+    /// All slices are written, but they may contain records that the log lacks until this batch is durable.
     Waiting(Batch),
     /// The log has all records of the checkpoint.
     Logged,
-    /// The disk makes the checkpoint durable.
+    /// The disk is making the checkpoint durable.
     Ending,
 }
 
 /// A part of a checkpoint, for the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ImagePart<'a> {
-    /// A new checkpoint, which replaces everything before the newest segment of the log. It `is_urgent` if it
+    /// Starts a new checkpoint, which replaces everything before the newest log segment. `is_urgent` is true if it
     /// stores a snapshot from the leader.
     Begin {
         is_urgent: bool,
@@ -90,14 +90,14 @@ impl Checkpoint {
         Self { completed_at_ms: now.wall_ms, ..Self::default() }
     }
 
-    /// What a start has found: the bytes of the checkpoint and of the log.
+    /// Records the sizes of the checkpoint (`image`) and of the log that were found at startup, in bytes.
     pub(crate) const fn recover(&mut self, image: u64, log: u64) {
         self.last_size = image;
         self.log_before = log;
         self.peak_size = image;
     }
 
-    /// Whether none is in progress.
+    /// Whether no checkpoint is in progress.
     pub(crate) fn is_idle(&self) -> bool {
         self.stage == Stage::Idle
     }
@@ -109,7 +109,8 @@ impl Checkpoint {
         }
     }
 
-    /// Begins a checkpoint if the last one is old. The log would do, but monitoring expects recent ones.
+    /// Starts a checkpoint if the last one is old. The log alone would be enough, but monitoring expects recent
+    /// checkpoints.
     pub(crate) fn keep_fresh(&mut self, now: Now, rest: Millis) {
         let age = Millis(now.wall_ms.abs_diff(self.completed_at_ms));
         self.rests = self.completed > 0 && age < rest;
@@ -118,8 +119,8 @@ impl Checkpoint {
         }
     }
 
-    /// Begins a checkpoint if half of the data was deleted since the last one, as by FLUSHALL. That frees the disk, and
-    /// spares a restart from loading the deleted keys. `size` is that of the data now.
+    /// Starts a checkpoint if half of the data was deleted since the last one, for example by FLUSHALL. That frees disk
+    /// space, and saves a restart from loading the deleted keys. `size` is the current size of the data.
     pub(crate) fn follow_size(&mut self, size: u64) {
         self.peak_size = self.peak_size.max(size);
         if self.peak_size - size >= size.max(FREED_MIN) {
@@ -127,7 +128,7 @@ impl Checkpoint {
         }
     }
 
-    /// A checkpoint has begun with data of this size.
+    /// Called when a checkpoint has started. `size` is the current size of the data.
     pub(crate) const fn on_begun(&mut self, size: u64, is_urgent: bool) {
         (self.peak_size, self.is_urgent) = (size, is_urgent);
     }
@@ -148,17 +149,17 @@ impl Checkpoint {
         self.last_size
     }
 
-    /// How many were completed in this incarnation.
+    /// Returns the number of checkpoints completed in this incarnation.
     pub(crate) const fn completed(&self) -> u64 {
         self.completed
     }
 
-    /// When the last one was completed, in Unix milliseconds.
+    /// Returns when the last checkpoint completed, in Unix milliseconds.
     pub(crate) const fn completed_at_ms(&self) -> u64 {
         self.completed_at_ms
     }
 
-    /// How much is written, in percent.
+    /// Returns the progress of the checkpoint in percent.
     pub(crate) fn percent(&self, slots: u32) -> u32 {
         match self.stage {
             Stage::Idle => 100,
@@ -171,7 +172,8 @@ impl Checkpoint {
         }
     }
 
-    /// A batch goes to the log, after `logged_before` bytes. Returns whether it must begin a new segment.
+    /// Called when a batch is handed to the log, with the number of bytes logged before it. Returns whether the batch
+    /// must start a new segment.
     pub(crate) fn on_batch(&mut self, batch: Batch, logged_before: u64) -> bool {
         let rotates = self.stage == Stage::Wanted;
         if rotates {
@@ -181,7 +183,7 @@ impl Checkpoint {
         rotates
     }
 
-    /// A batch is durable.
+    /// Advances the checkpoint if it was waiting for this batch to become durable.
     pub(crate) fn on_durable(&mut self, batch: Batch) {
         match self.stage {
             Stage::Rotating(awaited) if awaited <= batch => self.stage = Stage::Beginning,
@@ -190,7 +192,7 @@ impl Checkpoint {
         }
     }
 
-    /// The checkpoint is durable.
+    /// Called when the checkpoint is durable.
     pub(crate) fn on_saved(&mut self, now: Now) {
         if self.stage == Stage::Ending {
             self.stage = Stage::Idle;
@@ -200,7 +202,7 @@ impl Checkpoint {
         }
     }
 
-    /// The disk had no room for it.
+    /// Called when the checkpoint has failed because the disk is full.
     pub(crate) const fn on_failed(&mut self) {
         (self.stage, self.has_no_room) = (Stage::Idle, true);
     }
@@ -215,7 +217,7 @@ impl Checkpoint {
         matches!(self.stage, Stage::Writing { .. })
     }
 
-    /// It has got entries that are not of the store.
+    /// Counts `size` bytes of entries that were added to the checkpoint from outside the store.
     pub(crate) const fn on_entries(&mut self, size: usize) {
         self.size += size as u64;
     }
@@ -225,8 +227,8 @@ impl Checkpoint {
         matches!(self.stage, Stage::Beginning | Stage::Writing { .. } | Stage::Logged)
     }
 
-    /// The next part, of about `size` bytes, in the buffer `slice`. `others` writes what the checkpoint
-    /// has besides the store. `unlogged` is the last batch that is not durable, if there is one.
+    /// Returns the next part of the checkpoint, encoded into `slice` and about `size` bytes long. `others` writes the
+    /// entries that don't come from the store. `unlogged` is the last batch that is not durable, if any.
     pub(crate) fn part<'b>(
         &mut self,
         store: &Store,
@@ -251,8 +253,8 @@ impl Checkpoint {
             Stage::Writing { db: Db::STORED_COUNT.., .. } | Stage::Logged => {
                 let written = self.stage != Stage::Logged;
                 if let Some(batch) = unlogged.filter(|_| written) {
-                    // With records that the log lacks, a backup of checkpoint and log would show a
-                    // state that never was.
+                    // If the checkpoint had records that the log lacks, a backup of both would show a state that never
+                    // existed.
                     self.stage = Stage::Waiting(batch);
                     return None;
                 }
@@ -322,8 +324,8 @@ mod tests {
         }
     }
 
-    /// A backup has checkpoint and log. If the log lacked records of the checkpoint, the backup could
-    /// have the later of two writes without the earlier one.
+    /// A backup consists of the checkpoint and the log. If the log lacked records of the checkpoint, the backup could
+    /// contain the later of two writes without the earlier one.
     #[test]
     fn a_checkpoint_ends_when_the_log_has_all_its_records() {
         let now = Now { mono: Instant::from_micros(0), wall_ms: 0 };

@@ -1,14 +1,14 @@
 //! Group commit: everything that changes while the disk writes one batch goes into the next.
 //!
-//! So at most two batches are not durable. Each has a bitmap of the hashes of its keys, and a reply that
-//! shows such a key waits for the batch. After a collision a reader waits without need.
+//! So at most two batches are not durable. Each has a bitmap of the hashes of its keys, and a reply that reveals such a
+//! key waits for the batch. A hash collision only makes a reader wait unnecessarily.
 //!
-//! The streams to peers do not wait for the disk, so peers may see versions that are not durable here. No
-//! later incarnation may assign these again, or lower ones. So a bound above all new versions is made
-//! durable ahead of them. While there are versions above the durable bound, as when writes begin after a
-//! pause, no frame that may have a version is sent to peers.
+//! The streams to peers do not wait for the disk, so peers may see versions that are not durable here. No later
+//! incarnation may assign those versions again, or lower ones. To ensure that, an upper bound on new versions is made
+//! durable ahead of them. While there are versions above the durable bound, for example when writes resume after a
+//! pause, no frame that may contain a version is sent to peers.
 //!
-//! Invariant: `durable < gathering.batch`, and if a batch is between them, the disk is writing it.
+//! Invariant: `durable < gathering.batch`, and if there is a batch between the two, the disk is writing it.
 
 use std::hash::{Hash, Hasher};
 
@@ -22,16 +22,16 @@ use xxhash_rust::xxh3::xxh3_64;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct GroupCommit {
-    /// The batch that grows.
+    /// The open batch, which collects new entries.
     gathering: Touched,
-    /// The batch that the disk writes, or has written last.
+    /// The batch that the disk is writing, or wrote last.
     handed: Touched,
-    /// The entries of the batch that grows.
+    /// The encoded entries of the open batch.
     bytes: Vec<u8>,
     durable: Batch,
-    /// All versions assigned are at or below it.
+    /// The latest upper bound on the versions that this node has assigned.
     bound: u64,
-    /// The batch that has this bound.
+    /// The batch that logs `bound`.
     bound_batch: Batch,
     /// The last durable bound, above which later incarnations will assign versions.
     bound_durable: u64,
@@ -39,7 +39,7 @@ pub(crate) struct GroupCommit {
     peers_wait: Batch,
     /// No peer may get any frame before this batch is durable. It is at most `peers_wait`.
     all_frames_wait: Batch,
-    /// The batch must be synced, also with `--fsync everysec`.
+    /// Whether the open batch must be synced, even with `--fsync everysec`.
     sync: bool,
     /// Bytes logged in this incarnation.
     logged: u64,
@@ -47,17 +47,17 @@ pub(crate) struct GroupCommit {
     first: Seq,
 }
 
-/// What a batch changes.
+/// The keys and databases that a batch changes.
 #[derive(Clone, Debug)]
 struct Touched {
     batch: Batch,
     /// A bitmap of hashes of keys.
     keys: Box<[u64]>,
-    /// The words of the bitmap that are not zero. Most batches are small, and clearing all words would
-    /// take longer than the rest.
+    /// Indexes of the non-zero words of the bitmap. Most batches are small, and clearing every word would take longer
+    /// than the rest of their processing.
     used: Vec<u32>,
     flushed: [bool; Db::COUNT],
-    /// The exact keys, in simulations.
+    /// The exact set of key hashes, kept only in simulations.
     exact: claims::Touched,
 }
 
@@ -110,7 +110,7 @@ impl Touched {
 }
 
 impl GroupCommit {
-    /// `bits` is the size of a batch's bitmap.
+    /// `bits` is the size of each batch's bitmap.
     pub(crate) fn new(bits: usize) -> Self {
         Self {
             gathering: Touched::new(Batch(1), bits),
@@ -153,12 +153,12 @@ impl GroupCommit {
         }
         Entry::Flush { db, version }.encode(&mut self.bytes);
     }
-    /// What a member acknowledged in incarnations before this one may be lost.
+    /// Logs that a member may have lost what it acknowledged before `incarnation`.
     pub(crate) fn log_known(&mut self, member: NodeId, incarnation: u64) {
         Entry::Known { member, incarnation }.encode(&mut self.bytes);
     }
 
-    /// The GC watermark, and the members' incarnations that it covers.
+    /// Logs the GC watermark, and the members' incarnations that it covers.
     pub(crate) fn log_watermark(&mut self, hlc: u64, incarnations: &[u64]) {
         let mut bytes = Vec::new();
         incarnations
@@ -167,21 +167,22 @@ impl GroupCommit {
         Entry::Watermark { hlc, incarnations: &bytes }.encode(&mut self.bytes);
     }
 
-    /// Adds an entry that is synced before peers hear anything more.
+    /// Adds an entry that must be synced before any further frame is sent to peers.
     pub(crate) fn log_before_talking(&mut self, entry: &Entry<'_>) {
         (self.sync, self.peers_wait) = (true, self.gathering.batch);
         self.all_frames_wait = self.gathering.batch;
         entry.encode(&mut self.bytes);
     }
 
-    /// Lets `write` add such entries, of at most the bytes that it is told. It returns whether they must be synced.
+    /// Lets `write` append entries to the open batch. `write` is given the maximum number of bytes to add, and returns
+    /// whether the entries must be synced.
     pub(crate) fn log_with(&mut self, write: impl FnOnce(usize, &mut Vec<u8>) -> bool) {
-        // With room for the heads of entries.
+        // Leave room for the entries' headers.
         let room = (PAYLOAD_SIZE_MAX / 16 * 15).saturating_sub(self.bytes.len());
         self.sync |= write(room, &mut self.bytes);
     }
 
-    /// Adds encoded entries that are about no key.
+    /// Adds encoded entries that don't mark any key as changed.
     pub(crate) fn log_entries(&mut self, entries: &[u8]) {
         self.bytes.extend_from_slice(entries);
     }
@@ -194,7 +195,7 @@ impl GroupCommit {
         Entry::Formed { directory_ids }.encode(&mut self.bytes);
     }
 
-    /// A version was assigned. Keeps the bound at least half of `reach` above it.
+    /// Called when a version was assigned at `hlc`. Keeps the bound at least half of `reach` above it.
     pub(crate) fn bound(&mut self, hlc: u64, reach: u64) {
         if hlc.saturating_add(reach / 2) > self.bound && !planted(Mutant::BoundNotAhead) {
             self.log_bound(hlc.saturating_add(reach));
@@ -204,21 +205,22 @@ impl GroupCommit {
         }
     }
 
-    /// Raises the bound above a clock reading that is to be promised. Peers need not wait for this.
+    /// Raises the bound above a clock reading that this node wants to promise for the GC watermark. Frames to peers
+    /// need not wait for this.
     pub(crate) fn renew_bound(&mut self, hlc: u64, reach: u64) {
         if hlc > self.bound {
             self.log_bound(hlc.saturating_add(reach));
         }
     }
 
-    /// Has everything so far synced, also with `--fsync everysec`. The entry repeats the last bound, so
-    /// that there is a batch to sync.
+    /// Forces a sync of everything logged so far, even with `--fsync everysec`. The last bound is logged again so that
+    /// there is a batch to sync.
     pub(crate) fn force_sync(&mut self) {
         self.sync = true;
         Entry::Bound { hlc: self.bound }.encode(&mut self.bytes);
     }
 
-    /// Later incarnations will assign versions above it.
+    /// Returns the last durable bound. Later incarnations will assign versions above it.
     pub(crate) const fn durable_bound(&self) -> u64 {
         self.bound_durable
     }
@@ -230,7 +232,7 @@ impl GroupCommit {
         Entry::Bound { hlc: bound }.encode(&mut self.bytes);
     }
 
-    /// The batch that must be durable before the state of a key is shown.
+    /// Returns the batch that must be durable before the state of a key may be revealed, if any.
     #[inline]
     pub(crate) fn wait_for_key(&self, db: Db, key: &[u8]) -> Option<Batch> {
         if self.is_idle() {
@@ -248,7 +250,7 @@ impl GroupCommit {
         (!planted(Mutant::ReadBeforeSync)).then_some(batch)
     }
 
-    /// Whether the last change of a key is not durable yet; only in simulations.
+    /// Whether the last change of a key is not durable yet. Works only in simulations.
     pub(crate) fn has_under_way(&self, db: Db, key: &[u8]) -> bool {
         let hash = hash(db, key);
         self.gathering.exact.has(hash) || (self.is_at_work() && self.handed.exact.has(hash))
@@ -279,17 +281,17 @@ impl GroupCommit {
         self.bytes.is_empty() && !self.is_at_work()
     }
 
-    /// The batch that the disk is writing.
+    /// Returns the batch that the disk is writing, if any.
     pub(crate) fn under_way(&self) -> Option<Batch> {
         self.is_at_work().then_some(self.handed.batch)
     }
 
-    /// Whether the disk has a batch.
+    /// Whether the disk is writing a batch.
     fn is_at_work(&self) -> bool {
         self.durable < self.handed.batch
     }
 
-    /// Bytes of the batch that grows.
+    /// Returns the size of the open batch in bytes.
     pub(crate) const fn gathered(&self) -> usize {
         self.bytes.len()
     }
@@ -299,18 +301,18 @@ impl GroupCommit {
         self.logged
     }
 
-    /// The last bound, durable or not.
+    /// Returns the latest bound, whether or not it is durable.
     pub(crate) const fn latest_bound(&self) -> u64 {
         self.bound
     }
 
-    /// The number of the batch that grows.
+    /// Returns the number of the open batch.
     pub(crate) const fn gathering(&self) -> Batch {
         self.gathering.batch
     }
 
-    /// Takes the batch for the disk: its number, its entries, and whether they must be synced. The caller
-    /// must empty the entries.
+    /// Closes the open batch for the disk to write. Returns its number, its entries, and whether they must be synced.
+    /// The caller must clear the entries.
     pub(crate) fn take(&mut self) -> (Batch, &mut Vec<u8>, bool) {
         debug_assert!(!self.is_at_work(), "one batch at a time");
         std::mem::swap(&mut self.gathering, &mut self.handed);
@@ -319,7 +321,7 @@ impl GroupCommit {
         (self.handed.batch, &mut self.bytes, std::mem::take(&mut self.sync))
     }
 
-    /// Everything up to a batch is durable.
+    /// Records that all batches up to `batch` are durable.
     pub(crate) fn on_durable(&mut self, batch: Batch) {
         debug_assert!(batch <= self.handed.batch, "durable before it was handed over");
         self.durable = self.durable.max(batch);

@@ -1,13 +1,13 @@
-//! The horizon is a clock reading. Older tombstones of databases 1 and 2 are removed though members were away
-//! (`docs/protocol.md#horizon`).
+//! The horizon is a clock reading up to which tombstones of databases 1 and 2 are removed, even though some members
+//! were unreachable (`docs/protocol.md#horizon`).
 //!
-//! A node that has a horizon holds every record up to it that the cluster still has. So what it lacks
-//! was deleted, or was only on members that were away. The members that reach each other raise it in a
-//! [round](super::rounds). A node that hears of a higher one than its own is *behind*, and
-//! [catches up](super::catch_up) with a member that has it.
+//! A node that has a horizon holds every record up to it that the cluster still has. So a record that it lacks was
+//! either deleted, or existed only on unreachable members. The members that can reach each other raise the horizon in a
+//! [round](super::rounds). A node that learns of a higher horizon than its own is *behind*, and [catches
+//! up](super::catch_up) with a member that has it.
 //!
-//! This file has the durable state, and says which records are taken and removed. Users are never
-//! covered: their tombstones are few, and wait for all members.
+//! This file holds the durable state, and decides which records are accepted and which are removed. The horizon never
+//! covers users: their tombstones are few, and are kept until all members have them.
 
 use crate::replica::watermark::Watermark;
 use base::{
@@ -21,60 +21,60 @@ pub(crate) const COVERED: [Db; 2] = [Db::QUORUM, Db::EVENTUAL];
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Horizon {
-    /// A clock reading; 0 if no member was ever left out.
+    /// This node's horizon, or 0 if no member was ever left out of a round.
     hlc: u64,
-    /// A higher one that this node has heard of; 0 unless it is behind.
+    /// The higher horizon that this node must catch up with, or 0 if it is not behind.
     awaited: u64,
     prepared: Option<Prepared>,
-    /// The members that may still hand over records for the last prepared round, and the horizon of the
-    /// one before, up to which they may not. Not durable.
+    /// The members that may still send records for the last prepared round without contesting it, and the horizon of
+    /// the previous prepared round, which those records must be above. Not durable.
     handing_over: (Votes, u64),
-    /// This node takes no part in database 1 until every quorum has a member with this horizon; 0 if it
-    /// does take part. Until then a lower horizon, which lacks some of its records, could still win.
+    /// This node takes no part in database 1 until every quorum contains a member with this horizon. Until then a lower
+    /// horizon, which lacks some of this node's records, could still win. 0 if this node does take part.
     needed: u64,
-    /// The member that it catches up with. Not durable.
+    /// The member that this node is catching up with, and the current step. Not durable.
     source: Option<(NodeId, Step)>,
-    /// The highest GC watermark that came with a horizon. Not durable.
+    /// The highest GC watermark that a peer has sent along with its horizon. Not durable.
     common: Watermark,
 }
 
 /// An attempt to raise the horizon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Round {
-    /// The new horizon. No other round has it.
+    /// The new horizon, which is unique to this round.
     pub(crate) hlc: u64,
     pub(crate) coordinator: NodeId,
-    /// All that take part, the coordinator too.
+    /// All participants, including the coordinator.
     pub(crate) members: Votes,
 }
 
 /// The rounds that this node has prepared, and whose outcome it does not know.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Prepared {
-    /// The highest of their horizons.
+    /// The highest horizon among those rounds.
     pub(crate) hlc: u64,
     pub(crate) coordinators: Votes,
 }
 
-/// How far a node that is behind has come with its source.
+/// The progress of a node that is catching up with its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Step {
-    /// It shows what it holds, and removes what the source does not keep.
+    /// The node offers its records to the source, and removes those that the source rejects.
     Cleaning,
-    /// It has asked for a repair pass.
+    /// The node has asked the source for a repair pass.
     Asked,
-    /// That pass has begun.
+    /// The source's repair pass has started.
     Copying,
-    /// It shows what it holds once more: the source may have removed a tombstone between the two passes.
+    /// The node offers its records again, because the source may have removed a tombstone between the first two passes.
     Checking,
 }
 
-/// Whether a peer's record is taken, if it is newer than the one that is held.
+/// Whether a peer's record that a horizon covers is accepted, provided that it is newer than the local one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Taken {
-    /// This node copies all that its source holds.
+    /// Accepted, because this node copies everything that its source holds.
     FromSource,
-    /// Only in place of an older record. An absent key may have been deleted later.
+    /// Accepted only if it replaces an older record, because an absent key may have been deleted later.
     IfHeld,
     Never,
 }
@@ -93,7 +93,7 @@ impl Horizon {
         self.awaited > 0
     }
 
-    /// The highest horizon that this node has heard of.
+    /// Returns the highest horizon that this node knows of.
     pub(crate) fn known(&self) -> u64 {
         self.hlc.max(self.awaited)
     }
@@ -106,12 +106,12 @@ impl Horizon {
         self.source
     }
 
-    /// Up to where the tombstones of a database may be removed.
+    /// Returns the clock reading up to which the horizon allows removing tombstones of `db`.
     pub(crate) fn of(&self, db: Db) -> u64 {
         if COVERED.contains(&db) { self.hlc } else { 0 }
     }
 
-    /// What the log keeps.
+    /// Returns the durable state as a log entry.
     pub(crate) fn entry(&self) -> Entry<'static> {
         let Self { hlc, awaited, needed, .. } = *self;
         let (prepared, coordinators) =
@@ -119,7 +119,7 @@ impl Horizon {
         Entry::Horizon { hlc, awaited, needed, prepared, coordinators }
     }
 
-    /// Replays an entry of the log. The last one counts.
+    /// Replays a horizon entry from the log. The last one wins.
     pub(crate) fn recover(&mut self, entry: &Entry<'_>) {
         let Entry::Horizon { hlc, awaited, needed, prepared, coordinators } = *entry else {
             return;
@@ -129,12 +129,12 @@ impl Horizon {
         (self.hlc, self.awaited, self.prepared) = (hlc, awaited, (prepared > 0).then_some(open));
     }
 
-    /// Whether the log need not have anything of this.
+    /// Whether there is no horizon state that needs to be logged.
     pub(crate) fn is_unused(&self) -> bool {
         self.known() == 0 && self.prepared.is_none() && self.needed == 0
     }
 
-    /// What becomes of a peer's record. Nothing if no horizon covers it.
+    /// Returns how to treat a peer's record, or `None` if no horizon covers it.
     #[inline]
     pub(crate) fn takes(&self, db: Db, version: Version, from: NodeId) -> Option<Taken> {
         if version.hlc() > self.known() || !COVERED.contains(&db) {
@@ -148,13 +148,13 @@ impl Horizon {
                 Taken::FromSource
             }
             _ if is_own => Taken::IfHeld,
-            // In database 1 it was never acknowledged, and must not take effect at one member only.
+            // In database 1 such a write was never acknowledged, and must not take effect on only one member.
             _ => Taken::Never,
         })
     }
 
-    /// Whether a peer's record would contest a prepared round. If that round has raised the horizon, its
-    /// coordinator refuses the record, so this node must not help to acknowledge or show it.
+    /// Whether a peer's record would contest a prepared round. If that round has raised the horizon, its coordinator
+    /// refuses the record, so this node must not help to acknowledge the write or return it to a reader.
     #[inline]
     pub(crate) fn is_contested_by(&self, db: Db, version: Version, from: NodeId) -> bool {
         let Some(prepared) = self.prepared else { return false };
@@ -163,33 +163,35 @@ impl Horizon {
         db == Db::QUORUM && version.hlc() <= prepared.hlc && !is_handed_over
     }
 
-    /// This node takes such a record. Only a higher horizon, or the end of the round, makes that final.
+    /// Notes that this node accepts a record that contests the prepared round. The record is only final once a higher
+    /// horizon is raised or the round has failed.
     pub(crate) fn contest(&mut self) {
         self.needed = self.prepared.map_or(self.needed, |open| open.hlc + 1);
     }
 
-    /// Whether this node holds other records than it has prepared a round with.
+    /// Whether this node's records have changed in conflict with a round that it has prepared.
     pub(crate) fn is_contested(&self) -> bool {
         self.prepared.is_some_and(|open| open.hlc < self.needed)
     }
 
-    /// The horizon that every quorum must have a member with, before this node takes part in database 1.
+    /// Returns the horizon that some member of every quorum must have before this node takes part in database 1.
     pub(crate) const fn needed(&self) -> Option<u64> {
         if self.needed > 0 { Some(self.needed) } else { None }
     }
 
-    /// Every quorum has such a member.
+    /// Records that every quorum contains a member with the needed horizon.
     pub(crate) const fn confirm(&mut self) {
         self.needed = 0;
     }
 
-    /// Whether a peer must remove its record, if this node lacks the key.
+    /// Whether a peer must remove its record of this version, provided that this node lacks the key.
     pub(crate) fn rejects(&self, db: Db, version: Version) -> bool {
         version.hlc() <= self.of(db) && (db == Db::EVENTUAL || !self.is_behind())
     }
 
-    /// Whether a record of database 1 gives way to an older one of this peer. It was then never
-    /// acknowledged. The older one may have been, so the key must not be absent in between.
+    /// Whether the local record of version `held` must be replaced by an older one from this peer, which happens only
+    /// in database 1. The local record was then never acknowledged. The older one may have been, so the key must not be
+    /// absent in between.
     pub(crate) fn gives_way(&self, db: Db, held: Version, from: NodeId) -> bool {
         db == Db::QUORUM && self.takes(db, held, from) == Some(Taken::FromSource)
     }
@@ -200,7 +202,7 @@ impl Horizon {
         is_heeded && version.hlc() <= self.known()
     }
 
-    /// Whether all members had a record of this version, as far as peers have told.
+    /// Whether all members had a record of this version, according to the watermarks that peers have sent.
     pub(crate) fn is_common(&self, version: Version) -> bool {
         self.common.covers(version)
     }
@@ -219,7 +221,8 @@ impl Horizon {
         self.handing_over = (round.members, before.hlc);
     }
 
-    /// The rounds of these coordinators have ended without a new horizon. Returns whether that is news.
+    /// Notes that the rounds of these coordinators have ended without a new horizon. Returns whether the state has
+    /// changed.
     pub(crate) fn abort(&mut self, coordinators: Votes) -> bool {
         let Some(open) = self.prepared else { return false };
         let left = open.coordinators.without(coordinators);
@@ -230,20 +233,21 @@ impl Horizon {
         left != open.coordinators
     }
 
-    /// A peer begins a repair pass.
+    /// Called when a peer starts a repair pass towards this node.
     pub(crate) fn on_pass_begun(&mut self, member: NodeId) {
         if self.source() == Some((member, Step::Asked)) {
             self.set_source(member, Step::Copying);
         }
     }
 
-    /// A link to a member has opened or closed. It may have lost data, or met one that was left out.
+    /// Called when a link to a member has opened or closed. The member may have lost data, or have met a member that
+    /// was left out of the round.
     pub(crate) fn on_link_changed(&mut self, member: NodeId) {
         self.handing_over.0.retract(member);
         self.source.take_if(|(source, _)| *source == member);
     }
 
-    /// This node holds everything up to `hlc`, and nothing that others have removed.
+    /// Raises the horizon. This node must hold every record up to `hlc`, and none that other members have removed.
     pub(crate) fn raise(&mut self, hlc: u64) {
         self.hlc = self.hlc.max(hlc);
         self.prepared.take_if(|open| open.hlc <= hlc);
@@ -253,11 +257,11 @@ impl Horizon {
         }
     }
 
-    /// A member has a higher horizon, which was raised without this node.
+    /// Notes that a member has the higher horizon `hlc`, which was raised without this node.
     pub(crate) fn fall_behind(&mut self, hlc: u64) {
         (self.awaited, self.source, self.needed) = (hlc, None, hlc);
         self.prepared.take_if(|open| open.hlc <= hlc);
-        // Catching up changes the records that it has prepared a higher round with.
+        // Catching up changes this node's records, which contests any higher round that it has prepared.
         self.contest();
     }
 
@@ -265,7 +269,8 @@ impl Horizon {
         self.source = Some((source, step));
     }
 
-    /// This node has lost data. If that may be older than its horizon, it must catch up again.
+    /// Called when this node has lost data. Unless it lost only the end of its log, the lost data may be older than its
+    /// horizon, so it must catch up again.
     pub(crate) fn lose(&mut self, is_only_the_end: bool) {
         (self.prepared, self.source) = (None, None);
         if !is_only_the_end {
@@ -317,7 +322,7 @@ mod tests {
         let gives_way = |db, hlc| horizon.gives_way(db, at(hlc), SOURCE);
         assert!(gives_way(Db::QUORUM, 20) && !gives_way(Db::QUORUM, 21));
         assert!(!gives_way(Db::EVENTUAL, 20) && !horizon.gives_way(Db::QUORUM, at(20), OTHER));
-        // What it has deleted and forgotten itself stays deleted.
+        // A key whose tombstone this node has removed under its own horizon stays deleted.
         assert_eq!(horizon.takes(Db::EVENTUAL, at(5), SOURCE), Some(Taken::IfHeld));
         assert!(horizon.rejects(Db::EVENTUAL, at(5)));
         assert!(!horizon.rejects(Db::QUORUM, at(5)), "it may not have copied it yet");

@@ -1,6 +1,6 @@
-//! SCAN, KEYS and RANDOMKEY, which look through all keys of this node's copy.
+//! SCAN, KEYS and RANDOMKEY, which iterate over all keys of this node's replica.
 //!
-//! KEYS takes several turns. It returns a key that is there all the time exactly once.
+//! KEYS takes several turns. A key that exists throughout is returned exactly once.
 
 use std::sync::Arc;
 
@@ -18,14 +18,14 @@ use data::{
     store::{PageCursor, ScanCursor, Store},
 };
 
-/// Records that one SCAN looks at, whatever COUNT says. They take one or two milliseconds.
+/// Maximum number of records that one SCAN visits, regardless of COUNT. This many take one or two milliseconds.
 const SCANNED_MAX: u64 = 2048;
-/// Records that KEYS or RANDOMKEY look at in a turn. They take less than a millisecond.
+/// Maximum number of records that KEYS or RANDOMKEY visits per turn. This many take less than a millisecond.
 const SEARCHED_PER_TURN: usize = 4096;
-/// Bytes of an answer to KEYS.
+/// Maximum size of a reply to KEYS, in bytes.
 pub(crate) const FOUND_SIZE_MAX: usize = 64 * 1024 * 1024;
 
-/// The error if more keys match.
+/// Returns the error for a reply to KEYS that would exceed `FOUND_SIZE_MAX`.
 pub(crate) fn too_many_keys() -> String {
     format!("ERR KEYS answers with {FOUND_SIZE_MAX} bytes at most, and more match; use SCAN")
 }
@@ -36,7 +36,7 @@ pub(crate) struct Scan<'a> {
     pub(crate) pattern: Option<&'a [u8]>,
     pub(crate) count: u64,
     pub(crate) nothing: bool,
-    /// Only keys that this user may see.
+    /// If set, only keys that this user may see are returned.
     pub(crate) user: Option<&'a User>,
 }
 
@@ -46,7 +46,8 @@ impl Scan<'_> {
         Self::write(next, &found, reply);
     }
 
-    /// Goes no further than the slot before `end`. Returns the next cursor, which is 0 there, and the keys.
+    /// Scans one page from the slots before `end`. Returns the next cursor, which is 0 once `end` is reached, and the
+    /// keys.
     pub(crate) fn page(
         &self,
         store: &Store,
@@ -84,7 +85,7 @@ impl Scan<'_> {
 #[derive(Clone, Debug, Hash)]
 struct Iteration {
     db: Db,
-    /// How many slots are done, and the first one.
+    /// Number of slots completed. `from` is the slot at which the iteration started.
     done: u32,
     from: u32,
     page: PageCursor,
@@ -95,14 +96,13 @@ impl Iteration {
         Self { db, done: 0, from, page: PageCursor::default() }
     }
 
-    /// The present slot; nothing at the end.
+    /// Returns the current slot, or `None` at the end.
     const fn slot(&self, store: &Store) -> Option<Slot> {
         let slots = store.slots();
         if self.done < slots { Some(Slot((self.from + self.done) % slots)) } else { None }
     }
 
-    /// Gives `look` records of the present slot as long as it returns true. Returns whether the slot is
-    /// done.
+    /// Passes records of the current slot to `look` until it returns false. Returns whether the slot is complete.
     fn step(&mut self, store: &Store, look: impl FnMut(Record<'_>) -> bool) -> bool {
         let Some(slot) = self.slot(store) else { return true };
         match store.page(self.db, slot, self.page, look) {
@@ -116,7 +116,7 @@ impl Iteration {
         false
     }
 
-    /// Whether the present slot must begin again, for its table has moved its records.
+    /// Whether the current slot must be restarted because its table was rehashed.
     fn is_outdated(&self, store: &Store) -> bool {
         let begun = self.page != PageCursor::default();
         begun && self.slot(store).is_some_and(|slot| !self.page.is_of(store.layout(self.db, slot)))
@@ -128,13 +128,13 @@ impl Iteration {
 pub(crate) struct KeySearch {
     iteration: Iteration,
     pattern: Box<[u8]>,
-    /// Only keys that this user may see.
+    /// If set, only keys that this user may see are returned.
     user: Option<Arc<User>>,
     style: Style,
-    /// How many keys were found, and their part of the answer.
+    /// Number of keys found. `found` holds them encoded for the reply.
     count: usize,
     found: OutBuf,
-    /// The count and the size of `found` before the present slot.
+    /// The values of `count` and `found.len()` before the current slot.
     before_slot: (usize, usize),
     too_much: bool,
     claims: Found,
@@ -153,12 +153,12 @@ impl KeySearch {
         Self { user, ..self }
     }
 
-    /// Bytes of keys that were found.
+    /// Returns the encoded size of the keys found so far, in bytes.
     pub(crate) fn size(&self) -> usize {
         self.found.len()
     }
 
-    /// Looks at some more records. Returns whether all are done.
+    /// Visits the next records. Returns whether the search is finished.
     pub(crate) fn step(&mut self, store: &Store, wall_ms: u64) -> bool {
         let mut left = SEARCHED_PER_TURN;
         if self.iteration.is_outdated(store) {
@@ -191,7 +191,6 @@ impl KeySearch {
         self.iteration.slot(store).is_none()
     }
 
-    /// Writes the answer.
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         if self.too_much {
             return reply.error(too_many_keys());
@@ -201,17 +200,17 @@ impl KeySearch {
     }
 }
 
-/// A RANDOMKEY in progress: looks for a key in the first slot that has any, from a random one on.
+/// A RANDOMKEY in progress. It starts at a random slot, and picks a key from the first slot that has any.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct RandomSearch {
     iteration: Iteration,
-    /// How many visible records of the slot to skip, if it has so many.
+    /// Number of visible records to skip in the slot. If there are too few, the last one is chosen.
     skip: u64,
     rng: Rng,
-    /// How many were skipped.
+    /// Number of visible records visited in the slot.
     passed: u64,
     chosen: Option<Vec<u8>>,
-    /// Only a key that this user may see.
+    /// If set, only a key that this user may see is returned.
     user: Option<Arc<User>>,
 }
 
@@ -240,7 +239,7 @@ impl RandomSearch {
         (self.skip, self.passed) = (self.rng.below(len.max(1) as u64), 0);
     }
 
-    /// Looks at some more records. Returns whether a key is found, or there is none.
+    /// Visits the next records. Returns whether the search is finished, with or without a key.
     pub(crate) fn step(&mut self, store: &Store, wall_ms: u64) -> bool {
         if store.live(self.iteration.db) == 0 {
             self.chosen = None;
@@ -273,7 +272,6 @@ impl RandomSearch {
         false
     }
 
-    /// Writes the answer.
     pub(crate) fn write(&self, reply: &mut ReplyWriter<'_>) {
         match &self.chosen {
             Some(key) => reply.key(key),
@@ -327,7 +325,7 @@ mod tests {
         }
     }
 
-    /// The keys that SCAN returns. `between` may change the store before each step.
+    /// Returns the keys of a complete SCAN. `between` may change the store before each step.
     fn scan(stores: &mut [Store], count: u64, between: impl Fn(&mut Store, usize)) -> Vec<String> {
         let (mut cursor, mut keys) = (0, Vec::new());
         for step in 0..100_000 {
@@ -361,7 +359,7 @@ mod tests {
                 let mut still = [store.clone()];
                 assert_eq!(scan(&mut still, count, |_, _| ()).len(), 3000, "{slots} slots");
             }
-            // Tables grow, and clear what removals have left in them.
+            // The tables grow, and clean up after removed keys.
             let found = scan(&mut [store], 7, |store, step| {
                 let key = 3000 + step % 1500;
                 put(store, key, Some(b"v"));
@@ -378,7 +376,7 @@ mod tests {
 
     #[test]
     fn a_cursor_from_before_a_restart_begins_its_slot_again() {
-        // The tables have the same size and moves, and another hash seed.
+        // The tables have the same size and rehash count, but different hash seeds.
         let mut stores = [7, 8].map(|seed| Store::new(4, 1, seed));
         for store in &mut stores {
             (0..1000).for_each(|key| put(store, key, Some(b"v")));

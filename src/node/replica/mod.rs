@@ -1,12 +1,12 @@
-//! This node's copy of the data, and the versions that it assigns (`docs/protocol.md#clocks`).
+//! This node's replica of the data, and the versions that it assigns (`docs/protocol.md#clocks`).
 //!
-//! In databases 1 and 2 versions are timestamps of a hybrid logical clock (Kulkarni et al., 2014). A
-//! new one is above the wall clock, above all that this node has assigned or seen, and above the record
-//! that it replaces. So a write that follows another one wins over it on all nodes.
+//! In databases 1 and 2, versions are timestamps of a hybrid logical clock (Kulkarni et al., 2014). A new version is
+//! above the wall clock, above every version that this node has assigned or seen, and above the record that it
+//! replaces. So a write that follows another one wins over it on all nodes.
 //!
-//! Versions may be ahead of all clocks, after these were set back. Then new ones rise at half the speed
-//! of time: of two writes the later one still wins, also if neither node has heard of the other's, and
-//! the clocks catch up in the end. Wrong clocks are found by [`crate::peers::clock`].
+//! Versions may be ahead of all clocks after the clocks were set back. New versions then advance at half the speed of
+//! real time. That way the later of two writes still wins, even if neither node has seen the other's write, and the
+//! clocks eventually catch up. [`crate::peers::clock`] detects wrong clocks.
 
 use crate::{
     replica::{
@@ -38,20 +38,20 @@ pub(crate) mod rounds;
 pub(crate) mod unmerged;
 pub(crate) mod watermark;
 
-/// The strong databases have no tombstones.
+/// The databases that are swept for tombstones. The strong databases have none.
 const SWEPT: [Db; 3] = [Db::QUORUM, Db::EVENTUAL, Db::USERS];
-/// Bits of a hybrid-logical- clock timestamp below its milliseconds.
+/// Number of counter bits below the milliseconds in a hybrid logical clock timestamp.
 const COUNTER_BITS: u32 = 16;
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Replica {
-    /// What the directory was last told to be.
+    /// The format that the driver was last asked to save for the data directory.
     pub(crate) format: Option<log::Format>,
     pub(crate) store: Store,
     pub(crate) group_commit: GroupCommit,
     pub(crate) watermarks: Watermarks,
     pub(crate) horizon: Horizon,
     pub(crate) old: OldTable,
-    /// Users whose records have changed since the node last looked.
+    /// Keys of the user records that have changed since the node last processed this list.
     pub(crate) changed_users: Vec<Box<[u8]>>,
     clock: HybridClock,
     skew_max: Millis,
@@ -62,7 +62,7 @@ pub(crate) struct Replica {
 struct HybridClock {
     me: NodeId,
     incarnation: u64,
-    /// The highest timestamp assigned or seen, and when that was.
+    /// The highest timestamp assigned or seen. `moved` is when it last advanced.
     hlc: u64,
     moved: Option<Instant>,
 }
@@ -70,12 +70,12 @@ struct HybridClock {
 /// Why a peer's record is invalid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Refused {
-    /// Its version is later than any clock can be.
+    /// The record's version is later than any possible clock reading.
     Ahead,
     Malformed(RecordError),
-    /// It is of database 0, whose writes are in the Raft log.
+    /// The record belongs to database 0, whose writes go through the Raft log.
     Strong,
-    /// It would contest a prepared round: see [`Horizon::is_contested_by`].
+    /// The record would contest a prepared round: see [`Horizon::is_contested_by`].
     Contests,
 }
 
@@ -105,7 +105,7 @@ impl Replica {
         }
     }
 
-    /// Replays an entry of the log. New versions will be above all that it names.
+    /// Replays an entry of the log, and advances the clock so that new versions will be above the replayed ones.
     pub(crate) fn recover(&mut self, entry: Entry<'_>) {
         let hlc = match entry {
             Entry::Bound { hlc } => {
@@ -139,7 +139,7 @@ impl Replica {
                 self.old.on_promise(ballot);
                 0
             }
-            // Only about database 0 or the members.
+            // These entries concern only database 0 or the members.
             Entry::Copied { .. }
             | Entry::Formed { .. }
             | Entry::Known { .. }
@@ -160,7 +160,7 @@ impl Replica {
         self.clock.hlc
     }
 
-    /// Whether there is anything in databases 0 and 1, whose records a majority has chosen.
+    /// Whether database 0 or 1, whose writes need a majority, has any key or tombstone.
     pub(crate) fn has_chosen(&self) -> bool {
         self.holds(Db::STRONG) || self.holds(Db::QUORUM)
     }
@@ -175,7 +175,7 @@ impl Replica {
         self.watermarks.begin_incarnation(incarnation);
     }
 
-    /// A peer has met the later incarnation `known` of this node: takes a number above it.
+    /// Moves to an incarnation above `known`, a later incarnation of this node that a peer has met.
     pub(crate) fn outlive(&mut self, known: u64) {
         self.begin_incarnation(self.incarnation().max(known.saturating_add(1)));
     }
@@ -192,7 +192,7 @@ impl Replica {
         self.set_at(now, db, self.store.key(key), value, expires_at_ms)
     }
 
-    /// The same for a key that is hashed already.
+    /// Like `set`, for a key that is already hashed.
     pub(crate) fn set_at(
         &mut self,
         now: Now,
@@ -223,13 +223,13 @@ impl Replica {
         encoded
     }
 
-    /// Deletes a key and returns the tombstone's bytes, or nothing if there is no value to delete.
+    /// Deletes a key and returns the encoded tombstone, or `None` if there is no value to delete.
     #[inline]
     pub(crate) fn delete(&mut self, now: Now, db: Db, key: &[u8]) -> Option<&[u8]> {
         self.delete_if(now, (db, key), |held| held.visible(now.wall_ms).is_some())
     }
 
-    /// The same for any record that is `meant`.
+    /// Like `delete`, but deletes any record for which `meant` returns true.
     #[inline]
     pub(crate) fn delete_if(
         &mut self,
@@ -268,8 +268,8 @@ impl Replica {
         version
     }
 
-    /// Removes a record if it has exactly this version, and returns whether it had. Nothing older of its
-    /// key may come later.
+    /// Removes a record if it has exactly this version, and returns whether it did. No older record of the key may be
+    /// merged afterwards.
     pub(crate) fn remove(&mut self, db: Db, key: &[u8], version: Version) -> bool {
         let removed = self.store.remove(db, key, version);
         if removed {
@@ -279,7 +279,7 @@ impl Replica {
         removed
     }
 
-    /// Removes the records outside database 0 whose versions these nodes have assigned.
+    /// Removes all records outside database 0 whose versions were assigned by one of `nodes`.
     pub(crate) fn remove_versions_of(&mut self, nodes: &[NodeId]) {
         let slots = self.store.slots();
         for (db, slot) in
@@ -308,13 +308,13 @@ impl Replica {
         self.raise_clock(hlc);
     }
 
-    /// Logs the state of the horizon. Peers hear nothing before it is synced.
+    /// Logs the state of the horizon. Nothing is sent to peers until the entry is synced.
     fn log_horizon(&mut self) {
         self.group_commit.log_before_talking(&self.horizon.entry());
         self.raise_clock(self.horizon.known());
     }
 
-    /// This node has lost data, and with it its GC watermark. See also [`Horizon::lose`].
+    /// Drops the GC watermark because this node has lost data. See also [`Horizon::lose`].
     pub(crate) fn lose(&mut self, is_only_the_end: bool) {
         self.watermarks.lose();
         self.log_watermark();
@@ -324,28 +324,30 @@ impl Replica {
         }
     }
 
-    /// Up to where keys that are absent from database 1 are known to be deleted.
+    /// Returns the clock reading up to which a record of database 1 is known to be deleted if its key is absent.
     pub(crate) fn known_absent(&self) -> u64 {
         self.watermarks.known_absent().max(self.horizon.hlc())
     }
 
-    /// The horizon of a database as backups are told it: 0 if no member can hold what it rejects.
+    /// Returns the horizon of a database to report to backups, or 0 if no member can hold a record that it rejects.
     pub(crate) fn horizon_told(&self, db: Db) -> u64 {
         let hlc = self.horizon.of(db);
         if hlc > self.watermarks.watermark().hlc && !self.horizon.is_behind() { hlc } else { 0 }
     }
 
-    /// Whether this node holds nothing that other members have deleted and forgotten.
+    /// Whether this node holds no deleted record whose tombstone other members have already removed.
     pub(crate) fn is_clean(&self) -> bool {
         self.watermarks.is_clean() && !self.horizon.is_behind()
     }
 
-    /// The GC watermark as peers are told it, without incarnations if this node knows of none.
+    /// Returns the GC watermark to send to peers: its clock reading and its encoded incarnations, which are empty if
+    /// this node knows of no watermark.
     pub(crate) fn watermark_told(&self) -> (u64, Vec<u8>) {
         Self::encoded(self.watermarks.known())
     }
 
-    /// The GC watermark as the log has it, without incarnations if this node has none.
+    /// Returns the GC watermark as it is logged: its clock reading and its encoded incarnations, which are empty if
+    /// this node has no watermark.
     pub(crate) fn watermark_kept(&self) -> (u64, Vec<u8>) {
         Self::encoded(self.watermarks.watermark())
     }
@@ -356,15 +358,15 @@ impl Replica {
         (*hlc, told)
     }
 
-    /// New versions will be above `hlc`.
+    /// Ensures that new versions will be above `hlc`.
     fn raise_clock(&mut self, hlc: u64) {
         if hlc > self.clock.hlc {
             (self.clock.hlc, self.clock.moved) = (hlc, None);
         }
     }
 
-    /// The timestamp up to which no incarnation of this node will assign another version. It is limited by
-    /// the durable bound, which is renewed if the clock is above it.
+    /// Returns the timestamp up to which no incarnation of this node will assign another version. It is limited by the
+    /// durable bound, which is renewed if the clock is above it.
     pub(crate) fn promise(&mut self) -> u64 {
         self.group_commit.renew_bound(self.clock.hlc, reach(self.skew_max));
         self.clock.hlc.min(self.group_commit.durable_bound())
@@ -376,8 +378,8 @@ impl Replica {
         self.merge_from(now, (from, true), encoded)
     }
 
-    /// The same for what a member that votes holds now. Without a watermark of its own this node has removed no
-    /// tombstone, so a key that it lacks is only not copied yet.
+    /// Like `merge`, for a record that a voting member currently holds. If this node has no watermark of its own, it
+    /// has removed no tombstones, so an absent key has merely not been copied yet.
     pub(crate) fn merge_fetched(
         &mut self,
         now: Now,
@@ -403,7 +405,8 @@ impl Replica {
             reached(Hook::BelowWatermarkRefused);
             return Ok(());
         }
-        // A record that it has already may have come in the same way.
+        // Even a record that this node already has can contest the round, because the local one may have arrived in the
+        // same way.
         if self.horizon.is_contested_by(record.db, record.version, from)
             && (self.horizon.needed().is_some()
                 || self.is_newer(record.db, record.key, record.version))
@@ -414,15 +417,15 @@ impl Replica {
         Ok(())
     }
 
-    /// Merges a record of a peer's old table.
+    /// Merges a record from a peer's old table, which is database 0 of a release before Raft.
     pub(crate) fn merge_old(&mut self, record: &Record<'_>, encoded: &[u8]) {
         if self.old.lacks(&self.store, record.key, record.version) {
             self.take(record, encoded);
         }
     }
 
-    /// Merges a record that was refused because it [contests](Refused::Contests) a round. This node must
-    /// take no part in database 1.
+    /// Merges a record that was refused because it [contests](Refused::Contests) a round. Database 1 must be paused on
+    /// this node.
     fn merge_contesting(&mut self, encoded: &[u8]) -> Result<(), Refused> {
         let record = Record::decode(encoded).map_err(Refused::Malformed)?;
         if self.is_newer(record.db, record.key, record.version) {
@@ -455,7 +458,8 @@ impl Replica {
         let is_absent = || self.store.get(db, key).is_none();
         match self.horizon.takes(db, version, from) {
             None => self.watermarks.refuses(version, from) && is_absent(),
-            // In database 1 it may have given up a newer record of the key.
+            // In database 1 the source's record is always accepted, because this node may have removed a newer record
+            // of the key while catching up.
             Some(Taken::FromSource) => {
                 db == Db::EVENTUAL && self.watermarks.is_dead(version) && is_absent()
             }
@@ -491,7 +495,8 @@ impl Replica {
             || self.giving_way(from, db, key, version).is_some()
     }
 
-    /// The newer record that a peer's record of this version replaces. See [`Horizon::gives_way`].
+    /// Returns the newer local record that a peer's record of this version must replace, if any. See
+    /// [`Horizon::gives_way`].
     fn giving_way(&self, from: NodeId, db: Db, key: &[u8], version: Version) -> Option<Record<'_>> {
         let held = self.horizon.is_behind().then(|| self.store.get(db, key))??;
         (held.version > version && self.horizon.gives_way(db, held.version, from)).then_some(held)
@@ -502,7 +507,8 @@ impl Replica {
         version > held && version > self.store.flushed(db)
     }
 
-    /// Notes a version that was seen: new ones will be above it.
+    /// Advances the clock to a version that was seen, so that new versions will be above it. Fails if no clock can have
+    /// that reading.
     pub(crate) fn witness(&mut self, now: Now, version: Version) -> Result<(), Refused> {
         if !is_possible(version.hlc()) {
             return Err(Refused::Ahead);
@@ -514,26 +520,26 @@ impl Replica {
     }
 }
 
-/// The wall clock's part of a timestamp, in Unix milliseconds.
+/// Returns the wall-clock part of a timestamp, in Unix milliseconds.
 #[must_use]
 pub const fn hlc_ms(hlc: u64) -> u64 {
     hlc >> COUNTER_BITS
 }
 
-/// Whether a clock can ever be there, with room for later versions.
+/// Whether `hlc` is a possible clock reading that leaves room for later versions.
 pub(crate) const fn is_possible(hlc: u64) -> bool {
     hlc < 3 << 62
 }
 
-/// How far ahead of new versions their bound is logged: 250 ms with the default skew. A restarted node
-/// assigns versions above the bound, so for as long its writes may win over later ones of nodes that
-/// have not heard of them. With a shorter reach, bounds would have to be logged more often.
+/// Returns how far ahead of new versions their bound is logged: 250 ms with the default skew. A restarted node assigns
+/// versions above the bound, so for that long its writes may win over later writes of nodes that have not seen them.
+/// With a shorter distance, bounds would have to be logged more often.
 const fn reach(skew_max: Millis) -> u64 {
     (skew_max.0 << COUNTER_BITS) / 240
 }
 
 impl HybridClock {
-    /// A version above the wall clock, everything seen, and the record that it replaces.
+    /// Returns a new version above the wall clock, every version seen, and `held`, the version that it replaces.
     fn assign(&mut self, now: Now, held: Option<Version>) -> Version {
         let wall = now.wall_ms << COUNTER_BITS;
         let above_held = held.map_or(0, |held| held.hlc() + 1);

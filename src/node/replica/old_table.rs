@@ -1,7 +1,7 @@
 //! The old table: the records of database 0 that a release before Raft has left in the store.
 //!
-//! They serve no request. Repair passes merge them by version, a leader appends them to the log, and each member
-//! drops them when its log has them.
+//! No request is served from these records. Repair passes merge them by version, a leader appends them to the Raft log,
+//! and each member drops them once its own log contains them.
 
 use base::{
     record::{Ballot, Db, Record, Version},
@@ -12,39 +12,39 @@ use log::Entry;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct OldTable {
-    /// The slots before this one have no records.
+    /// The records of all slots before this one have been dropped.
     dropped: u32,
     has_dropped: bool,
-    /// The highest ballot that this directory has promised.
+    /// The highest ballot that was promised with this data directory.
     promised: Ballot,
-    /// This incarnation has written what no release before Raft can read.
+    /// Whether this incarnation has written something that releases before Raft can't read.
     pub(crate) is_superseded: bool,
 }
 
-/// How many records it has, tombstones included.
+/// Returns the number of records in the old table, including tombstones.
 pub(crate) const fn records(store: &Store) -> u64 {
     store.live(Db::STRONG) + store.tombstones(Db::STRONG) - store.strong.keys_and_bytes().0
 }
 
 impl OldTable {
-    /// Replays a promise.
+    /// Replays a ballot promise from the log.
     pub(crate) fn on_promise(&mut self, ballot: Ballot) {
         self.promised = self.promised.max(ballot);
     }
 
-    /// What a checkpoint must have besides the records.
+    /// Encodes the promised ballot for a checkpoint, unless the old table has been dropped.
     pub(crate) fn log(&self, store: &Store, out: &mut Vec<u8>) {
         if self.promised != Ballot::NONE && (self.dropped < store.slots()) {
             Entry::Promise { ballot: self.promised, slots: &[] }.encode(out);
         }
     }
 
-    /// Whether the operator may still go back to the release that made the promises. A checkpoint would drop them.
+    /// Whether the operator can still downgrade to the release that logged the promises. A checkpoint would drop them.
     pub(crate) fn may_go_back(&self) -> bool {
         self.promised != Ballot::NONE && !self.is_superseded
     }
 
-    /// At least the version of each write that this member has known of.
+    /// Returns a version at or above that of every write that this member has known of.
     pub(crate) fn highest(&self) -> Version {
         Version::accepted(self.promised, 0)
     }
@@ -59,12 +59,14 @@ impl OldTable {
             && store.get(Db::STRONG, key).is_none_or(|held| held.version < version)
     }
 
-    /// A checkpoint has its records behind the entries that make them useless.
+    /// Makes `drop_before` start again at the first slot. This is needed after replay, because in a checkpoint the old
+    /// records come after the entries that make them obsolete.
     pub(crate) const fn look_again(&mut self) {
         self.dropped = 0;
     }
 
-    /// Drops the records of at most `most` slots before `end`. Returns true once, when the last of some are gone.
+    /// Drops the records of at most `most` slots before `end`. Returns true once, when a table that had records has
+    /// been dropped completely.
     pub(crate) fn drop_before(&mut self, store: &mut Store, end: u32, most: u32) -> bool {
         let end = end.min(store.slots());
         let end =

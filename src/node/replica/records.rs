@@ -1,8 +1,9 @@
-//! RECORDS: this node's records with their versions, in pages, for a backup of the whole cluster.
+//! The RECORDS command, which returns this node's records with their versions, in pages, for a backup of the whole
+//! cluster.
 //!
-//! The merged records of a majority that votes have everything that was acknowledged before. A page has
-//! whole entries as in the log, and says where the next one begins. If the table of a slot has moved its
-//! records since, the slot begins again. A collection is no single record, so a page that would have one is an error.
+//! The merged records of a voting majority include every write that was acknowledged earlier. A page contains whole
+//! entries in the format of the log, and the position of the next page. If a slot's table was rehashed in the meantime,
+//! that slot starts again. A collection is not a single record, so a page that would contain one is an error.
 
 use base::record::Record;
 use base::{
@@ -14,9 +15,9 @@ use base::{
 use data::store::{PageCursor, Store};
 use log::Entry;
 
-/// Bytes after which a page ends.
+/// A page ends once it has this many bytes.
 const SIZE: usize = 256 * 1024;
-/// Records after which it ends, which take one or two milliseconds.
+/// A page ends once it has this many records, which take one or two milliseconds.
 const COUNT: usize = 4096;
 
 pub(crate) const NO_TEXT: &str =
@@ -24,10 +25,10 @@ pub(crate) const NO_TEXT: &str =
 const NO_COLLECTIONS: &str = "ERR RECORDS shows only strings, and this database has other types; use SNAPSHOT, \
     or quorate backup of this release";
 
-/// Takes records while it returns true.
+/// A callback that is given records until it returns false.
 pub(crate) type Visit<'a> = &'a mut dyn FnMut(Record<'_>) -> bool;
 
-/// Writes the page of database 1 or 2 that begins at `at`. A horizon comes first, unless it is 0.
+/// Writes the page of database 1 or 2 that starts at `at`. The page begins with the horizon, unless that is 0.
 pub(crate) fn write(
     (store, horizon): (&Store, u64),
     db: Db,
@@ -51,8 +52,8 @@ pub(crate) fn write(
     );
 }
 
-/// Writes where the next page begins, and `entries` with the records of this one. A page begins at a slot, and a
-/// place in its table; the number of slots means the end.
+/// Appends one page of records to `entries`, and replies with the position of the next page followed by `entries`. A
+/// position is a slot and a cursor into its table. A slot equal to the number of slots marks the end.
 pub(crate) fn write_page(
     mut entries: Vec<u8>,
     (slots, [slot, layout, place]): (u32, [u64; 3]),

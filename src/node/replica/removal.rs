@@ -1,15 +1,15 @@
 //! Removes tombstones and expired values of databases 1 and 2 (`docs/protocol.md#gc-watermark`).
 //!
-//! With each heartbeat a peer is told this node's [watermark](super::watermark), its row
-//! of marks, and up to where it will assign no more versions. The peer has applied everything before
-//! that frame: the stream comes first, and a repair pass has shown what is older.
+//! With each heartbeat this node sends a peer its [watermark](super::watermark), its row of marks (how far it has
+//! applied each member's versions), and the clock reading up to which it will assign no more versions. By then the peer
+//! has applied everything before that frame: the stream is sent first, and a repair pass has covered anything older.
 //!
-//! An expired value gives back its memory when it has expired by the slowest clock that is known to be
-//! right. Its version and expiry remain, and count as a tombstone once it has expired by every clock that
-//! may be right, for until then a member may still show the value.
+//! The memory of an expired value is freed once it has expired by the slowest clock that is known to be right. Its
+//! version and expiry time remain. They count as a tombstone once the value has expired by every clock that may be
+//! right, because until then a member may still return the value.
 //!
-//! The watermark is raised only if something can then be removed, and not too often, for each time it is
-//! logged. A sweep in slices removes what it covers.
+//! Each rise of the watermark is logged, so it is raised only if something can then be removed, and not too often. An
+//! incremental sweep then removes what it covers.
 
 use crate::{
     ctx::{Ctx, Exchange},
@@ -34,19 +34,19 @@ use base::{
 use data::store::{Found, PageCursor, Search, Store};
 use std::hash::{Hash, Hasher};
 
-/// Records that one slice looks at. They take some tens of microseconds.
+/// Maximum number of records that one slice of a sweep visits. This many take some tens of microseconds.
 const LOOKED_AT_PER_SLICE: usize = 1024;
-/// The watermark is raised at most once in so many heartbeats, for each time a sweep follows.
+/// Minimum number of heartbeats between two rises of the watermark, because each rise is followed by a sweep.
 const HEARTBEATS: u64 = 2;
-/// How often expired values are looked for, if some values expire. If a sweep takes long, it is less
-/// often, so that sweeps take a tenth of the time at most.
+/// The interval between checks for expired values, while any value has an expiry. It is longer after a slow sweep, so
+/// that sweeps take at most a tenth of the time.
 const LOOK: Millis = Millis(100);
 
 /// The sweep in progress, and when the next may begin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removal {
     at: Option<Place>,
-    /// Another sweep must follow, for this one began too early to find everything.
+    /// Whether another sweep must follow, because the current one started too early to find everything.
     again: bool,
     began: Instant,
     /// How long the last sweep took.
@@ -55,21 +55,21 @@ pub(crate) struct Removal {
     next: Instant,
     /// When to look for expired values.
     look_at: Option<Instant>,
-    /// How high the watermark could be.
+    /// The clock reading to which the watermark could be raised.
     reach: u64,
     removed: Removed,
 
     pub(crate) unmerged: Unmerged,
 }
 
-/// How many records were removed in this incarnation.
+/// Numbers of records removed in this incarnation.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Removed {
     pub(crate) tombstones: u64,
     pub(crate) expired: u64,
 }
 
-/// Where the sweep continues: position in [`SWEPT`], slot, and place in the slot.
+/// Where the sweep continues: index into [`SWEPT`], slot, and cursor within the slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Place {
     db: usize,
@@ -77,7 +77,7 @@ struct Place {
     cursor: PageCursor,
 }
 
-/// The explorer has nothing to sweep.
+/// Nothing is hashed, because the exhaustive search (`sim/explore`) has nothing to sweep.
 impl Hash for Removal {
     fn hash<H: Hasher>(&self, _state: &mut H) {}
 }
@@ -87,7 +87,7 @@ impl Removal {
         self.at.is_some()
     }
 
-    /// How high the watermark could be.
+    /// Returns the clock reading to which the watermark could be raised.
     pub(crate) const fn reach(&self) -> u64 {
         self.reach
     }
@@ -108,7 +108,7 @@ impl Removal {
         self.at = std::mem::take(&mut self.again).then(Place::default);
     }
 
-    /// A peer tells its watermark and marks, which may begin a repair pass.
+    /// Handles a peer's watermark and marks. The frame may also announce the start of a repair pass.
     pub(crate) fn on_watermark(
         &mut self,
         ctx: &mut Exchange<'_>,
@@ -145,7 +145,7 @@ impl Removal {
             }
             News::None => {}
         }
-        // Marks are about the members of one map (M10).
+        // Marks are valid only within one configuration (M10).
         if epoch != ctx.members.map().epoch {
             return Ok(());
         }
@@ -161,8 +161,8 @@ impl Removal {
         Ok(())
     }
 
-    /// When all members have shown what they hold, this node shows them what it has got that way. Then it
-    /// can promise to assign no more versions up to its clock.
+    /// Once all members have completed a repair pass towards this node, starts new passes towards them to pass on what
+    /// it has received. This node can then promise to assign no more versions up to its clock.
     #[inline]
     pub(crate) fn maybe_whole(&mut self, ctx: &mut Ctx<'_>) {
         if ctx.replica.horizon.is_behind() {
@@ -180,8 +180,9 @@ impl Removal {
         }
     }
 
-    /// The node may have stopped after it had raised the watermark and before the sweep was complete. While
-    /// a member is away the watermark does not rise, so no other sweep would follow.
+    /// Starts a sweep if the watermark or the horizon already covers removable records. The node may have stopped after
+    /// raising the watermark but before finishing the sweep. While a member is unreachable the watermark does not rise,
+    /// so no other sweep would follow.
     pub(crate) fn sweep_leftovers(&mut self, replica: &mut Replica) {
         let watermark = replica.watermarks.watermark().hlc;
         let Replica { store, horizon, .. } = replica;
@@ -201,7 +202,7 @@ impl Removal {
         let reach = watermark_reach(ctx.replica, recovery);
         self.reach = reach.hlc;
         let higher = reach.hlc > ctx.replica.watermarks.watermark().hlc;
-        // A node without peers has no heartbeat that would bring it here again.
+        // A node without peers does not wait, because it has no heartbeat that would call this function again.
         let must_wait = ctx.now.mono < self.next && ctx.members.len() > 1;
         if !higher || must_wait || ctx.replica.horizon.is_behind() {
             return;
@@ -254,12 +255,12 @@ impl Removal {
             self.begin();
         }
         if ctx.members.len() == 1 {
-            // Other nodes do this with their heartbeats.
+            // In a larger cluster this happens with each heartbeat.
             self.look_at_watermark(ctx, recovery);
         }
     }
 
-    /// Does a slice of the sweep.
+    /// Runs one slice of the sweep.
     pub(crate) fn sweep(&mut self, ctx: &mut Exchange<'_>) {
         let (watermark, over_ms) = (ctx.replica.watermarks.watermark().clone(), over_ms(ctx));
         let kept_ms = if planted(Mutant::ExpiredAtOnce) { 0 } else { ctx.setup.timing.skew_max.0 };
@@ -321,7 +322,8 @@ fn watermark_reach(replica: &Replica, recovery: &Recovery) -> Watermark {
     replica.watermarks.reach(|member, incarnation| recovery.has_known_loss(member, incarnation))
 }
 
-/// What expires up to this time has expired by every clock that is known to be right.
+/// Returns the time of the slowest clock that is known to be right, in Unix milliseconds. A value that expires by then
+/// has expired by all such clocks.
 fn over_ms(ctx: &Exchange<'_>) -> u64 {
     ctx.peers.clock.slowest_ms(ctx.now.mono).unwrap_or(0)
 }

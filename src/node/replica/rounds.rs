@@ -1,14 +1,13 @@
-//! Raises the [horizon](super::horizon) among the members that reach each other, when tombstones pile up
+//! Raises the [horizon](super::horizon) among the members that can reach each other, when tombstones pile up
 //! (`docs/protocol.md#horizon`).
 //!
-//! A round is a two-phase commit. The member with the lowest id coordinates, and names a clock reading.
-//! Each member stops assigning versions up to it, and hands all others what it holds. Then it is
-//! *prepared*. When all are, the coordinator logs the new horizon. Any change of its links ends the round
-//! without one.
+//! A round is a two-phase commit. The member with the lowest id coordinates, and proposes a clock reading. Each member
+//! stops assigning versions up to that reading, and sends its records to all the others. The member is then *prepared*.
+//! When all are prepared, the coordinator logs the new horizon. Any change in the coordinator's links aborts the round.
 //!
-//! A prepared member that does not know the outcome may be brought an old record of database 1 by one
-//! that was left out. It does not wait for the coordinator, which may be gone: it takes the record,
-//! pauses database 1, and coordinates a higher round, which overrules either outcome.
+//! A prepared member that does not know the outcome may receive an old record of database 1 from a member that was left
+//! out. It does not wait for the coordinator, which may be gone. Instead it accepts the record, pauses database 1, and
+//! coordinates a higher round, which overrides either outcome.
 
 use crate::{
     ctx::Exchange,
@@ -30,20 +29,20 @@ use base::{
 };
 use std::hash::{Hash, Hasher};
 
-/// What a node knows of rounds in memory only.
+/// The state of horizon rounds that is kept only in memory.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rounds {
     attempt: Option<Attempt>,
-    /// Since its links last changed, a repair pass has begun towards each connected peer. These passes
-    /// and the streams have all that this node must hand over.
+    /// Whether a repair pass has started towards each connected peer since this node's links last changed. Those passes
+    /// and the streams carry everything that this node must send for a round.
     has_shown: bool,
-    /// This node begins no round before then.
+    /// The earliest time at which this node may start a round.
     next: Instant,
-    /// When to go on with a round, or with catching up.
+    /// When to continue a round, or catching up.
     due_at: Option<Instant>,
 }
 
-/// The explorer has no tombstones.
+/// Nothing is hashed, because the exhaustive search (`sim/explore`) has no tombstones.
 impl Hash for Rounds {
     fn hash<H: Hasher>(&self, _state: &mut H) {}
 }
@@ -52,12 +51,13 @@ impl Hash for Rounds {
 #[derive(Clone, Debug)]
 struct Attempt {
     round: Round,
-    /// Where each stream ended when this node joined.
+    /// The end position of the stream to each peer when this node joined the round.
     ends: Vec<(NodeId, u64)>,
-    /// The members that wait for the decision: at the coordinator all that are prepared, elsewhere the
-    /// coordinator once it has handed everything over.
+    /// The members that are waiting for the decision. On the coordinator these are all prepared members. On other
+    /// members it is the coordinator, once that has sent all its records.
     ready: Votes,
-    /// When another coordinator last asked. One that gives up does not say so.
+    /// When the coordinator last sent its request, if that is another member. A coordinator that gives up does not
+    /// announce it.
     asked_at: Instant,
 }
 
@@ -70,12 +70,12 @@ impl Rounds {
         self.due_at
     }
 
-    /// There is something to go on with.
+    /// Makes `run` due immediately.
     pub(crate) const fn wake(&mut self, now: Now) {
         self.due_at = Some(now.mono);
     }
 
-    /// Goes on with a round or with catching up, and begins a round if one is needed.
+    /// Continues a round or catching up, and starts a round if one is needed.
     pub(crate) fn run(
         &mut self,
         ctx: &mut Exchange<'_>,
@@ -100,13 +100,14 @@ impl Rounds {
         self.due_at = goes_on.then_some(ctx.now.mono + ctx.setup.timing.heartbeat);
     }
 
-    /// A link to a member has opened or closed, or there is a new map.
+    /// Abandons the current round when a link to a member has opened or closed, or the configuration has changed.
     pub(crate) fn on_links_changed(&mut self, now: Now, timing: &Timing) {
         (self.attempt, self.has_shown) = (None, false);
         self.next = now.mono + timing.silence;
     }
 
-    /// The coordinator asks this node to take part. `ready` says that it has handed everything over.
+    /// Handles a coordinator's request to take part in a round. `ready` is true if the coordinator has sent all its
+    /// records.
     pub(crate) fn on_round(
         &mut self,
         ctx: &mut Exchange<'_>,
@@ -117,10 +118,10 @@ impl Rounds {
         if let Some(Prepared { hlc, .. }) = ctx.replica.horizon.prepared()
             && round.hlc <= hlc
         {
-            // If that is another round, the coordinator begins a higher one.
+            // If this node has prepared a different round, this answer makes the coordinator start a higher one.
             return ctx.narrow().ask(round.coordinator, &Frame::Prepared { hlc });
         }
-        // Of two coordinators the one with the higher round goes on.
+        // If two members coordinate at once, the higher round wins.
         let joined = self.attempt.as_ref().map_or(0, |attempt| attempt.round.hlc);
         let is_outdated = round.hlc <= ctx.replica.horizon.hlc() || round.hlc < joined;
         if is_outdated || participants(ctx, parts.recovery) != Some(round.members) {
@@ -138,7 +139,7 @@ impl Rounds {
         self.due_at = Some(ctx.now.mono);
     }
 
-    /// A member has prepared a round of this node, and asks for the outcome.
+    /// Handles a member's message that it has prepared a round of this node, which also asks for the outcome.
     pub(crate) fn on_prepared(&mut self, ctx: &mut Exchange<'_>, from: NodeId, hlc: u64) {
         ctx.replica.raise_clock(hlc);
         let me = ctx.members.me();
@@ -149,8 +150,8 @@ impl Rounds {
                 attempt.ready.add(from);
                 self.due_at = Some(ctx.now.mono);
             }
-            // If the round has raised the horizon, this link has told that before. A node that is behind
-            // has not told its horizon, so it does not answer.
+            // If the round has raised the horizon, the horizon was already sent on this link. A node that is behind has
+            // not sent its horizon, so it does not answer.
             None if !ctx.replica.horizon.is_behind() => {
                 ctx.narrow().say(from, &Frame::RoundOver { hlc });
             }
@@ -158,8 +159,8 @@ impl Rounds {
         }
     }
 
-    /// The rounds of a coordinator up to `hlc` have ended without a new horizon, unless this node was
-    /// told of that before.
+    /// Handles a coordinator's message that its rounds up to `hlc` have ended. They ended without a new horizon, unless
+    /// this node has already received one.
     pub(crate) fn on_round_over(
         ctx: &mut Exchange<'_>,
         parts: &mut HorizonParts<'_>,
@@ -178,7 +179,7 @@ impl Rounds {
         }
     }
 
-    /// A repair pass brings a record that the coordinator of a prepared round may refuse.
+    /// Merges a record from a repair pass that the coordinator of a prepared round may refuse, and pauses database 1.
     pub(crate) fn contest(
         &mut self,
         ctx: &mut Exchange<'_>,
@@ -192,7 +193,8 @@ impl Rounds {
         ctx.replica.merge_contesting(record)
     }
 
-    /// Whether a member is away, and a prepared round is contested or too many tombstones wait.
+    /// Whether this node should start a round: a member is unreachable, and either a prepared round is contested or
+    /// tombstones take too much memory.
     fn needs_round(&self, ctx: &mut Exchange<'_>, parts: &HorizonParts<'_>) -> bool {
         let store = &ctx.replica.store;
         let size: u64 = COVERED.into_iter().map(|db| store.tombstone_memory(db)).sum();
@@ -214,7 +216,7 @@ impl Rounds {
     fn coordinate_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>) {
         let Some(members) = participants(ctx, parts.recovery) else { return };
         let coordinator = ctx.members.me();
-        // The lowest bits tell the rounds of different coordinators apart.
+        // The lowest bits distinguish the rounds of different coordinators.
         let hlc = (ctx.replica.clock() | 63) + 1 + coordinator.bit() as u64;
         self.join_round(ctx, parts, Round { hlc, coordinator, members });
     }
@@ -222,7 +224,7 @@ impl Rounds {
     fn join_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>, round: Round) {
         reached(Hook::RoundJoined);
         ctx.replica.raise_clock(round.hlc);
-        // Those who return then know which of their records the others had.
+        // The watermark lets returning members tell which of their records the others had.
         parts.removal.raise_watermark(ctx.replica, parts.recovery);
         let has_shown = std::mem::replace(&mut self.has_shown, true);
         let mut ends = Vec::new();
@@ -262,7 +264,7 @@ impl Rounds {
         } else if is_ready && ends.iter().all(|(id, _)| ready.contains(*id)) {
             self.commit_round(ctx, parts, round);
         } else if is_promised {
-            // After a restart no round has this clock reading again.
+            // The clock reading is promised durably, so no round can reuse it after a restart.
             let (hlc, members) = (round.hlc, round.members.bits());
             let missing = ctx.peers.iter_mut().filter(|peer| !ready.contains(peer.id));
             missing.for_each(|peer| peer.ask(&Frame::Round { hlc, members, ready: is_ready }));
@@ -289,12 +291,12 @@ impl Rounds {
         let Some(Prepared { hlc, coordinators }) = ctx.replica.horizon.prepared() else { return };
         let asked = ctx.peers.iter_mut().filter(|peer| coordinators.contains(peer.id));
         asked.for_each(|peer| peer.ask(&Frame::Prepared { hlc }));
-        // One that is no member any more refuses nothing.
+        // A coordinator that has left the cluster can't refuse any record, so its rounds are aborted.
         Self::abort_rounds(ctx, parts, coordinators.without(ctx.members.ids().collect()));
     }
 }
 
-/// This node and its connected peers, if it can take part in a round of these.
+/// Returns this node and its connected peers, or `None` if this node can't take part in a round among them.
 fn participants(ctx: &Exchange<'_>, recovery: &Recovery) -> Option<Votes> {
     let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
     let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
@@ -302,7 +304,7 @@ fn participants(ctx: &Exchange<'_>, recovery: &Recovery) -> Option<Votes> {
     let can = recovery.votes()
             && !ctx.replica.horizon.is_behind()
             && ctx.peers.iter().all(fits)
-            // They include a holder of each acknowledged write of database 1.
+            // For each acknowledged write of database 1, the participants must include a member that has it.
             && ctx.peers.quorums.is_covered(members);
     can.then_some(members)
 }

@@ -1,4 +1,4 @@
-//! Versions, replay and the GC watermark of one replica.
+//! Tests the versions, log replay and GC watermark of one replica.
 
 use super::*;
 
@@ -43,7 +43,7 @@ fn a_version_ahead_of_all_clocks_is_taken_and_later_ones_are_above_it() {
     let bytes = sane.set(at(1000), Db::EVENTUAL, b"k", b"new", None).to_vec();
     assert_eq!(ahead.merge(at(1000), NodeId(1), &bytes), Ok(()));
     assert_eq!(ahead.store.get(Db::EVENTUAL, b"k").and_then(|r| r.value), Some(&b"new"[..]));
-    // The versions of two nodes that do not hear of each other still rise with time, and clocks catch up.
+    // The versions of two nodes that don't communicate still rise with time, and the clocks catch up.
     let later = |s: u64| Now { mono: Instant::from_micros(s * 1_000_000), wall_ms: 1000 * s };
     let first = assigned(ahead.set(later(101), Db::EVENTUAL, b"a", b"1", None));
     let second = assigned(sane.set(later(103), Db::EVENTUAL, b"a", b"2", None));
@@ -102,7 +102,7 @@ fn an_incarnation_assigns_versions_above_those_of_earlier_ones() {
     assert!(a.group_commit.holds_peers(), "the new bound is not durable");
 }
 
-/// In another order the value would be there again.
+/// If the entries were replayed in a different order, the deleted value would reappear.
 #[test]
 fn what_was_dropped_stays_away_after_a_restart() {
     let (db, key) = (Db::EVENTUAL, &b"k"[..]);

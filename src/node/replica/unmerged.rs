@@ -1,6 +1,5 @@
-//! Writes that a node gives up when it [catches up](super::catch_up), though perhaps no other member
-//! ever had them. They become commands in RESP, which the driver makes durable before the log has the
-//! removal.
+//! Saves the writes that a node discards when it [catches up](super::catch_up), because no other member may ever have
+//! had them. They are encoded as RESP commands, which the driver makes durable before the removal is logged.
 
 use base::{
     probe::{Hook, reached},
@@ -8,20 +7,21 @@ use base::{
     record::{Db, Record},
 };
 
-/// Bytes of commands that one turn saves, besides the last one. The next repair pass finds the rest.
+/// Maximum bytes of commands that one turn saves, not counting the last command. The next repair pass finds the
+/// remaining writes.
 const SAVED_PER_TURN: usize = 8 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Unmerged {
-    /// Those that the driver has not taken yet.
+    /// The encoded commands that the driver has not taken yet.
     commands: Vec<u8>,
-    /// The database that they have selected last.
+    /// The database of the last SELECT in `commands`.
     selected: Option<Db>,
     count: u64,
 }
 
 impl Unmerged {
-    /// How many writes this incarnation has saved.
+    /// Returns the number of writes that this incarnation has saved.
     pub(crate) const fn count(&self) -> u64 {
         self.count
     }
@@ -43,7 +43,7 @@ impl Unmerged {
         self.count += 1;
     }
 
-    /// The commands since the last call. They begin with a SELECT.
+    /// Returns the commands added since the last call, if any. They start with a SELECT.
     pub(crate) fn take(&mut self) -> Option<Vec<u8>> {
         self.selected.take().map(|_| std::mem::take(&mut self.commands))
     }

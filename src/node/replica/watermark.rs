@@ -1,14 +1,16 @@
-//! The GC watermark: all members have applied every version up to it (`docs/protocol.md#gc-watermark`).
+//! The GC watermark is a clock reading up to which all members have applied every version
+//! (`docs/protocol.md#gc-watermark`).
 //!
-//! Each member tells a row of marks: up to where it has durably applied the versions of each member, and
-//! up to where it will assign none itself. The lowest mark of all rows is the watermark. Tombstones up to
-//! it are removed, and a record up to it whose key is absent was deleted.
+//! Each member sends a *row* of clock readings, called *marks*. For each other member, the mark says up to where the
+//! sender has durably applied that member's versions. The sender's own mark is a promise to assign no more versions up
+//! to it. The lowest mark of all rows is the watermark. Tombstones up to the watermark are removed, so a record up to
+//! it whose key is absent was deleted.
 //!
-//! It covers only versions of incarnations that have promised it. A member that lost its disk may assign
-//! lower ones before it meets a peer. A node that may lack data is *bare*, without a watermark. It takes
-//! table and watermark of one member, its donor, and is *sound* again when all others have shown it what
-//! they hold. In every incarnation a node promises nothing before that, and before it has passed on what
-//! it got: an earlier incarnation may have sent versions that its own disk never had.
+//! The watermark covers only versions of incarnations that have promised it, because a member that lost its disk may
+//! assign lower versions before it meets a peer. A node that may lack data is *bare*: it has no watermark. It copies
+//! the records and the watermark of one member, its *donor*, and is *sound* again once all other members have completed
+//! a repair pass towards it. In every incarnation, a node promises nothing until those passes are complete and it has
+//! passed on what it received, because an earlier incarnation may have sent versions that never reached its own disk.
 
 use base::{
     probe::{Mutant, planted},
@@ -22,7 +24,8 @@ use std::{
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Watermark {
     pub(crate) hlc: u64,
-    /// By id: the incarnation that has promised it. Without any the watermark covers nothing.
+    /// The incarnation of each member that has promised this watermark, indexed by node id. If empty, the watermark
+    /// covers nothing.
     pub(crate) incarnations: Vec<u64>,
 }
 
@@ -35,31 +38,32 @@ impl Watermark {
     }
 }
 
-/// A member has applied all versions up to `hlc` that an origin has assigned, in this incarnation of the
-/// origin or an earlier one.
+/// States that a member has applied all versions up to `hlc` that an origin node has assigned in `incarnation` or
+/// earlier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Mark {
-    /// The origin's incarnation that has promised to assign none there any more.
+    /// The incarnation of the origin that has promised to assign no more versions up to `hlc`.
     pub(crate) incarnation: u64,
     pub(crate) hlc: u64,
 }
 
-/// What a member tells about itself.
+/// The watermark state that a member sends about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Told {
-    /// It begins a repair pass, which shows all that it holds.
+    /// Whether the member is starting a repair pass, which covers all its records.
     pub(crate) begins: bool,
     pub(crate) sound: bool,
-    /// Its clock. No watermark of any member is above it.
+    /// The member's hybrid clock. No member's watermark is above it.
     pub(crate) clock: u64,
-    /// Its own watermark, or that of its donor.
+    /// The member's own watermark, or that of its donor.
     pub(crate) watermark: Watermark,
 }
 
-/// What follows from that.
+/// The effect of receiving a member's watermark state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum News {
-    /// It is the donor. It must be shown what this node holds, to tell what of that was deleted.
+    /// The member has become this node's donor. This node must offer it all its records, to learn which of them were
+    /// deleted.
     Donor,
     /// This node's watermark has risen.
     Higher,
@@ -78,11 +82,13 @@ pub(crate) struct Watermarks {
     next_id: u16,
     rows: Vec<Row>,
     shows: Vec<Shows>,
-    /// Marks that count once a batch is durable, at most one for each origin and batch.
+    /// Marks that take effect once their batch is durable, with their origin. There is at most one per origin and
+    /// batch.
     pending: VecDeque<(Batch, NodeId, Mark)>,
 }
 
-/// The explorer has no tombstones that a watermark could cover, so only the stage is hashed.
+/// Only the stage is hashed, because the exhaustive search (`sim/explore`) has no tombstones that a watermark could
+/// cover.
 impl Hash for Watermarks {
     fn hash<H: Hasher>(&self, state: &mut H) {
         std::mem::discriminant(&self.stage).hash(state);
@@ -91,22 +97,22 @@ impl Hash for Watermarks {
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// It may lack something that all members had applied.
+    /// This node has no watermark, because it may lack something that all members had applied.
     Bare(Option<Donor>),
-    /// It has everything up to its watermark. It is whole once all others have shown it what they hold,
-    /// in this incarnation.
+    /// This node has everything up to its watermark. `whole` is true once all other members have completed a repair
+    /// pass towards it in this incarnation.
     Sound { whole: bool },
 }
 
-/// The member from which a bare node takes table and watermark.
+/// The member whose records and watermark a bare node copies.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 struct Donor {
     from: NodeId,
     clock: u64,
     watermark: Watermark,
-    /// It has shown its table since it told its watermark.
+    /// Whether the donor has completed a repair pass since it sent its watermark.
     shown: bool,
-    /// This node has then shown its own, and removed what was deleted.
+    /// Whether this node has since completed its own repair pass towards the donor, and removed the deleted records.
     cleaned: bool,
 }
 
@@ -116,28 +122,28 @@ impl Donor {
     }
 }
 
-/// The marks of one member, in one incarnation of it.
+/// The marks that one incarnation of a member has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 struct Row {
     incarnation: u64,
     marks: Vec<Mark>,
 }
 
-/// The repair passes of a member towards this node.
+/// The state of a member's repair passes towards this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 struct Shows {
-    /// One is in progress.
+    /// Whether a pass is in progress.
     began: bool,
-    /// The last one showed everything.
+    /// Whether the last pass covered all records.
     complete: bool,
-    /// One has shown everything since this incarnation began or the donor changed.
+    /// Whether a pass has covered all records since this incarnation started or the donor changed.
     done: bool,
-    /// The member has a watermark.
+    /// Whether the member has a watermark.
     sound: bool,
 }
 
 impl Watermarks {
-    /// Nothing is known, so this node is bare.
+    /// Creates the state of a bare node, which has no watermark.
     pub(crate) fn new(me: NodeId, members: usize) -> Self {
         let row = || Row { incarnation: 0, marks: vec![Mark::default(); members] };
         Self {
@@ -152,7 +158,7 @@ impl Watermarks {
         }
     }
 
-    /// There is a new map, which voids all marks (M10).
+    /// Adopts a new configuration, which invalidates all marks (M10).
     pub(crate) fn set_members(&mut self, ids: Vec<NodeId>, next_id: u16) {
         let before = || ids.iter().map(|id| place(&self.ids, *id));
         let row = |at: usize| Row {
@@ -165,19 +171,20 @@ impl Watermarks {
         self.pending.clear();
     }
 
-    /// Replays a watermark from the log. The last one counts.
+    /// Replays a watermark from the log. The last one wins.
     pub(crate) fn recover(&mut self, watermark: Watermark) {
         let bare = watermark.incarnations.is_empty();
         self.stage = if bare { Stage::Bare(None) } else { Stage::Sound { whole: false } };
         self.watermark = watermark;
     }
 
-    /// This node has lost data.
+    /// Drops the watermark and any donor, as is needed when this node has lost data.
     pub(crate) fn lose(&mut self) {
         (self.stage, self.watermark) = (Stage::Bare(None), Watermark::default());
     }
 
-    /// This node has refused records that it needs after all. What members have shown and promised counts no more.
+    /// Invalidates the members' repair passes and promises, because this node has refused records that it needs after
+    /// all.
     pub(crate) fn void_passes(&mut self) {
         self.shows
             .iter_mut()
@@ -202,8 +209,8 @@ impl Watermarks {
         &self.watermark
     }
 
-    /// The highest watermark that this node knows. A bare node passes on that of its donor, which may be
-    /// gone by now, for others may hold what it covers.
+    /// Returns the highest watermark that this node knows. A bare node passes on its donor's watermark, because the
+    /// donor may be gone and other members may still hold records that it covers.
     pub(crate) fn known(&self) -> &Watermark {
         match &self.stage {
             Stage::Bare(Some(donor)) if donor.is_done() => &donor.watermark,
@@ -214,13 +221,13 @@ impl Watermarks {
         matches!(self.stage, Stage::Sound { .. })
     }
 
-    /// Whether this node has everything that any incarnation of it may have assigned, and so can promise.
+    /// Whether this node has every version that any of its incarnations may have assigned, and so can make promises.
     pub(crate) const fn is_whole(&self) -> bool {
         matches!(self.stage, Stage::Sound { whole: true })
     }
 
-    /// Whether this node holds nothing that was deleted up to the watermark of any member, so that it may
-    /// show what it holds.
+    /// Whether this node holds no record that was deleted up to any member's watermark, so that it may offer its
+    /// records to peers.
     pub(crate) fn is_clean(&self) -> bool {
         match &self.stage {
             Stage::Bare(Some(donor)) => donor.is_done(),
@@ -229,8 +236,8 @@ impl Watermarks {
         }
     }
 
-    /// Whether a record of this version was deleted if its key is absent here. Records of the donor are
-    /// taken until it has shown everything.
+    /// Whether a record of this version was deleted, provided that its key is absent here. The donor's records are
+    /// accepted until its repair pass is complete.
     pub(crate) fn refuses(&self, version: Version, from: NodeId) -> bool {
         match &self.stage {
             Stage::Bare(None) => false,
@@ -246,7 +253,7 @@ impl Watermarks {
         self.is_sound() && self.watermark.covers(version)
     }
 
-    /// The donor, until this node has everything from it.
+    /// Returns the donor, as long as the repair passes with it are not complete.
     pub(crate) fn awaited(&self) -> Option<NodeId> {
         match &self.stage {
             Stage::Bare(Some(donor)) if !donor.is_done() => Some(donor.from),
@@ -254,7 +261,7 @@ impl Watermarks {
         }
     }
 
-    /// Up to where absent keys are known to be deleted.
+    /// Returns the clock reading up to which a record is known to be deleted if its key is absent.
     pub(crate) fn known_absent(&self) -> u64 {
         match &self.stage {
             Stage::Bare(Some(donor)) if donor.is_done() => donor.watermark.hlc,
@@ -266,7 +273,7 @@ impl Watermarks {
         self.begin(self.me, incarnation);
     }
 
-    /// A member has restarted: what its earlier incarnation had applied counts no more.
+    /// Called when a member has restarted. Discards the marks and repair passes of its earlier incarnation.
     pub(crate) fn on_incarnation(&mut self, member: NodeId, incarnation: u64) {
         self.begin(member, incarnation);
         self.on_link_lost(member);
@@ -282,8 +289,9 @@ impl Watermarks {
         }
     }
 
-    /// The link with a member's repair passes is gone. If it was the donor, and has not shown everything,
-    /// another member becomes the donor. The others must then show again what was refused meanwhile.
+    /// Called when the link that carries a member's repair passes is lost. If the member is the donor and its passes
+    /// are not complete, another member will become the donor. All members must then repeat their passes, to send the
+    /// records that were refused in the meantime.
     pub(crate) fn on_link_lost(&mut self, member: NodeId) {
         if let Some(shows) = self.shows.get_mut(place(&self.ids, member)) {
             shows.began = false;
@@ -323,7 +331,7 @@ impl Watermarks {
         }
     }
 
-    /// A repair pass of a member is over.
+    /// Called when a member's repair pass towards this node has ended.
     pub(crate) fn on_shown(&mut self, from: NodeId) {
         let Some(shows) = self.shows.get_mut(place(&self.ids, from)) else { return };
         shows.complete = shows.began;
@@ -337,7 +345,7 @@ impl Watermarks {
         }
     }
 
-    /// This node's repair pass towards a member is over, which began after [`News::Donor`].
+    /// Called at the end of a repair pass from this node towards a member, if the pass started after [`News::Donor`].
     pub(crate) fn on_cleaned(&mut self, by: NodeId) {
         if let Stage::Bare(Some(donor)) = &mut self.stage
             && donor.from == by
@@ -346,8 +354,9 @@ impl Watermarks {
         }
     }
 
-    /// Returns `Some` once, when this node has become whole. If it was bare, it now has a watermark, and
-    /// the result has the clock above which it must assign versions.
+    /// Returns `Some` once, when all other members have completed a repair pass and this node becomes whole. A node
+    /// that was bare gets a watermark then, and the inner value is the clock reading above which it must assign
+    /// versions.
     pub(crate) fn poll_whole(&mut self) -> Option<Option<u64>> {
         let mut others = self.shows.iter().enumerate();
         let done = others.all(|(index, shows)| shows.done || index == place(&self.ids, self.me));
@@ -369,7 +378,8 @@ impl Watermarks {
         }
     }
 
-    /// All versions of an origin up to a mark are applied here, and durable after a batch.
+    /// Records that this node has applied all versions of `origin` up to `mark`. If `wait` is set, the mark takes
+    /// effect once that batch is durable.
     pub(crate) fn on_mark(&mut self, origin: NodeId, mark: Mark, wait: Option<Batch>) {
         let shown = self.shows.get(place(&self.ids, origin)).is_some_and(|shows| shows.complete);
         if !shown && origin != self.me {
@@ -384,7 +394,7 @@ impl Watermarks {
         }
     }
 
-    /// The log has everything up to a batch.
+    /// Applies the pending marks of all batches up to `durable`.
     pub(crate) fn on_durable(&mut self, durable: Batch) {
         while let Some((_, origin, mark)) =
             self.pending.pop_front_if(|(batch, ..)| *batch <= durable)
@@ -400,13 +410,13 @@ impl Watermarks {
         }
     }
 
-    /// This node's marks by origin; none while it is bare.
+    /// Returns this node's marks, one per origin, or none while it is bare.
     pub(crate) fn row(&self) -> &[Mark] {
         let row = self.rows.get(place(&self.ids, self.me)).filter(|_| self.is_sound());
         row.map_or(&[], |row| &row.marks)
     }
 
-    /// A member tells its marks.
+    /// Stores the marks that a member has sent.
     pub(crate) fn on_row(&mut self, from: NodeId, incarnation: u64, marks: Vec<Mark>) {
         let members = self.rows.len();
         let row = self.rows.get_mut(place(&self.ids, from));
@@ -417,7 +427,8 @@ impl Watermarks {
         }
     }
 
-    /// How high the watermark may be raised. `is_over` tells whether an incarnation of a member is over.
+    /// Returns the highest watermark that the marks allow. `is_over` tells whether an incarnation of a member has ended
+    /// with a possible data loss.
     pub(crate) fn reach(&self, is_over: impl Fn(NodeId, u64) -> bool) -> Watermark {
         let nobody = Mark::default();
         let of_origin = |row: &Row, origin: usize| row.marks.get(origin).copied().unwrap_or(nobody);
@@ -429,13 +440,14 @@ impl Watermarks {
         let least = least.skip(usize::from(planted(Mutant::WatermarkMajority)));
         let incarnation =
             |origin| self.rows.iter().map(|row| of_origin(row, origin).incarnation).min();
-        // What any member had of those that are gone, it has shown to all before its mark.
+        // All incarnations of former members are covered: each member has sent their records to all the others before
+        // it sent its mark.
         let covered = |id| self.ids.binary_search(&NodeId(id)).map_or(Some(u64::MAX), incarnation);
         let incarnations = (0..self.next_id).map(|id| covered(id).unwrap_or(0)).collect();
         Watermark { hlc: least.min().unwrap_or(0), incarnations }
     }
 
-    /// The incarnations of the other members whose marks count.
+    /// Returns each other member with the incarnation whose marks count.
     pub(crate) fn incarnations_told(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.ids
             .iter()
@@ -444,8 +456,8 @@ impl Watermarks {
             .map(|(id, row)| (*id, row.incarnation))
     }
 
-    /// The member that holds the watermark back: the one whose newest promise or newest mark is lowest.
-    /// Nothing if all are equal.
+    /// Returns the member that holds the watermark back: the one whose newest promise or newest mark is lowest. Returns
+    /// `None` if all are equal.
     pub(crate) fn slowest(&self) -> Option<NodeId> {
         let of_member = |(index, row): (usize, &Row)| {
             let promised = self.rows.iter().filter_map(|row| row.marks.get(index));
@@ -469,13 +481,14 @@ impl Watermarks {
     }
 }
 
-/// The position of a member; beyond the end if it is none.
+/// Returns the index of a member in `ids`, or an index beyond the end if it is not a member.
 fn place(ids: &[NodeId], member: NodeId) -> usize {
     ids.binary_search(&member).unwrap_or(ids.len())
 }
 
 impl Mark {
-    /// A later incarnation's promise also covers earlier ones, and promises of one incarnation rise.
+    /// Returns the later of two marks. A later incarnation's promise also covers earlier incarnations, and the promises
+    /// of one incarnation only rise.
     fn max_of(self, other: Self) -> Self {
         if (other.incarnation, other.hlc) > (self.incarnation, self.hlc) { other } else { self }
     }

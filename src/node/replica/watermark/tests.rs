@@ -1,4 +1,4 @@
-//! Rows, donors and incarnations.
+//! Tests how rows of marks, donors and incarnations determine the GC watermark.
 
 use super::*;
 
@@ -19,7 +19,7 @@ fn told(begins: bool, watermark: Option<u64>) -> Told {
     }
 }
 
-/// Member 0 of three, whom all others have shown what they hold.
+/// Returns the state of member 0 of three, after both other members have completed a repair pass towards it.
 fn whole() -> Watermarks {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
     watermarks.begin_incarnation(1);
