@@ -1,4 +1,4 @@
-//! CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, which look at this node's copy of the selected database.
+//! CLUSTER COUNTKEYSINSLOT and GETKEYSINSLOT, which read this node's replica of the selected database.
 
 use base::{
     proto::reply::ReplyWriter,
@@ -10,9 +10,9 @@ use data::{
     store::{PageCursor, Store, strong::StrongDb},
 };
 
-/// Records that one request looks at. Hash tags can put any number into one slot.
+/// Maximum number of records that one request visits. Hash tags can put any number of keys into one slot.
 const SEEN_MAX: usize = 65_536;
-/// Bytes of the keys in one reply.
+/// Maximum total size of the keys in one reply, in bytes.
 const FOUND_SIZE_MAX: usize = 16 * 1024 * 1024;
 const TOO_MANY: &str = "ERR the slot has too many keys for one request; use SCAN";
 
@@ -56,7 +56,8 @@ impl KeysInSlot<'_> {
         found.iter().for_each(|key| reply.key(key));
     }
 
-    /// Shows `look` the keys that have a value, while it returns true. Returns whether it has come to the end.
+    /// Calls `look` for each key that has a value, until it returns false or `SEEN_MAX` records were visited. Returns
+    /// whether the end of the slot was reached.
     fn visit(&self, mut look: impl FnMut(&[u8]) -> bool) -> bool {
         let (mut seen, from) = (0, PageCursor::default());
         let visit = |record: Record<'_>| {

@@ -1,21 +1,21 @@
-//! The cluster port: it answers as a node of Redis Cluster does, so that cluster clients go straight to the leaders.
+//! The cluster port, which answers as a node of Redis Cluster does, so that cluster clients go straight to the leaders.
 //!
-//! A connection to it is an ordinary one, for which CLUSTER works. The leader of a shard is the master of its slots,
-//! and the other members are its replicas. A follower serves whoever comes to it, so nothing sends a client on from
-//! there. Clients ask for the slots when a connection breaks, and then stay. Therefore a question that comes during an
-//! election waits for the new leader, and a node that is cut off closes its clients and refuses the question
-//! and HELLO.
+//! A connection to this port is an ordinary one on which CLUSTER works. The leader of a shard is the master of its
+//! slots, and the other members are its replicas. A follower serves every client that connects to it, so it never
+//! redirects a client to the leader. Clients fetch the slots when a connection breaks, and then stay where they are.
+//! Therefore a topology request that arrives during an election waits for the new leader. A node that is cut off closes
+//! its clients, and refuses such requests and HELLO.
 //!
 //! READONLY has an effect only at a replica. It ends when the node is elected or cut off, and does not come back when
-//! the node follows again: a client that took the node for the master may still do so.
+//! the node becomes a follower again, because a client that took the node for the master may still do so.
 //!
 //! | file | owns |
 //! |---|---|
 //! | [`topology`] | shards, their slots and their nodes, as a plain value |
-//! | [`report`] | the replies that follow from that value, in the words of Redis Cluster |
+//! | [`report`] | the replies that follow from that value, in the format of Redis Cluster |
 //! | [`keys`] | the keys of one slot |
 //!
-//! It knows nothing of Raft and peers: the node hands it an [`Outlook`] and its [`Directory`].
+//! This module knows nothing of Raft and peers: the node passes it an [`Outlook`] and its [`Directory`].
 
 use crate::{
     LinkId,
@@ -31,7 +31,7 @@ pub(crate) mod keys;
 mod report;
 mod topology;
 
-/// A question, and whose it is.
+/// A CLUSTER request that waits for its answer, with the connection and the ticket that identify the reply.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Asked {
     pub(crate) link: LinkId,
@@ -42,9 +42,10 @@ pub(crate) struct Asked {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct ClusterPort {
     watch: Watch,
-    /// Whether this node follows a leader that has a cluster port, or did so before the present election.
+    /// Whether this node follows a leader that has a cluster port, or did so before the current election.
     is_replica: bool,
-    /// One of a connection at most, for it begins nothing else meanwhile.
+    /// The requests that wait for an answer. There is at most one per connection, because a connection starts no other
+    /// request in the meantime.
     waiting: Vec<Asked>,
 }
 
@@ -53,7 +54,8 @@ impl ClusterPort {
         Self { watch: Watch::new(me, timing), is_replica: false, waiting: Vec::new() }
     }
 
-    /// Takes what the node knows now. Returns whether it is time to close the clients that need a leader.
+    /// Updates the port with the node's current view of the cluster. Returns whether it is time to close the clients
+    /// that need a leader.
     pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> bool {
         self.watch.look(now, outlook, members);
         self.watch.poll_cut_off(now)
@@ -63,8 +65,8 @@ impl ClusterPort {
         self.is_replica
     }
 
-    /// Follows [`ClusterPort::look`]. Returns whether this node has just ceased to be a replica. `is_elected` is true
-    /// before the node serves as the leader, and so before any node names it.
+    /// Must be called after [`ClusterPort::look`]. Returns whether this node has just stopped being a replica.
+    /// `is_elected` becomes true before the node serves as the leader, and so before any node reports it as the master.
     pub(crate) fn poll_replica_ended(
         &mut self,
         is_elected: bool,
@@ -89,7 +91,7 @@ impl ClusterPort {
         self.watch.postpone(now);
     }
 
-    /// The error for clients that come back after they were closed.
+    /// Returns the error for clients that reconnect after they were closed, if this node is still cut off.
     pub(crate) fn refusal(&self) -> Option<&'static str> {
         self.watch.sends_away().then_some(report::CUT_OFF)
     }
@@ -102,13 +104,14 @@ impl ClusterPort {
         self.waiting.retain(|asked| asked.link != link);
     }
 
-    /// The questions to answer now: all, unless an election is under way and has not taken too long.
+    /// Removes and returns the requests to answer now: all of them, unless an election is under way and has not yet
+    /// taken too long.
     pub(crate) fn take_due(&mut self) -> Vec<Asked> {
         let is_electing = self.watch.outlook.leader.is_none() && self.watch.named().is_some();
         if is_electing { Vec::new() } else { std::mem::take(&mut self.waiting) }
     }
 
-    /// This node's shard, without slots. Members without a cluster port are left out.
+    /// Returns this node's shard, without its slots. Members without a cluster port are left out.
     pub(crate) fn own_shard(&self, members: &Members, directory: &Directory) -> Shard {
         let Outlook { leader, in_reach, term, .. } = self.watch.outlook;
         let has_port = |member: &NodeId| directory.door(*member, Mode::Cluster, members).is_some();
@@ -120,7 +123,7 @@ impl ClusterPort {
         Shard { id: members.cluster_id(), slots: Vec::new(), epoch: term, leader, nodes }
     }
 
-    /// The member of this shard that clients are sent to. None without a leader.
+    /// Returns the member of this shard that clients are sent to, or `None` if there is no leader.
     pub(crate) fn master(&self, members: &Members, directory: &Directory) -> Option<NodeId> {
         let shard = self.own_shard(members, directory);
         shard.leader.and_then(|_| shard.master()).map(|master| master.contact.member)

@@ -1,14 +1,15 @@
-//! What the cluster port tells one client about a [`Topology`], in the words of Redis Cluster.
+//! Formats a [`Topology`] for one client of the cluster port, as the replies of Redis Cluster.
 
 use std::net::IpAddr;
 
 use super::topology::{Peer, Shard, Topology};
 use base::proto::reply::ReplyWriter;
 
-/// Clients take an error as the sign to ask the next node. In RESP they get it as CLUSTERDOWN, like every refusal.
+/// The error of a node that reaches no leader. Clients react to an error by asking the next node. In RESP they get it
+/// as CLUSTERDOWN, like every NOREPLICAS error.
 pub(super) const CUT_OFF: &str =
     "NOREPLICAS this node reaches no leader, and can't name one that serves; ask another node";
-/// Bytes of an unknown ID that an error repeats.
+/// Maximum number of bytes of an unknown node ID that an error message repeats.
 const ID_SIZE_MAX: usize = 128;
 
 /// A subcommand of CLUSTER that is answered from the topology.
@@ -16,7 +17,7 @@ const ID_SIZE_MAX: usize = 128;
 pub(crate) enum Question {
     Info,
     Nodes,
-    /// Of the node with this ID.
+    /// CLUSTER REPLICAS for the node with this ID.
     Replicas(Box<str>),
     Shards,
     Slots,
@@ -38,7 +39,7 @@ impl Report<'_> {
     pub(crate) fn answer(&self, question: &Question, reply: &mut ReplyWriter<'_>) {
         match question {
             Question::Info => reply.lines(&self.info()),
-            // Each of the other replies names a master, and clients take the slots from any of them.
+            // Each of the other replies names a master, and clients build their slot table from any of them.
             _ if self.topology.own.leader.is_none() => reply.error(CUT_OFF),
             Question::Nodes => reply.lines(&self.nodes()),
             Question::Replicas(id) => self.replicas(id, reply),
@@ -47,7 +48,8 @@ impl Report<'_> {
         }
     }
 
-    /// The state is that of this node's shard: some clients use no slot at all of a cluster that has failed.
+    /// Returns the text of CLUSTER INFO. `cluster_state` covers only this node's shard, because some clients use no
+    /// slot at all once the cluster is reported as failed.
     fn info(&self) -> String {
         let (shards, own) = (self.topology.shards(), &self.topology.own);
         let shards = || shards.iter().map(|(shard, _)| *shard);
@@ -78,7 +80,7 @@ impl Report<'_> {
         text
     }
 
-    /// A line of CLUSTER NODES. There is no port of a bus, and there are no times of pings.
+    /// Returns one line of CLUSTER NODES. The cluster bus port and the ping and pong times don't exist here, and are 0.
     fn line(&self, shard: &Shard, master: &Peer, node: &Peer) -> String {
         let (id, host, port) =
             (shard.id_of(node), node.contact.host(self.reached), node.contact.address.port());
@@ -113,7 +115,7 @@ impl Report<'_> {
         }
     }
 
-    /// Each run of slots with its master, and the replicas that are in reach.
+    /// Answers CLUSTER SLOTS: each slot range with its master and its reachable replicas.
     fn slots(&self, reply: &mut ReplyWriter<'_>) {
         let mut runs = Vec::new();
         for (shard, master) in self.topology.shards() {
@@ -154,7 +156,7 @@ impl Report<'_> {
         }
     }
 
-    /// A node in CLUSTER SHARDS.
+    /// Writes the entry of one node in the reply to CLUSTER SHARDS.
     fn describe(&self, shard: &Shard, node: &Peer, role: &str, reply: &mut ReplyWriter<'_>) {
         let (id, host) = (shard.id_of(node), node.contact.host(self.reached));
         let health = if node.is_reachable { "online" } else { "failed" };

@@ -1,4 +1,4 @@
-//! The replies about a topology of several shards.
+//! Tests of the CLUSTER replies for a topology of several shards.
 
 use std::{net::Ipv4Addr, ops::RangeInclusive};
 
@@ -11,7 +11,7 @@ use base::{
     record::NodeId,
 };
 
-/// Its members are at `HOST0:7000` and `HOST1:7001`, and the second one leads.
+/// Returns a shard whose members are at `HOST0:7000` and `HOST1:7001`. The second one is the leader.
 fn shard(id: u64, host: &str, slots: &[RangeInclusive<u32>]) -> Shard {
     let node = |member: u16| {
         let address = MemberAddress::parse(&format!("{host}{member}:700{member}")).expect("valid");
@@ -22,13 +22,14 @@ fn shard(id: u64, host: &str, slots: &[RangeInclusive<u32>]) -> Shard {
     Shard { id, slots: slots.to_vec(), epoch: id, leader: Some(NodeId(1)), nodes }
 }
 
-/// This node follows in `b`. `c` has no slot yet.
+/// Returns a topology of three shards. This node is a follower in `b`, and `c` has no slots yet.
 fn three() -> Topology {
     let others = vec![shard(0xc, "c", &[]), shard(0xa, "a", &[0..=99, 101..=8191])];
     Topology { own: shard(0xb, "b", &[100..=100, 8192..=16383]), me: NodeId(0), others }
 }
 
-/// The words of a reply without sizes of strings. The ID of member 1 of shard `a` is `#a1`.
+/// Returns the reply as space-separated words, without the length headers of bulk strings. Node IDs are shortened: that
+/// of member 1 of shard `a` is `#a1`.
 fn ask_in(style: Style, topology: &Topology, question: &Question) -> String {
     let mut out = OutBuf::new();
     let report = Report { topology, reached: Ipv4Addr::LOCALHOST.into() };

@@ -7,7 +7,7 @@ use base::record::NodeId;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Topology {
-    /// That of this node, which is among its nodes.
+    /// The shard of this node. Its `nodes` include this node.
     pub(crate) own: Shard,
     pub(crate) me: NodeId,
     pub(crate) others: Vec<Shard>,
@@ -15,15 +15,15 @@ pub(crate) struct Topology {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Shard {
-    /// Unique among the shards, and the same at all nodes.
+    /// The shard's ID, which is unique among the shards and the same at all nodes.
     pub(crate) id: u64,
-    /// In ascending order.
+    /// The slot ranges of the shard, in ascending order.
     pub(crate) slots: Vec<RangeInclusive<u32>>,
-    /// It grows when the leader changes.
+    /// A number that increases when the leader changes.
     pub(crate) epoch: u64,
-    /// None while the shard is not known to serve. It need not be among `nodes`.
+    /// The leader, or `None` while the shard is not known to serve. The leader need not be among `nodes`.
     pub(crate) leader: Option<NodeId>,
-    /// The members that have a cluster port, in the order of their ids. Clients are not told of a shard without any.
+    /// The members that have a cluster port, ordered by id. A shard without any is hidden from clients.
     pub(crate) nodes: Vec<Peer>,
 }
 
@@ -35,8 +35,8 @@ pub(crate) struct Peer {
 }
 
 impl Topology {
-    /// The shards that clients are told of, each with its master, in the order of their first slots. Those without a
-    /// slot are last.
+    /// Returns the shards that are shown to clients, each with its master, ordered by their first slot. Shards without
+    /// slots come last.
     pub(super) fn shards(&self) -> Vec<(&Shard, &Peer)> {
         let all = std::iter::once(&self.own).chain(&self.others);
         let mut all: Vec<_> = all.filter_map(|shard| Some((shard, shard.master()?))).collect();
@@ -51,7 +51,8 @@ impl Topology {
 }
 
 impl Shard {
-    /// Where clients are sent: to the leader, or else to the first member in reach, on which all nodes agree.
+    /// Returns the node that clients are sent to: the leader, or else the first reachable member, so that all nodes
+    /// choose the same one.
     pub(crate) fn master(&self) -> Option<&Peer> {
         let leader = self.nodes.iter().find(|node| Some(node.contact.member) == self.leader);
         leader
@@ -73,7 +74,7 @@ impl Shard {
     }
 }
 
-/// The ID of a shard for clients: forty digits, which no member has.
+/// Returns the shard ID that clients see: 40 hex digits that differ from the ID of every member.
 pub(crate) fn public_shard_id(shard: u64) -> String {
     format!("{shard:016x}{:f<24}", "")
 }

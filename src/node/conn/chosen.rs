@@ -1,4 +1,4 @@
-//! What a connection keeps for the strong databases.
+//! The state of a connection for the strong databases: the selected database and the watched keys.
 
 use base::proto::Style;
 use data::{
@@ -8,11 +8,11 @@ use data::{
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Chosen {
-    /// That of its last request. The database counts while the connection is at the strong level.
+    /// The context of the connection's last request. Its `db` applies only while the connection is at the strong level.
     pub(super) context: Context,
     pub(super) watched: Vec<Watched>,
     watched_size: usize,
-    /// The last SELECT since MULTI.
+    /// The database of the last SELECT since MULTI.
     pub(super) selects: Option<StrongDb>,
 }
 
@@ -32,7 +32,7 @@ impl Default for Chosen {
 }
 
 impl Chosen {
-    /// The memory that these keys take while they are watched.
+    /// Returns the memory that these keys take while they are watched, in bytes.
     pub(super) fn size_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> usize {
         keys.map(|key| size_of::<Watched>() + key.len()).sum()
     }
@@ -42,7 +42,7 @@ impl Chosen {
         self.watched.extend(more);
     }
 
-    /// The transaction is over.
+    /// Ends the transaction. Removes and returns the watched keys, and the database of the last SELECT in it.
     pub(super) fn take(&mut self) -> (Vec<Watched>, Option<StrongDb>) {
         self.watched_size = 0;
         (std::mem::take(&mut self.watched), self.selects.take())

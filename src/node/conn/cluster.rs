@@ -1,4 +1,4 @@
-//! What differs for a connection that came to the cluster port, and the replies that tell the node's role.
+//! The special behavior of a connection to the cluster port, and the replies that report the node's role.
 
 use super::{Connection, Host, Role, cluster_down::as_cluster_down};
 use base::proto::Style;
@@ -8,7 +8,7 @@ use data::{
 };
 
 impl Connection {
-    /// The connection came to the cluster port. That holds for all its life.
+    /// Marks this as a connection to the cluster port, for its whole lifetime.
     pub fn speak_cluster(&mut self) {
         (self.replies.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
     }
@@ -17,19 +17,20 @@ impl Connection {
         self.replies.speaks_cluster
     }
 
-    /// What this client gets in place of a whole reply, if that is a refusal and the client speaks cluster.
+    /// Returns the CLUSTERDOWN error that replaces `reply`, if that complete reply is a NOREPLICAS error and this is a
+    /// connection to the cluster port.
     #[inline]
     pub(crate) fn renamed_refusal(&self, reply: &[u8], style: Style) -> Option<Vec<u8>> {
         as_cluster_down(reply, style).filter(|_| self.speaks_cluster())
     }
 
     /// Ends READONLY on the cluster port, because the client may take this node for a master. Some clients send
-    /// READONLY to every node, and a master of Redis Cluster ignores it. Only a master gets writes.
+    /// READONLY to every node, and a master of Redis Cluster ignores it. Clients send writes only to a master.
     pub(crate) const fn stop_replica_reads(&mut self) {
         self.readonly &= !self.speaks_cluster();
     }
 
-    /// For the reply to HELLO.
+    /// Returns the `mode` and `role` fields of the reply to HELLO.
     pub(super) fn mode_and_role(&self, host: &impl Host) -> (&'static str, &'static str) {
         let mode = if self.speaks_cluster() { "cluster" } else { "standalone" };
         (mode, if host.role() == Role::Master { "master" } else { "replica" })

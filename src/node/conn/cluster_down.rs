@@ -1,11 +1,12 @@
-//! Refusals on the cluster port.
+//! Turns NOREPLICAS errors into CLUSTERDOWN on the cluster port.
 //!
-//! Cluster clients wait and ask for the slots again after CLUSTERDOWN, and know nothing of NOREPLICAS. Both mean that
-//! the request had no effect. So a refusal gets that code on its way out, after the statistics have counted it.
+//! After CLUSTERDOWN, cluster clients wait and fetch the slots again, but they don't know NOREPLICAS. Both errors mean
+//! that the request had no effect. The code is replaced as the reply is written, after the statistics have counted the
+//! error.
 
 use base::{buffer::OutBuf, proto::Style};
 
-/// Renames the reply behind the first `before` bytes, if it is a refusal.
+/// If the reply after the first `before` bytes of `out` is a NOREPLICAS error, changes it to CLUSTERDOWN.
 pub(super) fn rename_refusal(out: &mut OutBuf, before: usize, style: Style) {
     let reply = out.pending().get(before..).unwrap_or_default();
     if let Some(renamed) = as_cluster_down(reply, style) {
@@ -15,7 +16,8 @@ pub(super) fn rename_refusal(out: &mut OutBuf, before: usize, style: Style) {
     }
 }
 
-/// Plain lines are for people, who get the same words on every port.
+/// Returns a NOREPLICAS error as CLUSTERDOWN, and `None` for any other reply. Plain-text replies are not changed: they
+/// are for people, who get the same text on every port.
 #[inline]
 pub(super) fn as_cluster_down(reply: &[u8], style: Style) -> Option<Vec<u8>> {
     let text = reply.strip_prefix(b"-NOREPLICAS ").filter(|_| style != Style::Plain)?;

@@ -1,8 +1,8 @@
-//! The short way from parser to reply, for operations on one key that need no other node.
+//! The fast path from parser to reply, for single-key operations that need no other node.
 //!
-//! Their replies are written straight to the output, without a ticket or a place. Neighbours that are alike form a
-//! [`Run`], which has one mark at the gate and one note, and is counted once. Clients see no difference from the
-//! general way (`tests/node/direct.rs`).
+//! Their replies are written straight to the output, without a ticket or a place in the reply queue. Consecutive
+//! requests of the same kind form a [`Run`], which has one mark in the `Gate` and one `Note`, and is counted once.
+//! Clients see no difference from the general path (`tests/node/direct.rs`).
 
 use super::{Connection, Host, Wait, own::ReplyMode};
 use base::proto::{Args, Style};
@@ -11,20 +11,20 @@ use data::{
     store::Key,
 };
 
-/// Requests in a row of one command, whose replies wait for the same. One that failed is a run of its own.
+/// Consecutive requests of one command whose replies have the same `Wait`. A request that failed is a run of its own.
 #[derive(Clone, Copy, Debug)]
 pub struct Run<'a> {
     pub called: &'static Spec,
-    /// Those of the first request.
+    /// The arguments of the first request.
     args: Args<'a>,
     pub times: u32,
     pub wait: Option<Wait>,
-    /// The error code of its reply.
+    /// The error code of the reply, if the request failed.
     pub failed: Option<&'static str>,
 }
 
 impl Connection {
-    /// Whether operations may take the short way, until a request takes the general one.
+    /// Whether operations may take the fast path. The result is valid until a request takes the general path.
     #[inline]
     pub(super) fn is_direct(&self) -> bool {
         self.reply_mode == ReplyMode::On
@@ -33,7 +33,8 @@ impl Connection {
             && self.replies.is_direct()
     }
 
-    /// Whether this one may. If not, the general way has the error for it, if there is one.
+    /// Whether this request may take the fast path. If not, it takes the general path, which also produces any error
+    /// for it.
     #[inline(always)]
     pub(super) fn may_direct(
         &self,

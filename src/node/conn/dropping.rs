@@ -1,5 +1,5 @@
-//! Requests over a limit: they are answered with an error and skipped as they arrive, so that the
-//! connection can go on behind them.
+//! Requests that exceed a limit. They are answered with an error and skipped as their bytes arrive, so that the
+//! connection can continue with the next request.
 
 use memchr::memchr;
 
@@ -12,23 +12,23 @@ use base::{
 /// A request over a limit that is being skipped.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Dropping {
-    /// It is answered already.
+    /// A RESP array, whose error reply is already written.
     Array(Skip),
     Line(Dropped),
 }
 
-/// What has arrived of an overlong line.
+/// The state of an overlong line that is being skipped.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Dropped {
-    /// The last byte was a CR. If an LF follows, the line ends with CRLF.
+    /// Whether the last byte was a CR. If an LF follows, the line ends with CRLF.
     cr: bool,
-    /// Bytes so far.
+    /// Number of bytes skipped so far.
     size: usize,
 }
 
 impl Connection {
-    /// Skips what has arrived of a refused array. Returns 0 if the header of an element is
-    /// incomplete. If the end of the array can't be found, the connection closes.
+    /// Skips the received part of a refused array. Returns the number of bytes consumed, which is 0 if the header of an
+    /// element is incomplete. If the end of the array can't be found, the connection closes.
     pub(super) fn skip_array(&mut self, bytes: &[u8], mut skip: Skip) -> usize {
         match skip.take(bytes) {
             Skipped::Done(consumed) => {
@@ -46,8 +46,8 @@ impl Connection {
         }
     }
 
-    /// Skips an overlong line. Answers when its end shows the style, or when it is so long that it
-    /// can't be meant as a line.
+    /// Skips the received part of an overlong line, and returns the number of bytes consumed. The error is written once
+    /// the line ending shows the reply style, or once the input is so long that it can't be meant as a line.
     pub(super) fn drop_line(&mut self, bytes: &[u8], before: Dropped, limits: &Limits) -> usize {
         let end = memchr(b'\n', bytes);
         let line = bytes.split_at(end.unwrap_or(bytes.len())).0;

@@ -1,10 +1,10 @@
-//! The requests of a transaction that are about the connection or its node, such as SUBSCRIBE, INFO and CONFIG.
+//! Runs the requests of a transaction that are about the connection or its node, such as SUBSCRIBE, INFO and CONFIG.
 //!
-//! The leader carries out the others, and answers `QUEUED` for these. The connection then writes the reply to EXEC
-//! piece by piece, and carries out each of them when it comes to its place. Only a subscription has taken effect
-//! before, at its place in the log.
+//! The leader runs the other requests, and answers `QUEUED` for these. The connection then writes the reply to EXEC
+//! piece by piece, and runs each of these requests when it reaches its position in the reply. Only a subscription takes
+//! effect earlier, at its position in the log.
 //!
-//! From EXEC to the end of its reply no other request begins, and what is pushed waits.
+//! From EXEC until the end of its reply no other request starts, and push messages are held back.
 
 use super::{Connection, Done, Host, finishing::Finishing};
 use base::{buffer::OutBuf, limits::Limits, proto::Style, time::Millis};
@@ -13,7 +13,7 @@ use data::command::{Ask, Command};
 const CLOSING: &str = "ERR the connection is being closed";
 
 impl Connection {
-    /// Whether EXEC must wait until the other shards know what it will subscribe to.
+    /// Returns whether EXEC must wait until the other shards know what the transaction will subscribe to.
     pub(super) fn awaits_shards(&mut self, style: Style, host: &mut impl Host) -> bool {
         let announces = |requests| host.announce(requests, self.replies.next());
         let waits = self.multi.requests().is_some_and(announces);
@@ -24,7 +24,7 @@ impl Connection {
         waits
     }
 
-    /// The transaction is on its way to the leader.
+    /// Stores the state of a transaction that has just been submitted to the leader.
     pub(super) fn begin_finishing(&mut self, finishing: Box<Finishing>) {
         if !finishing.is_ready() {
             self.change_pushes(|pushes| pushes.is_plain = finishing.style == Style::Plain);
@@ -32,7 +32,7 @@ impl Connection {
         self.finishing = Some(finishing);
     }
 
-    /// The leader's reply to such a transaction.
+    /// Handles the leader's reply to a transaction that the connection has to finish.
     pub(crate) fn on_executed(&mut self, reply: &[u8], is_carried_out: bool, limits: &Limits) {
         self.end_place(true, limits);
         let Some(own) = &mut self.finishing else { return };
@@ -45,7 +45,8 @@ impl Connection {
         }
     }
 
-    /// The leader counts the next subscription of that transaction. `counts` are those that the connection has now.
+    /// Handles the confirmation that the leader counts the transaction's next subscription. `counts` are the
+    /// connection's current numbers of channel, pattern and shard channel subscriptions.
     pub(crate) fn on_confirmed(&mut self, answer: OutBuf, counts: [usize; 3]) {
         self.change_pushes(|pushes| pushes.subscriptions = counts);
         if let Some(own) = &mut self.finishing {
@@ -53,7 +54,7 @@ impl Connection {
         }
     }
 
-    /// Goes on with the reply, until it is complete or the connection must pause.
+    /// Continues to write the reply to EXEC, until it is complete or the connection must pause.
     #[cold]
     pub(super) fn finish(&mut self, limits: &Limits, host: &mut impl Host) {
         while self.parses() && self.write_piece() {
@@ -70,7 +71,7 @@ impl Connection {
         }
     }
 
-    /// EXEC has its reply.
+    /// Tells the host that EXEC has its reply, and sends the messages that were held back for it.
     pub(super) fn end_transaction(&mut self, host: &mut impl Host) {
         let held = host.end_transaction();
         if !held.is_empty() {
@@ -78,7 +79,7 @@ impl Connection {
         }
     }
 
-    /// The connection is shut. The requests that have not begun get an error.
+    /// Completes the reply to EXEC when the connection is shut. The requests that have not started get an error.
     #[cold]
     pub(super) fn give_up_finishing(&mut self) {
         let Some(own) = self.finishing.as_ref().filter(|own| own.has_pieces()) else { return };
@@ -89,7 +90,7 @@ impl Connection {
         self.finishing = None;
     }
 
-    /// Returns whether a request follows it.
+    /// Writes the next piece of the leader's reply. Returns whether a request for the connection follows that piece.
     fn write_piece(&mut self) -> bool {
         let Some(own) = &mut self.finishing else { return false };
         self.replies.set_silent(own.is_silent);
@@ -105,7 +106,7 @@ impl Connection {
         match Command::parse(request.get(0)) {
             Ok(Command::Subscribe(_)) => {
                 let answer = own.pop_confirmation().unwrap_or_default();
-                // It is pushed, so CLIENT REPLY does not concern it.
+                // The confirmation is a push message, so CLIENT REPLY does not suppress it.
                 self.replies.set_silent(false);
                 self.replies.say(style, |reply| reply.one_written(answer.pending()));
             }
@@ -115,7 +116,7 @@ impl Connection {
     }
 }
 
-/// In a transaction nothing waits.
+/// Sets the timeout of WAIT and WAITAOF to zero, so that they return at once: nothing blocks in a transaction.
 const fn without_waiting(mut command: Command<'_>) -> Command<'_> {
     if let Command::Wait { timeout, .. } | Command::Ask(Ask::WaitAof { timeout, .. }) = &mut command
     {

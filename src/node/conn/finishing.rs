@@ -1,4 +1,4 @@
-//! What a connection keeps of a transaction whose reply it has to [finish](super::finish).
+//! The state of a transaction whose reply the connection has to [finish](super::finish).
 
 use std::collections::VecDeque;
 
@@ -16,18 +16,18 @@ pub(super) struct Finishing {
     pub(super) style: Style,
     pub(super) is_silent: bool,
     pub(super) selects: Option<StrongDb>,
-    /// What was pushed since EXEC.
+    /// The push messages that have been held back since EXEC.
     pub(super) pushed: OutBuf,
-    /// For each request of the transaction, whether it is left to the connection.
+    /// For each request of the transaction, whether the leader leaves it to the connection.
     is_left: Vec<bool>,
-    /// Those of them that have not begun, each by itself.
+    /// The requests left to the connection that have not started, each stored separately.
     requests: VecDeque<Stored>,
-    /// What is not written of the leader's reply. A request belongs between each two pieces.
+    /// The unwritten pieces of the leader's reply. The reply to one of `requests` belongs between each two pieces.
     pieces: VecDeque<Box<[u8]>>,
-    /// The answers to SUBSCRIBE and its kin, and how many are yet to come.
+    /// The confirmations of SUBSCRIBE and related commands, and the number of those that have yet to arrive.
     confirmations: VecDeque<OutBuf>,
     unconfirmed: usize,
-    /// Bytes of the requests, pieces and confirmations that it has got.
+    /// Total size in bytes of the requests, pieces and confirmations received so far.
     size: usize,
 }
 
@@ -60,7 +60,7 @@ impl Finishing {
         })
     }
 
-    /// Whether it waits for no confirmation.
+    /// Whether all confirmations of subscriptions have arrived.
     pub(super) const fn is_ready(&self) -> bool {
         self.unconfirmed == 0
     }
@@ -73,7 +73,7 @@ impl Finishing {
         self.size + self.pushed.capacity()
     }
 
-    /// Takes the leader's reply. Returns whether it leaves in doubt what the client has subscribed to.
+    /// Stores the leader's reply. Returns whether the reply leaves it in doubt what the client has subscribed to.
     pub(super) fn on_reply(&mut self, reply: &[u8], is_carried_out: bool) -> bool {
         let subscribes = self.unconfirmed + self.confirmations.len() > 0;
         let pieces = around_queued(reply, self.is_left.iter().copied(), self.style)

@@ -1,8 +1,8 @@
-//! Replies that must not leave yet.
+//! Holds back replies that must not be sent yet.
 //!
-//! What a reply shows must be durable before the reply leaves. Replies are written to the output at
-//! once, and a mark says from which byte on they wait, and for what. All replies after one that
-//! waits wait too, which keeps the order.
+//! The data that a reply shows must be durable before the reply is sent. Replies are written to the output at once, and
+//! a mark records from which byte on they wait, and for what. All replies after a waiting one wait too, which keeps
+//! them in order.
 
 use std::collections::VecDeque;
 
@@ -11,17 +11,17 @@ use log::Batch;
 /// What a reply waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Wait {
-    /// Until this batch of the log is durable, and all before it.
+    /// Waits until this batch of the log, and all earlier ones, are durable.
     Durable(Batch),
-    /// Until so many checkpoints are complete.
+    /// Waits until this many checkpoints are complete.
     Saved(u64),
 }
 
-/// Marks in the output.
+/// Marks the positions in the output from which bytes are held back.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Gate {
-    /// Ascending positions from which on bytes wait, and for what. No two neighbours wait for the
-    /// same.
+    /// Each mark is an output position from which bytes wait, and what they wait for. Positions ascend, and adjacent
+    /// marks never have the same `Wait`.
     marks: VecDeque<(u64, Wait)>,
 }
 
@@ -33,13 +33,12 @@ impl Gate {
         }
     }
 
-    /// The position of the first byte that waits.
+    /// Returns the position of the first byte that waits.
     pub(super) fn held_from(&self) -> Option<u64> {
         self.marks.front().map(|(pos, _)| *pos)
     }
 
-    /// Removes marks whose wait is over, up to the first that is not. Returns whether there were
-    /// any.
+    /// Removes the leading marks whose wait has ended. Returns whether there were any.
     pub(super) fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
         let before = self.marks.len();
         while self.marks.front().is_some_and(|(_, wait)| is_over(*wait)) {

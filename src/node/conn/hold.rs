@@ -1,10 +1,10 @@
-//! Holds the first replies to lines of text back, while it is not known who reads them.
+//! Holds back the first replies to text lines while it is not known what kind of client reads them.
 //!
-//! People and shell scripts read plain lines. But `redis-cli --pipe` sends a file as it is, and
-//! reads RESP from the first reply on. Only its last request, an ECHO in RESP, shows that. So the
-//! first replies are held back until the client ends its input, sends anything but lines, or
-//! pauses, which the driver reports. Each has a frame, since a plain reply does not tell where it
-//! ends. Once replies have frames, all go through here until none is left.
+//! People and shell scripts read plain text. But `redis-cli --pipe` sends a file as it is, and expects RESP from the
+//! first reply on. It can be recognized only by its last request, an ECHO in RESP. So the first replies are held back
+//! until the client ends its input, sends anything other than lines, or pauses, which the driver reports. Each held
+//! reply is stored in a frame, because a plain reply does not show where it ends. Once replies are framed, all replies
+//! pass through here until none is left.
 
 use super::Connection;
 use base::{
@@ -13,34 +13,34 @@ use base::{
     proto::{Args, Dialect, Step, Style, reply::error_code},
 };
 
-/// Bytes of a frame before its reply: kind and size.
+/// Size in bytes of a frame's header, which holds the kind and the size of its reply.
 pub(super) const HEAD: usize = 5;
-/// Replies to writes, which files consist of, are shorter than this on average. Beyond the first
-/// mebibyte longer ones must be for somebody who reads them, and would fill the memory for all
-/// clients.
+/// Replies to writes, which piped files consist of, are shorter than this many bytes on average. Beyond the first
+/// mebibyte, longer replies must be for a client that reads them, and holding them would fill the memory that all
+/// clients share.
 const SHORT: usize = 64;
 const LONG_HELD_MAX: usize = 1024 * 1024;
-/// Bytes moved to the output at a time: several socket buffers.
+/// Number of bytes moved to the output at a time, which is several socket buffers.
 const SLICE: usize = 256 * 1024;
 
 /// Replies that are held back.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Hold {
     pub(super) frames: OutBuf,
-    /// Lines that were received meanwhile.
+    /// Number of lines received while replies were held back.
     lines: usize,
-    /// The most bytes that `frames` may have.
+    /// Maximum size of `frames`, in bytes.
     max: usize,
-    /// None while it is not known.
+    /// The kind of client, or `None` while that is not known.
     pub(super) reader: Option<Reader>,
-    /// What may leave.
+    /// The bytes that are ready to be sent.
     out: OutBuf,
 }
 
-/// Who reads the replies to lines.
+/// The kind of client that reads the replies to text lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Reader {
-    /// A person or a script, who wants plain lines.
+    /// A person or a script, which expects plain text.
     Person,
     /// `redis-cli --pipe`, which counts replies and errors.
     Tool,
@@ -51,7 +51,7 @@ enum Kind {
     Plain = 0,
     /// A plain reply that is an error.
     Error = 1,
-    /// The same for every reader.
+    /// A reply that is sent unchanged to every kind of reader.
     Exact = 2,
 }
 
@@ -68,7 +68,7 @@ impl Hold {
         self.out.pending()
     }
 
-    /// Bytes that the client could read now.
+    /// Returns the number of bytes that the client could read now.
     pub(super) const fn size(&self) -> usize {
         if self.reader.is_some() { self.frames.len() + self.out.len() } else { 0 }
     }
@@ -84,8 +84,8 @@ impl Hold {
     /// Moves frames to the output, if the reader is known.
     pub(super) fn write_out(&mut self) {
         if self.frames.len() > self.max.min(LONG_HELD_MAX + self.lines * SHORT) {
-            // A client that sends so much without a pause may well be a tool, but plain lines are
-            // what is documented.
+            // A client that sends this much without a pause may well be `redis-cli --pipe`, but plain text is the
+            // documented behavior.
             self.reader.get_or_insert(Reader::Person);
         }
         let Some(reader) = self.reader else { return };
@@ -112,12 +112,12 @@ impl Hold {
     }
 }
 
-/// Leaves room for the head of a frame, for [`end_frame`] or [`drop_frame`].
+/// Reserves room for a frame header. [`end_frame`] or [`drop_frame`] must follow.
 pub(super) fn begin_frame(out: &mut OutBuf) {
     out.extend(&[Kind::Exact as u8; HEAD]);
 }
 
-/// Ends the frame whose reply is the last `size` bytes.
+/// Fills in the header of the frame whose reply is the last `size` bytes.
 pub(super) fn end_frame(out: &mut OutBuf, size: usize, style: Style) {
     let bytes = out.tail();
     let at = bytes.len() - size - HEAD;
@@ -136,15 +136,15 @@ pub(super) fn end_frame(out: &mut OutBuf, size: usize, style: Style) {
     head.copy_from_slice(&[kind as u8, a, b, c, d]);
 }
 
-/// Removes the head of a frame, because its reply is deferred.
+/// Removes the reserved frame header, because the reply is deferred.
 pub(super) fn drop_frame(out: &mut OutBuf) {
     let bytes = out.tail();
     bytes.truncate(bytes.len() - HEAD);
 }
 
 impl Connection {
-    /// Whether replies are held back because their reader is not known. Then the driver must report
-    /// a pause.
+    /// Whether replies are held back because their reader is not known. If so, the driver must report a pause in the
+    /// input with `on_pause`.
     pub fn is_undecided(&self) -> bool {
         self.replies.is_undecided()
     }
@@ -154,14 +154,14 @@ impl Connection {
         self.replies.hold.as_ref().is_some_and(|hold| hold.lines == 1)
     }
 
-    /// The client has stopped sending. So it waits for replies or does not want any, and is no tool
-    /// that has more to send.
+    /// Handles a pause in the client's input. Such a client waits for replies or wants none, so it is not
+    /// `redis-cli --pipe` with more to send.
     pub fn on_pause(&mut self) {
         self.replies.decide(Reader::Person);
     }
 
-    /// Learns from a request who reads the replies. If it is in RESP (`framed`), the connection
-    /// stays with that.
+    /// Infers from a request what kind of client reads the replies. If the request is a RESP array (`framed`), the
+    /// connection uses RESP from then on.
     pub(super) fn detect_reader(&mut self, step: &Step<'_>, framed: bool, limits: &Limits) {
         let (style, ends) = match step {
             Step::Complete { args, style, .. } => {
@@ -190,7 +190,7 @@ impl Connection {
     }
 }
 
-/// Whether this is how `redis-cli --pipe` asks for the end of the replies.
+/// Whether the request is the ECHO with which `redis-cli --pipe` detects the end of the replies.
 fn is_last_echo(args: Args<'_>) -> bool {
     let is_echo = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"echo"));
     is_echo && args.len() == 2 && args.get(1).is_some_and(|word| word.len() == 20)

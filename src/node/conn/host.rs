@@ -1,4 +1,4 @@
-//! What a connection needs of its owner.
+//! The interface that a connection needs from its owner.
 
 use super::{Connection, Done, Note, Request, Run, Ticket, Wait};
 use base::proto::Stored;
@@ -23,47 +23,48 @@ use data::{
 };
 use std::sync::Arc;
 
-/// A request, as the connection hands it over.
+/// A request for the strong databases, as the connection passes it to its host.
 #[derive(Clone, Copy, Debug)]
 pub struct Submission<'a> {
     pub called: &'static Spec,
     pub args: Args<'a>,
-    /// Short requests behind it that arrived with it. Like the first one, each names its keys and is no script.
+    /// Short requests that follow this one and arrived with it. Like the first one, each names its keys and is not a
+    /// script.
     pub more: &'a [(&'static Spec, Args<'a>)],
-    /// One of all these can change a key.
+    /// Whether this request or any in `more` can change a key.
     pub may_write: bool,
-    /// With EXEC.
+    /// For EXEC, the queued requests and the watched keys.
     pub transaction: Option<(&'a Arc<Stored>, &'a [tx::Watched])>,
     pub scripts: &'a [(script::Hash, Arc<[u8]>)],
     pub context: &'a Context,
-    /// READONLY: this node's copy may answer a read.
+    /// Whether READONLY is set, so that a read may be answered from this node's replica.
     pub readonly: bool,
-    /// The client must be told when a key changes that its scripts have read.
+    /// Whether the client must get an invalidation when a key that its scripts have read changes.
     pub is_tracked: bool,
-    /// Requests in a row may share one.
+    /// Identifies the deferred reply. Consecutive requests may share a ticket.
     pub ticket: Ticket,
     pub after: After,
 }
 
-/// What the node does with the reply of a request that is a batch of its own.
+/// What the node does after the reply to a request that forms a batch of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum After {
-    /// The connection carries out those requests of the transaction that the leader has left to it.
+    /// The connection runs the requests of the transaction that the leader has left to it.
     Finish,
-    /// It flushes databases 1 and 2.
+    /// The node also flushes databases 1 and 2.
     FlushAll,
     Nothing,
-    /// The connection is in this database, if the transaction was carried out.
+    /// The connection switches to this database, if the transaction was executed.
     Select(StrongDb),
-    /// The connection remembers what the reply says of the keys.
+    /// The connection stores the state of the watched keys, which the reply contains.
     Watch,
 }
 
-/// What a node is for the clients of one of its ports.
+/// The role that a node reports to the clients of one of its ports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Role {
     Master,
-    /// Of the node with this address.
+    /// A replica of the node with this address.
     Replica {
         host: String,
         port: u16,
@@ -72,19 +73,19 @@ pub enum Role {
     },
 }
 
-/// The owner of a connection, which carries out requests.
+/// The owner of a connection, which executes its requests.
 pub trait Host {
-    /// Carries out a request, or begins to.
+    /// Executes a request, or starts to.
     fn execute(&mut self, request: Request<'_>) -> Done;
 
-    /// Whether operations can be answered at once, and nobody wants to see each by itself. Then
-    /// [`Host::execute_direct`] and [`Host::end_run`] may stand for `begin`, `execute` and `end`.
+    /// Whether operations can be answered at once, and no observer needs to see each one separately. If so,
+    /// [`Host::execute_direct`] and [`Host::end_run`] may replace `begin`, `execute` and `end`.
     fn is_direct(&self, _db: Db) -> bool {
         false
     }
 
-    /// Carries out such an operation. It writes the reply, or gives the value that is the reply. Returns what
-    /// that must wait for.
+    /// Executes an operation on the fast path. It either writes the reply, or stores in the `Option` a large value that
+    /// is the reply. Returns what the reply must wait for.
     fn execute_direct(
         &mut self,
         _db: Db,
@@ -98,38 +99,42 @@ pub trait Host {
     /// Queues a request for the strong databases. Its reply is deferred.
     ///
     /// # Errors
-    /// If it is refused at once.
+    /// Returns the error reply if the request is refused at once.
     fn submit(&mut self, _request: Submission<'_>) -> Result<(), String> {
         Err(self.refusal().unwrap_or_else(|| "ERR there are no strong databases here".to_owned()))
     }
 
-    /// Whether all members know types and messages. If not, each request for them is handed over alone.
+    /// Whether all members support collections and Pub/Sub. If not, each request that uses them is submitted
+    /// separately.
     fn all_are_upgraded(&self) -> bool {
         true
     }
 
-    /// Whether any leader notes what a script reads, and leaves requests of a transaction to the connection.
+    /// Whether every possible leader logs the keys that a script reads, and leaves requests such as SUBSCRIBE in a
+    /// transaction to the connection.
     fn all_are_newest(&self) -> bool {
         false
     }
 
-    /// These requests will be a transaction with [`After::Finish`]. Returns whether that must wait until the ticket
-    /// is answered, with no bytes or with an error that ends the connection.
+    /// Announces that these requests will be submitted as a transaction with [`After::Finish`]. Returns whether the
+    /// transaction must wait until the ticket is answered. That answer is either empty or an error that ends the
+    /// connection.
     fn announce(&mut self, _requests: &Stored, _ticket: Ticket) -> bool {
         false
     }
 
-    /// The reply to such a transaction is complete. Returns the messages that were held up for it.
+    /// Reports that the reply to an `After::Finish` transaction is complete. Returns the messages that were held back
+    /// for it.
     fn end_transaction(&mut self) -> Vec<u8> {
         Vec::new()
     }
 
-    /// Whether HELLO names the server `redis`.
+    /// Whether HELLO reports the server name `redis`.
     fn says_redis(&self) -> bool {
         false
     }
 
-    /// What the node is on the port of this connection.
+    /// Returns the node's role on the port of this connection.
     fn role(&self) -> Role {
         Role::Master
     }
@@ -139,14 +144,14 @@ pub trait Host {
         false
     }
 
-    /// Why HELLO is refused to such a connection, if so. Some clients look for another node only if they can't
-    /// connect to theirs.
+    /// Returns the error for HELLO on the cluster port, if it must be refused. Some clients look for another node only
+    /// if they can't connect to their current one.
     fn refusal_of_hello(&self) -> Option<&'static str> {
         None
     }
 
-    /// SUBSCRIBE or one of its kin. `counts` are the connection's subscriptions by topic, with those that are not
-    /// confirmed yet.
+    /// Executes SUBSCRIBE or a related command. `counts` are the connection's numbers of channel, pattern and shard
+    /// channel subscriptions, including unconfirmed ones.
     fn subscribe(
         &mut self,
         _wish: Subscribe<'_>,
@@ -158,16 +163,18 @@ pub trait Host {
         Done::Now(None)
     }
 
-    /// The client is about to read a key, and must be told when that changes.
+    /// Tracks a key that the client is about to read, so that it gets an invalidation when the key changes.
     fn track(&mut self, _key: &[u8]) {}
 
-    /// The connection has no subscriptions any more, and tracks no keys.
+    /// Ends all subscriptions of the connection, and its key tracking.
     fn stop_pushes(&mut self) {}
 
-    /// Such operations were answered. If they wait, [`Host::note`] follows.
+    /// Reports that a run of fast-path operations was answered. If their replies must wait, a call of [`Host::note`]
+    /// follows.
     fn end_run(&mut self, _db: Db, _run: &Run<'_>) {}
 
-    /// Requests for these keys will probably follow. What `hashed` gets, in their order, comes back with them.
+    /// Prefetches keys for which requests will probably follow. `hashed` is called with each hashed key in order, and
+    /// the connection passes these back with the requests.
     fn prefetch<'k>(
         &self,
         _db: Db,
@@ -176,18 +183,18 @@ pub trait Host {
     ) {
     }
 
-    /// Why nothing can be carried out now, if so. Requests that set up a connection, and INFO, are
-    /// answered all the same.
+    /// Returns the error if no request can be executed now. INFO and requests that set up a connection are answered
+    /// anyway.
     fn refusal(&self) -> Option<String> {
         None
     }
 
-    /// Who a connection is that has not logged in.
+    /// Returns the identity of a connection that has not logged in.
     fn before_login(&self) -> Login {
         Login::Default
     }
 
-    /// AUTH. Without a user it is for the default one.
+    /// Checks the credentials of AUTH. Without a user name they are for the default user.
     ///
     /// # Errors
     /// If the password is wrong.
@@ -195,13 +202,13 @@ pub trait Host {
         Login::without_users(user)
     }
 
-    /// Who a connection is now, after it has changed users; none if its own is gone.
+    /// Returns the connection's current login after one of its requests has changed the users, or `None` if its own
+    /// user is gone.
     fn renewed(&self, login: &Login) -> Option<Login> {
         Some(login.clone())
     }
 
-    /// Answers a failed login, for a page if there is `get`. It may do so late: whoever guesses
-    /// passwords has to wait.
+    /// Answers a failed login, in HTTP if `get` is given. The reply may be delayed, to slow down password guessing.
     fn refuse_login(
         &mut self,
         get: Option<Get>,
@@ -215,7 +222,7 @@ pub trait Host {
         Done::Now(None)
     }
 
-    /// Answers a request for a page. A host that has none is alive, and no more.
+    /// Answers a request for an HTTP page. The default implementation serves only the health check.
     fn page(&mut self, get: Get, _ticket: Ticket, reply: &mut ReplyWriter<'_>) -> Done {
         match get.page {
             Page::Health => get.answer(reply, "ok\n"),
@@ -224,43 +231,43 @@ pub trait Host {
         Done::Now(None)
     }
 
-    /// A request is about to be carried out, or queued.
+    /// Checks a request that is about to be executed or queued.
     ///
     /// # Errors
-    /// If there is no room for what it may write.
+    /// If there is no room for what the request may write.
     fn admit(&mut self, _called: &'static Spec, _args: Args<'_>) -> Result<(), &'static str> {
         Ok(())
     }
 
-    /// The error for a transaction whose writes together have no room, if so.
+    /// Returns the error for a transaction if there is no room for all its writes together.
     fn shortage_for(&self, _requests: &Stored) -> Option<&'static str> {
         None
     }
 
-    /// Whether a request that runs or compiles a script must wait. The owner calls
-    /// [`Connection::resume`] later then.
+    /// Returns whether a request that runs or compiles a script must wait. If so, the owner calls
+    /// [`Connection::resume`] later.
     fn defers_script(&mut self) -> bool {
         false
     }
 
-    /// A client may not do what it has asked for.
+    /// Reports that a client was denied a request.
     fn deny(&mut self, _client: &Connection, _denial: Denial) {}
 
-    /// A request is about to be answered, by the host or by the connection itself.
+    /// Reports that a request is about to be answered, by the host or by the connection itself.
     fn begin(&mut self, _called: &'static Spec, _args: Args<'_>, _db: u8) {}
 
-    /// Whether anybody reads what [`Host::begin`] reports.
+    /// Whether a MONITOR client reads what [`Host::begin`] reports.
     fn is_watched(&self) -> bool {
         false
     }
 
-    /// A request was answered. `failed` is the error code, if any.
+    /// Reports that a request was answered. `failed` is the error code, if any.
     fn end(&mut self, _called: &'static Spec, _args: Args<'_>, _failed: Option<&'static str>) {}
 
-    /// The replies to so many requests like this one have to wait. The note is kept until they leave
-    /// ([`super::Connection::take_ended`]). `alike` is that of an earlier request
-    /// whose reply will leave together with these; it may stand for all. What is appended to
-    /// `words` is kept with a new note.
+    /// Reports that the replies to `times` requests like this one have to wait. The returned note is kept until they
+    /// can be sent ([`super::Connection::take_ended`]). `alike` is the note of an earlier request whose reply will be
+    /// sent together with these; the host may count them in that note instead. Bytes appended to `words` are stored
+    /// with a new note.
     fn note(
         &mut self,
         _request: (&'static Spec, Args<'_>),
@@ -271,10 +278,10 @@ pub trait Host {
         None
     }
 
-    /// A malformed request was refused. It may not even name a command.
+    /// Reports that a malformed request was refused. The request may not even name a command.
     fn refuse(&mut self, _called: Option<&'static Spec>, _code: Option<&'static str>) {}
 
-    /// A request was refused only because database 1 or 2 is not strong.
+    /// Reports that a request was refused only because database 1 or 2 is not strong.
     fn on_level_refusal(&mut self) {}
 }
 

@@ -1,4 +1,4 @@
-//! A connection that begins with an HTTP request: who may see the page.
+//! Handles a connection that starts with an HTTP request, and decides who may see the page.
 
 use super::{Connection, Host};
 use base::{
@@ -14,7 +14,7 @@ use data::{
 };
 
 impl Connection {
-    /// From now on it takes nothing but HTTP, and asks for no login.
+    /// Makes the connection accept only HTTP from now on, without requiring a login.
     pub fn serve_only_pages(&mut self) {
         (self.only_pages, self.login) = (true, Login::Nobody);
     }
@@ -28,8 +28,8 @@ impl Connection {
         self.only_pages || (is_first && http::begins_request(bytes, limits.line_size_max))
     }
 
-    /// Answers the request and shuts, so that no header is taken for a command. None if it is
-    /// incomplete.
+    /// Answers the HTTP request and shuts the connection, so that no header is mistaken for a command. Returns the
+    /// number of bytes consumed, or `None` if the request is incomplete.
     pub(super) fn take_http(&mut self, bytes: &[u8], host: &mut impl Host) -> Option<usize> {
         self.need = bytes.len() + 1;
         let Request { mut get, refusal, login } = http::parse(bytes)?;
@@ -45,7 +45,8 @@ impl Connection {
         Some(bytes.len())
     }
 
-    /// If not, the request is answered.
+    /// Returns whether the client may see the page, after a login with `login` (user and password) if given. If not,
+    /// answers the request with a refusal.
     fn may_see(
         &mut self,
         get: Get,
@@ -76,7 +77,7 @@ impl Connection {
         false
     }
 
-    /// Why the user who has logged in may not run a command, if so.
+    /// Returns the command and the reason if the logged-in user may not run it.
     fn refusal_of(&self, command: &str) -> Option<(&'static Spec, Denied<'static>)> {
         let Login::User(user) = &self.login else { return None };
         let called = Spec::named(command.as_bytes()).expect("the table has it");

@@ -1,15 +1,15 @@
-//! What a connection keeps of its subscriptions, and of CLIENT TRACKING.
+//! The Pub/Sub and CLIENT TRACKING state of a connection.
 
 use data::command::TrackingMode;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Pushes {
-    /// By topic, with those that are not confirmed yet.
+    /// Numbers of channel, pattern and shard channel subscriptions, including unconfirmed ones.
     pub(crate) subscriptions: [usize; 3],
-    /// The request that began them was a line of text.
+    /// Whether the request that started the subscriptions was a plain text line.
     pub(crate) is_plain: bool,
     pub(crate) tracking: Option<Tracking>,
-    /// All open requests are about subscriptions, and no other begins before they are answered.
+    /// Whether all unanswered requests are about subscriptions. No other request starts before they are answered.
     pub(super) is_subscribing: bool,
 }
 
@@ -17,12 +17,12 @@ pub(crate) struct Pushes {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Tracking {
     pub(crate) mode: TrackingMode,
-    /// The ID of the connection that gets the invalidations, and whether that is gone.
+    /// The ID of the connection that gets the invalidations. `is_broken` is set when that connection is gone.
     pub(crate) redirect: Option<u64>,
     pub(crate) is_broken: bool,
     pub(crate) no_loop: bool,
     pub(crate) prefixes: Vec<Box<[u8]>>,
-    /// CLIENT CACHING came before the next command, or before the transaction.
+    /// Whether CLIENT CACHING was sent for the next command, or for the current transaction.
     pub(crate) is_chosen: bool,
 }
 
@@ -31,7 +31,7 @@ impl Pushes {
         self.subscriptions != [0; 3]
     }
 
-    /// Whether each request needs attention.
+    /// Whether each request needs extra handling for subscriptions or tracking.
     pub(super) fn is_on(&self) -> bool {
         self.is_subscribed() || self.is_subscribing || self.tracking.is_some()
     }

@@ -1,4 +1,4 @@
-//! Who a connection is, and the one place that decides whether it may do what it asks for.
+//! The login of a connection, and the only place that decides whether its requests are allowed.
 
 use std::sync::Arc;
 
@@ -28,25 +28,25 @@ impl Connection {
         &self.login
     }
 
-    /// Its owner says who it is: at its beginning, and when users have changed.
+    /// Sets the login. The owner calls this when the connection opens, and when users have changed.
     pub fn set_login(&mut self, login: Login) {
         // An unfinished request is checked against the limits of the new login.
         (self.login, self.need) = (login, 0);
     }
 
-    /// No request begins until [`Connection::resume`].
+    /// Pauses the connection, so that no request starts until [`Connection::resume`].
     pub fn defer(&mut self) {
         if !self.closing {
             self.paused.get_or_insert(Pause { size: usize::MAX, places: usize::MAX });
         }
     }
 
-    /// Limits for requests: small ones until the client has logged in.
+    /// Returns the limits for requests, which are small until the client has logged in.
     pub(super) const fn limits<'l>(&self, limits: &'l Limits) -> &'l Limits {
         if matches!(self.login, Login::Nobody) { &Limits::BEFORE_LOGIN } else { limits }
     }
 
-    /// Whether a request may be carried out, or queued. Otherwise it is answered with the reason.
+    /// Returns whether a request may be executed or queued. If not, answers it with the reason.
     #[inline(always)]
     pub(super) fn may(
         &mut self,
@@ -63,7 +63,7 @@ impl Connection {
         false
     }
 
-    /// The same without an answer, for a request that is no SELECT.
+    /// Like `may`, but writes no reply. The request must not be a SELECT.
     #[inline(always)]
     pub(super) fn is_allowed(
         &self,
@@ -106,7 +106,7 @@ impl Connection {
         false
     }
 
-    /// [`User::check`], and the database of a SELECT.
+    /// Runs [`User::check`], and for a SELECT also checks that the user may use the selected database.
     fn check<'a>(
         &self,
         user: &User,
@@ -118,7 +118,7 @@ impl Connection {
         if may_select { Ok(()) } else { Err(Denied::Database) }
     }
 
-    /// The number of the database that a request selects, if it is a valid SELECT.
+    /// Returns the number of the database that a request selects, if it is a valid SELECT.
     fn selected_by(&self, called: &Spec, args: Args<'_>) -> Option<u8> {
         let word = args.get(1).filter(|_| called.name == "select")?;
         Some(match Selected::of(word, self.strong.context.all_are_strong).ok()? {
@@ -127,7 +127,8 @@ impl Connection {
         })
     }
 
-    /// Why EXEC is refused, if the rules of the user or the room for writes have changed since MULTI.
+    /// Returns the error for EXEC if a queued request is refused because the user's ACL rules or the room for writes
+    /// have changed since MULTI.
     pub(super) fn denied_since(
         &self,
         transaction: &Transaction,
@@ -151,8 +152,8 @@ impl Connection {
         host.shortage_for(&transaction.requests).map(str::to_owned)
     }
 
-    /// Checks the requests from `first` on again, unless they were admitted under the present rules of the user.
-    /// Returns whether all are allowed. Their scripts then run under the present rules.
+    /// Checks the requests from index `first` on again, unless they were admitted under the user's current ACL rules.
+    /// Returns whether all are allowed. If so, their scripts run under the current rules.
     pub(crate) fn renew_permission(&self, requests: &mut Requests, first: usize) -> bool {
         let present = self.login.limited();
         if self.is_logged_out() || requests.context.user.as_ref() == present {
@@ -180,7 +181,7 @@ impl Connection {
         matches!(self.login, Login::Nobody)
     }
 
-    /// Whether the present user may run MONITOR.
+    /// Whether the current user may run MONITOR.
     pub(crate) fn may_monitor(&self) -> bool {
         let mut request = Stored::default();
         request.push_word(b"monitor");
@@ -192,7 +193,6 @@ impl Connection {
         !self.is_logged_out() && self.login.limited().is_none_or(allows)
     }
 
-    /// AUTH.
     pub(super) fn auth(
         &mut self,
         user: Option<&[u8]>,
@@ -205,7 +205,7 @@ impl Connection {
         }
     }
 
-    /// Logs in. If that fails, the request is answered.
+    /// Logs in, and returns whether that succeeded. If not, answers the request with an error.
     pub(super) fn log_in(
         &mut self,
         command: &str,
@@ -230,7 +230,7 @@ impl Connection {
         false
     }
 
-    /// The user, if there are keys whose names it may not see.
+    /// Returns the user if its permissions are restricted, so that there may be keys whose names it must not see.
     pub(super) fn limited_user(&self) -> Option<Arc<User>> {
         self.login.limited().cloned()
     }

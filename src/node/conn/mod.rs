@@ -1,21 +1,20 @@
 //! One client's connection: requests in, replies out.
 //!
-//! It answers what concerns only itself, and hands every other command to its [`Host`]. That
-//! answers, and says what the reply must wait for, or defers it ([`Done`]). A connection knows no
-//! nodes, sockets and clocks: its owner moves the bytes, reports which waits are over, gives
-//! deferred replies ([`Connection::reply`]), and closes what [`Connection::is_finished`].
+//! The connection answers the commands that concern only itself, and passes every other command to its [`Host`]. The
+//! host either writes the reply and says what it must wait for, or defers it ([`Done`]). A connection knows nothing of
+//! nodes, sockets and clocks. Its owner moves the bytes, reports which waits have ended, supplies deferred replies
+//! ([`Connection::reply`]), and closes the connection once [`Connection::is_finished`].
 //!
-//! Operations that need nobody else take a shorter way (`direct`).
+//! Operations that need no other node take a fast path (`direct`).
 //!
-//! - Replies are in the order of their requests, and the same however the input was cut.
-//! - While paused it parses nothing. So replies exceed their limit by one at most, and no more than
-//!   [`Limits::requests_open_max`] are deferred. It may still read ahead
-//!   ([`Connection::reads_ahead`]), because a client may send everything before it reads.
-//! - Between MULTI and EXEC unread replies cause no pause. They are shorter than their requests,
-//!   and most clients send a whole transaction before they read.
-//! - After QUIT or a broken frame, further input is ignored. At the end of input every request
-//!   before it is still answered. In both cases the connection is finished when the last reply is
-//!   known and all output was sent.
+//! - Replies are in the order of their requests, and don't depend on how the input was split into reads.
+//! - A paused connection parses nothing. So the output exceeds its limit by at most one reply, and no more than
+//!   [`Limits::requests_open_max`] replies are deferred. It may still read ahead ([`Connection::reads_ahead`]), because
+//!   a client may send everything before it reads.
+//! - Between MULTI and EXEC unread replies cause no pause. They are shorter than their requests, and most clients send
+//!   a whole transaction before they read.
+//! - After QUIT or a broken frame, further input is ignored. At the end of input every earlier request is still
+//!   answered. In both cases the connection is finished when the last reply is known and all output was sent.
 
 use std::sync::Arc;
 
@@ -77,49 +76,50 @@ mod spliced;
 mod strong;
 mod view;
 
-/// An unfinished request of so many bytes takes all input that arrives, instead of one element at a time.
+/// Once an unfinished request has this many bytes, all input that arrives is appended to it, instead of one element at
+/// a time.
 const LARGE_REQUEST: usize = 64 * 1024;
-/// Bytes of requests that begin in one call, before the connection lets others go first. What they write to databases
-/// 1 and 2 goes into one batch of the log, which has a limit.
+/// Maximum number of request bytes that one call parses before the connection yields to others. What these requests
+/// write to databases 1 and 2 goes into one batch of the log, whose size is limited.
 const PARSED_AT_ONCE_MAX: usize = 8 * 1024 * 1024;
 
 /// A command that the connection can't answer by itself.
 #[derive(Debug)]
 pub struct Request<'a> {
     pub db: Db,
-    /// Which one, if that is [`Db::STRONG`].
+    /// The selected strong database, if `db` is [`Db::STRONG`].
     pub strong_db: StrongDb,
     pub command: &'a Command<'a>,
-    /// What [`Host::prefetch`] made of the likely key.
+    /// The likely key of the request, as hashed by [`Host::prefetch`].
     pub hashed: Option<&'a Key<'a>>,
-    /// Takes the reply if that is known now, in the style of the request.
+    /// The writer for a reply that is known at once, in the style of the request.
     pub reply: ReplyWriter<'a>,
-    /// Names the reply if it is deferred.
+    /// Identifies the reply if it is deferred.
     pub ticket: Ticket,
-    /// READONLY: this node's copy may answer reads.
+    /// Whether READONLY is set, so that reads may be answered from this node's replica.
     pub readonly: bool,
-    /// It came to the cluster port.
+    /// Whether the request came in on the cluster port.
     pub speaks_cluster: bool,
-    /// Who asks, unless that user may do everything.
+    /// The user who sent the request, or `None` if that user may do everything.
     pub user: Option<Arc<User>>,
-    /// What EXEC is to carry out. None with other commands.
+    /// The transaction that EXEC is to execute. `None` for other commands.
     pub transaction: Option<&'a Transaction>,
 }
 
-/// Names a deferred reply among those of its connection.
+/// Identifies a deferred reply among those of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// What became of a request.
+/// The outcome of passing a request to the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Done {
-    /// The reply is deferred. Its values are expected to have so many bytes, which count as if they
-    /// were there: a client that asks for much at once must not use up the memory.
+    /// The reply is deferred. Its values are expected to have this many bytes, which already count as output, so that a
+    /// client that asks for much at once can't use up the memory.
     Later(usize),
-    /// The same, and no later request of the connection begins before the reply is given: this one
-    /// is about all keys or the node, or takes several turns.
+    /// Like `Later`, but no later request of the connection starts before the reply is supplied. This is for requests
+    /// that are about all keys or the node, or that take several turns.
     Alone(usize),
-    /// The reply is written; it may have to wait before it leaves.
+    /// The reply is written. It may have to wait before it is sent.
     Now(Option<Wait>),
 }
 
@@ -128,7 +128,7 @@ pub enum Done {
 pub struct Connection {
     dialect: Dialect,
     login: Login,
-    /// It came to the port for HTTP.
+    /// Whether this is a connection to the HTTP port.
     only_pages: bool,
     db: Db,
     strong: Chosen,
@@ -136,53 +136,53 @@ pub struct Connection {
     readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
     resp3: bool,
-    /// Unique in the node.
+    /// The client ID, which is unique within the node.
     id: u64,
     /// Set by CLIENT SETNAME.
     name: Box<[u8]>,
     multi: Multi,
     finishing: Option<Box<Finishing>>,
     pushes: Option<Box<Pushes>>,
-    /// The client's library and its version.
+    /// The name and the version of the client's library.
     library: [Box<[u8]>; 2],
     /// Set by CLIENT REPLY.
     reply_mode: ReplyMode,
     last: Last,
-    /// Input that is not parsed yet: an unfinished request, or what came during a pause.
+    /// Input that is not parsed yet: an unfinished request, or what arrived during a pause.
     tail: OutBuf,
-    /// What is known of the request at the start of the tail.
+    /// The parser's progress in the request at the start of `tail`.
     progress: Progress,
-    /// While the tail is shorter, parsing it says nothing new.
+    /// Number of bytes that `tail` must have before it is worth parsing again.
     need: usize,
     /// A request over a limit that is being skipped.
     dropping: Option<Dropping>,
     replies: Replies,
     paused: Option<Pause>,
-    /// It has paused only to let others go first, and its owner does not know yet.
+    /// Whether the connection has paused only to yield to others, and its owner does not know that yet.
     has_yielded: bool,
-    /// No input will follow.
+    /// Whether the client's input has ended.
     eof: bool,
-    /// No request will be answered any more. Then the tail is empty.
+    /// Whether the connection accepts no more requests. If so, `tail` is empty.
     closing: bool,
 }
 
-/// Requests wait until no more than this is left.
+/// The thresholds of a pause. Requests wait until the unsent replies are within both.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Pause {
-    /// Bytes of replies.
+    /// Maximum size of the unsent replies, in bytes.
     size: usize,
-    /// Deferred replies, and those behind them.
+    /// Maximum number of places in the reply queue: deferred replies, and those queued after them.
     places: usize,
 }
 
 impl Connection {
-    /// A new connection, on database 0.
+    /// Creates a connection on database 0.
     pub fn new() -> Self {
         Self::numbered(1, Ticket(0))
     }
 
-    /// The same, with a number, and tickets from `first` on. No ticket must name replies of two
-    /// connections.
+    /// Creates a connection on database 0 with this client ID, whose tickets start at `first`. No ticket may identify
+    /// replies of two connections.
     pub fn numbered(id: u64, first: Ticket) -> Self {
         Self {
             dialect: Dialect::Detect,
@@ -242,7 +242,7 @@ impl Connection {
         }
     }
 
-    /// Goes on after a pause, if [`Connection::can_resume`].
+    /// Continues after a pause, if [`Connection::can_resume`].
     pub fn resume(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
         if !self.can_resume() {
             return;
@@ -255,7 +255,7 @@ impl Connection {
         self.maybe_end();
     }
 
-    /// The input has ended. That ends a line, and drops an unfinished frame.
+    /// Handles the end of input, which completes an unfinished line and drops an unfinished RESP frame.
     pub fn handle_eof(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
         self.eof = true;
         self.on_pause();
@@ -265,8 +265,8 @@ impl Connection {
         self.maybe_end();
     }
 
-    /// Gives a deferred reply, in the style of its request. Returns false if it is not awaited. It
-    /// goes to the output if no earlier reply is missing, and may make further requests wait.
+    /// Supplies a deferred reply, in the style of its request. Returns false if no reply with this ticket is awaited.
+    /// The reply goes to the output if no earlier one is missing, and may pause the connection.
     pub fn reply(
         &mut self,
         ticket: Ticket,
@@ -280,18 +280,19 @@ impl Connection {
         awaited
     }
 
-    /// The next reply bytes that may be sent; empty only if there are none.
+    /// Returns the next reply bytes that may be sent. The slice is empty only if there are none.
     pub fn output(&self) -> &[u8] {
         self.output_parts()[0]
     }
 
-    /// The same, and what follows if a large value is among them.
+    /// Returns the next reply bytes that may be sent, in up to three parts if a large value is among them. The first
+    /// part is `output`.
     #[inline]
     pub fn output_parts(&self) -> [&[u8]; 3] {
         self.replies.output()
     }
 
-    /// Whether replies wait for something else than the client.
+    /// Whether any reply waits for something other than the client reading it.
     pub fn is_held(&self) -> bool {
         self.replies.is_held()
     }
@@ -301,7 +302,7 @@ impl Connection {
         self.replies.awaits_disk()
     }
 
-    /// Releases replies whose wait is over. Returns whether there were any.
+    /// Releases the replies whose wait has ended. Returns whether there were any.
     pub fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
         self.replies.release(is_over)
     }
@@ -311,7 +312,7 @@ impl Connection {
         self.replies.consume(count);
     }
 
-    /// Bytes sent so far. They tell a slow reader from one that reads nothing.
+    /// Returns the number of bytes sent so far, which distinguishes a slow reader from one that reads nothing.
     pub const fn written(&self) -> u64 {
         self.replies.taken()
     }
@@ -326,18 +327,18 @@ impl Connection {
         self.tail = OutBuf::new();
     }
 
-    /// Sends an error, and shuts.
+    /// Sends an error, and shuts the connection.
     pub fn reject(&mut self, error: &str) {
         self.replies.say(Style::Resp, |reply| reply.error(error));
         self.shut();
     }
 
-    /// Whether requests wait until the client takes its replies, or deferred ones are given.
+    /// Whether requests wait until the client reads its replies, or until deferred replies are supplied.
     pub const fn is_paused(&self) -> bool {
         self.paused.is_some()
     }
 
-    /// Whether enough output was sent, and enough deferred replies were given, to go on.
+    /// Whether enough output was sent, and enough deferred replies were supplied, to end the pause.
     pub fn can_resume(&self) -> bool {
         self.paused.is_some_and(|pause| {
             self.replies.size() <= pause.size
@@ -346,13 +347,13 @@ impl Connection {
         })
     }
 
-    /// Whether it has paused only to let others go first since this was last asked. No reply or write will then cause
-    /// its owner to resume it.
+    /// Returns whether the connection has paused only to yield to others since the last call. In that case no reply or
+    /// write will prompt its owner to resume it.
     pub(crate) const fn take_yielded(&mut self) -> bool {
         std::mem::replace(&mut self.has_yielded, false)
     }
 
-    /// Whether nothing is left to send. Then the owner closes the link.
+    /// Whether the connection is closing and has nothing left to send. The owner then closes the link.
     pub fn is_finished(&self) -> bool {
         self.closing && self.replies.is_empty()
     }
@@ -362,14 +363,14 @@ impl Connection {
         !self.is_paused() && !self.closing && !self.eof
     }
 
-    /// Whether more input is to be read although no request can begin. The client does not read its
-    /// replies, perhaps because it is still sending. What it sends is kept while all that is kept
-    /// for it is within `room`.
+    /// Whether more input is to be read although no request can start. That is the case when the client does not read
+    /// its replies, perhaps because it is still sending. Input is buffered as long as the connection holds at most
+    /// `room` bytes in total.
     pub fn reads_ahead(&self, room: usize) -> bool {
         self.may_stall() && !self.eof && !self.output().is_empty() && self.buffered() <= room
     }
 
-    /// Whether the connection goes on, or ends, only when the client reads its replies.
+    /// Whether the connection can continue, or finish, only when the client reads its replies.
     pub const fn may_stall(&self) -> bool {
         self.is_paused() || self.closing
     }
@@ -379,14 +380,14 @@ impl Connection {
         self.eof
     }
 
-    /// Memory held, in bytes.
+    /// Returns the memory that the connection holds, in bytes.
     pub fn buffered(&self) -> usize {
         let transaction =
             self.multi.memory() + self.finishing.as_ref().map_or(0, |finishing| finishing.memory());
         self.tail.capacity() + self.replies.memory() + transaction + self.strong.memory()
     }
 
-    /// The style of a reply: RESP is RESP3 after HELLO 3.
+    /// Returns the style to reply in: RESP becomes RESP3 after HELLO 3.
     const fn spoken(&self, style: Style) -> Style {
         match style {
             Style::Resp if self.resp3 => Style::Resp3,
@@ -398,7 +399,7 @@ impl Connection {
         !self.is_paused() && !self.closing
     }
 
-    /// How many bytes of `rest` the request in the tail needs at least. Between 1 and all of them.
+    /// Returns how many bytes of `rest` the request in the tail needs at least, between 1 and `rest.len()`.
     fn lacking(&self, rest: &[u8]) -> usize {
         let is_frame = self.tail.pending().first() == Some(&b'*');
         let lacking = if self.tail.len() >= LARGE_REQUEST {
@@ -420,7 +421,7 @@ impl Connection {
             workspace.clear();
         }
         self.tail = tail;
-        // Only now is it known that an overlong line has no end.
+        // Only at the end of input is it known that an overlong line has no line ending.
         if self.eof
             && self.parses()
             && let Some(Dropping::Line(_)) = self.dropping.take()
@@ -429,7 +430,7 @@ impl Connection {
         }
     }
 
-    /// Answers the requests in `bytes`. Returns how many bytes are done with.
+    /// Answers the requests in `bytes`. Returns the number of bytes consumed.
     fn parse(
         &mut self,
         bytes: &[u8],
@@ -458,8 +459,8 @@ impl Connection {
         if self.closing { bytes.len() } else { bytes.len() - rest.len() }
     }
 
-    /// Takes whatever is at the start of `bytes`. Returns how many are done with; none if it must
-    /// wait.
+    /// Handles whatever is at the start of `bytes`. Returns the number of bytes consumed, or `None` if the request is
+    /// incomplete or must wait.
     fn take_any(
         &mut self,
         bytes: &[u8],

@@ -1,8 +1,8 @@
 //! Transactions: the requests that a connection has queued since MULTI.
 //!
-//! The host carries them out. EXEC is refused if one of
-//! the requests was malformed, is not allowed in a transaction, or found no room. It is also
-//! refused if a WATCH failed, because the requests would be carried out unwatched.
+//! The host executes them. EXEC is refused if one of the requests was malformed, is not allowed in a transaction, or
+//! exceeded a size or capacity limit. It is also refused if a WATCH failed, because the requests would then run
+//! unwatched.
 
 use base::{
     proto::{Args, Stored},
@@ -10,42 +10,42 @@ use base::{
 };
 use data::command::{Ask, ClientAsk, Command, CommandError};
 
-/// What an argument counts for in the size of a transaction, besides its bytes: the least framing that it has in RESP.
+/// Bytes that each argument adds to the size of a transaction besides its own length: its minimum framing in RESP.
 const ARGUMENT_COST: usize = 6;
 
-/// What EXEC is to carry out.
+/// The requests that EXEC is to execute.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Transaction {
-    /// Each is a command, though its options may be invalid.
+    /// The queued requests. Each names a command, though its options may be invalid.
     pub requests: Stored,
-    /// The leader will leave some of them to the connection.
+    /// Whether the leader will leave some of the requests to the connection.
     pub(super) leaves_some: bool,
 }
 
 /// The transaction of a connection.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Multi {
-    /// Between MULTI and EXEC.
+    /// Whether the connection is between MULTI and EXEC.
     open: bool,
-    /// EXEC will be refused.
+    /// Whether EXEC will be refused.
     broken: bool,
     transaction: Transaction,
 }
 
-/// Why a request is not queued. EXEC is refused then.
+/// The reason why a request is not queued. EXEC is then refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum NotQueued {
-    /// Redis does not allow it in a transaction.
+    /// Redis does not allow the command in a transaction.
     Forbidden,
     /// The transaction would have too many bytes.
     Full,
-    /// The leader may be of a release that would refuse it.
+    /// The leader may run a release that would refuse the command.
     NeedsUpgrade,
-    /// It is not supported in a transaction.
+    /// quorate does not support the command in a transaction.
     NotOffered,
-    /// It selects another database, but a transaction is in one.
+    /// The request selects another database, but the transaction is limited to one.
     OtherDb,
-    /// It selects a database that is not strong.
+    /// The request selects a database that is not strong.
     OtherLevel,
 }
 
@@ -58,7 +58,7 @@ impl Multi {
         self.open = true;
     }
 
-    /// A malformed request came between MULTI and EXEC.
+    /// Makes EXEC fail because of a malformed request. Has no effect outside a transaction.
     pub(super) const fn mark_broken(&mut self) {
         self.broken |= self.open;
     }
@@ -68,7 +68,7 @@ impl Multi {
         self.open && !self.broken
     }
 
-    /// What the queued requests count for in the size of the transaction.
+    /// Returns the size of the queued requests in bytes, as it counts toward the limit of a transaction.
     pub(super) const fn size(&self) -> usize {
         let requests = &self.transaction.requests;
         requests.size() + requests.arguments() * ARGUMENT_COST
@@ -95,7 +95,7 @@ impl Multi {
         outcome
     }
 
-    /// The next request is one of [`is_about_node`].
+    /// Records that the next request is left to the connection (see [`is_about_node`]).
     pub(super) const fn leave_some(&mut self) {
         self.transaction.leaves_some = true;
     }
@@ -104,13 +104,13 @@ impl Multi {
         self.transaction.leaves_some
     }
 
-    /// EXEC: returns the transaction unless it is broken. Afterwards there is none.
+    /// Ends the transaction for EXEC, and returns it unless it is broken.
     pub(super) fn take(&mut self) -> Option<Transaction> {
         let Self { broken, transaction, .. } = std::mem::take(self);
         (!broken).then_some(transaction)
     }
 
-    /// DISCARD, RESET, and an EXEC with arguments.
+    /// Drops the transaction, for DISCARD, RESET, and an EXEC with arguments.
     pub(super) fn clear(&mut self) {
         *self = Self::default();
     }
@@ -119,12 +119,12 @@ impl Multi {
         self.broken = false;
     }
 
-    /// What EXEC will carry out, if it is not refused.
+    /// Returns the requests that EXEC will execute, or `None` if it will be refused.
     pub(super) fn requests(&self) -> Option<&Stored> {
         self.is_queuing().then_some(&self.transaction.requests)
     }
 
-    /// The number of queued requests. None outside of a transaction.
+    /// Returns the number of queued requests, or `None` outside a transaction.
     pub(super) fn queued(&self) -> Option<usize> {
         self.open.then(|| self.transaction.requests.len())
     }
@@ -133,24 +133,24 @@ impl Multi {
         self.broken = true;
     }
 
-    /// Memory held, in bytes.
+    /// Returns the memory that the queued requests hold, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.transaction.requests.memory()
     }
 }
 
-/// Whether a malformed request is found when it is queued. Others are found when they are carried
-/// out.
+/// Whether this error is reported when the request is queued. Other errors are reported when it is executed. `count` is
+/// the number of words in the request.
 pub(super) fn is_early(error: &CommandError<'_>, count: usize) -> bool {
     match error {
-        // Some commands find a wrong number of arguments only when they are carried out.
+        // Some commands detect a wrong number of arguments only when they are executed.
         CommandError::Arity { .. } => error.spec().is_none_or(|spec| !spec.takes(count)),
         CommandError::UnknownCommand { .. } | CommandError::UnknownSubcommand { .. } => true,
         _ => false,
     }
 }
 
-/// Whether a command is carried out at once even between MULTI and EXEC.
+/// Whether a command is executed at once even between MULTI and EXEC.
 pub(super) const fn is_immediate(command: &Command<'_>) -> bool {
     matches!(
         command,
@@ -163,8 +163,9 @@ pub(super) const fn is_immediate(command: &Command<'_>) -> bool {
     )
 }
 
-/// Whether a command can be part of a transaction in the strong databases, although the leader can't carry it out. Not
-/// those that would change how the other requests run or are answered, for these have run before.
+/// Whether a command can be part of a transaction in the strong databases although the leader can't execute it. This
+/// excludes commands that would change how the other requests run or are answered, because those have already run by
+/// then.
 pub(super) const fn is_about_node(command: &Command<'_>) -> bool {
     match command {
         Command::Ask(ask) => !matches!(
@@ -194,7 +195,7 @@ pub(super) const fn is_about_node(command: &Command<'_>) -> bool {
     }
 }
 
-/// Whether a command can be part of a transaction: it names its keys, or needs no data.
+/// Checks that a command can be part of a transaction: it must name its keys, or need no data.
 pub(super) fn may_queue(command: &Command<'_>, selected: Db) -> Result<(), NotQueued> {
     match command {
         Command::Del { .. }

@@ -1,4 +1,4 @@
-//! What is remembered of requests whose replies wait, for statistics and the slow log.
+//! Notes on requests whose replies wait, kept for the statistics and the slow log.
 
 use std::{
     collections::VecDeque,
@@ -10,18 +10,18 @@ use super::gate::Wait;
 use base::{buffer::OutBuf, record::Db, time::Instant};
 use data::command::Spec;
 
-/// A request, or several of one command whose replies leave together.
+/// The note on a request, or on several requests of one command whose replies are sent together.
 #[derive(Clone, Debug)]
 pub struct Note {
     pub called: &'static Spec,
     pub since: Instant,
-    /// For how many requests it stands.
+    /// Number of requests that the note covers.
     pub times: u32,
-    /// The database among whose latencies its time counts, unless the host counts it elsewhere.
+    /// The database whose latency statistics include the request, or `None` if the host counts its time elsewhere.
     pub timed: Option<Db>,
-    /// The error code of its reply.
+    /// The error code of the reply, if the request failed.
     pub failed: Option<&'static str>,
-    /// Where its arguments are, counted from the first byte ever.
+    /// The position of the request's arguments in `Notes::words`, counted from the first byte ever written there.
     words: Range<u64>,
 }
 
@@ -31,7 +31,7 @@ impl Note {
     }
 }
 
-/// It is no part of the state.
+/// Hashes nothing, because a note is not part of the connection's state.
 impl Hash for Note {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -39,13 +39,13 @@ impl Hash for Note {
 /// The notes of a connection, except those that are kept with deferred replies.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Notes {
-    /// Of replies that are written, in the order of their waits.
+    /// The notes of replies that are written but held back, in the order of their waits.
     pub(super) held: VecDeque<(Wait, Note)>,
-    /// Of replies that need not wait any more.
+    /// The notes of replies that have finished waiting.
     pub(super) ended: Vec<Note>,
-    /// The arguments of all notes, in their order and in an encoding of the host's.
+    /// The arguments of all notes, in order, in an encoding that the host chooses.
     words: OutBuf,
-    /// Bytes that have left `words`.
+    /// Number of bytes removed from the front of `words` so far.
     dropped: u64,
 }
 
@@ -56,8 +56,8 @@ impl Hash for Notes {
 }
 
 impl Notes {
-    /// Has `make` write a note and append its arguments. It also gets the last note, if that is no
-    /// error's and waits for `wait`.
+    /// Calls `make` to create a note and append its arguments. `make` also gets the last held note, if that is not for
+    /// an error and waits for `wait`.
     #[inline]
     pub(super) fn write(
         &mut self,
@@ -71,7 +71,8 @@ impl Notes {
         Some(Note { words: start..self.end(), ..note })
     }
 
-    /// A deferred reply is given. Successes without arguments are counted together.
+    /// Ends the note of a deferred reply that has been supplied. Successful requests without stored arguments are
+    /// merged into one note.
     #[inline]
     pub(super) fn on_given(&mut self, note: &Note, failed: Option<&'static str>) {
         let alike = |note: &Note| (note.called.number, note.since, note.timed);
@@ -87,8 +88,8 @@ impl Notes {
         }
     }
 
-    /// Shows the ended notes with their arguments, and forgets them. `deferred` is the oldest one that
-    /// is kept elsewhere.
+    /// Passes the ended notes with their arguments to `show`, and removes them. `deferred` is the oldest note that is
+    /// kept with a deferred reply.
     pub(super) fn take_ended(
         &mut self,
         deferred: Option<&Note>,
@@ -105,7 +106,7 @@ impl Notes {
         self.dropped = needed;
     }
 
-    /// In bytes.
+    /// Returns the memory that the notes hold, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.held.capacity() * size_of::<(Wait, Note)>() + self.words.capacity()
     }

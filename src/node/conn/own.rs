@@ -1,4 +1,4 @@
-//! What a connection answers by itself, and what it hands to its host.
+//! The commands that a connection answers by itself, and the passing of all others to its host.
 
 use super::{
     Connection, Host, Request, Transaction,
@@ -29,7 +29,7 @@ const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; u
 pub(super) enum ReplyMode {
     Off,
     On,
-    /// All but the next one.
+    /// All requests but the next one are answered.
     Skip,
 }
 
@@ -39,7 +39,7 @@ impl ReplyMode {
         matches!(self, Self::Off | Self::Skip)
     }
 
-    /// The mode after a request that does not change it.
+    /// Returns the mode after a request that does not set it.
     pub(super) const fn next(self) -> Self {
         match self {
             Self::Off => Self::Off,
@@ -48,8 +48,8 @@ impl ReplyMode {
     }
 }
 
-/// Whether a command is answered in any state of the node. These concern only the connection, and
-/// clients send them before anything else.
+/// Whether a command is answered in any state of the node. Such commands concern only the connection, and clients send
+/// them before anything else.
 pub(super) const fn is_setup(command: &Command<'_>) -> bool {
     matches!(
         command,
@@ -67,8 +67,8 @@ pub(super) const fn is_setup(command: &Command<'_>) -> bool {
 }
 
 impl Connection {
-    /// Whether a command must wait for all earlier requests, because it shows this node's copy or
-    /// their results, or changes the user on whose behalf they run.
+    /// Whether a command must wait for all earlier requests, because it reads this node's replica or their results, or
+    /// changes the user on whose behalf they run.
     fn waits(&self, command: &Command<'_>) -> bool {
         match command {
             Command::Ask(_)
@@ -92,7 +92,7 @@ impl Connection {
         }
     }
 
-    /// Pauses if a command can't begin yet, and says so.
+    /// Pauses the connection if a command can't start yet. Returns whether the connection is paused.
     #[inline(never)]
     pub(super) fn pause_before(&mut self, command: &Command<'_>, host: &mut impl Host) -> bool {
         if self.replies.has_open() && self.waits(command) {
@@ -112,7 +112,7 @@ impl Connection {
         }
     }
 
-    /// Carries out a command that concerns only this connection, and hands others to the host.
+    /// Executes a command that concerns only this connection, and passes any other to the host.
     pub(super) fn carry_out(&mut self, command: Command<'_>, style: Style, host: &mut impl Host) {
         match command {
             Command::Ask(Ask::Cluster(args)) if !self.speaks_cluster() => {
@@ -178,7 +178,8 @@ impl Connection {
         }
     }
 
-    /// Holds the next request to the new rules.
+    /// Refreshes the login, so that the next request is checked against the new ACL rules. Shuts the connection if its
+    /// user is gone.
     fn renew_login(&mut self, host: &impl Host) {
         match host.renewed(&self.login) {
             Some(login) => self.login = login,
@@ -204,7 +205,7 @@ impl Connection {
         self.replies.say(style, |reply| reply.simple("RESET"));
     }
 
-    /// Lets the host carry out a command.
+    /// Passes a command to the host for execution.
     #[inline]
     pub(super) fn hand_on(
         &mut self,
@@ -233,7 +234,7 @@ impl Connection {
         });
     }
 
-    /// A request between MULTI and EXEC.
+    /// Queues a request between MULTI and EXEC, and answers `QUEUED` or an error.
     pub(super) fn queue(
         &mut self,
         args: Args<'_>,
@@ -295,7 +296,7 @@ impl Connection {
         }
     }
 
-    /// Shows the host what EXEC is about to carry out.
+    /// Reports the requests that EXEC is about to execute to the host, for MONITOR.
     pub(super) fn show_queued(&self, host: &mut impl Host) {
         for args in self.multi.requests().into_iter().flat_map(|requests| requests.iter()) {
             if let Ok(called) = Spec::of(args) {
@@ -322,7 +323,7 @@ impl Connection {
         }
     }
 
-    /// WATCH where it can't be: in a transaction, or in database 1 or 2.
+    /// Handles WATCH where it is not allowed: in a transaction, or in database 1 or 2.
     fn watch(&mut self, keys: Args<'_>, style: Style, host: &mut impl Host) {
         if self.multi.is_open() {
             return self
@@ -333,7 +334,7 @@ impl Connection {
         self.multi.on_refused();
     }
 
-    /// MULTI, DISCARD and UNWATCH.
+    /// Executes MULTI, DISCARD or UNWATCH.
     fn begin_or_end(&mut self, command: &Command<'_>) -> Result<(), &'static str> {
         match (command, self.multi.is_open()) {
             (Command::Discard, true) => {
@@ -351,7 +352,7 @@ impl Connection {
         Ok(())
     }
 
-    /// HELLO: sets the version of RESP.
+    /// Executes HELLO, which may set the RESP version and the client name.
     fn hello(
         &mut self,
         (version, name): (Option<u8>, Option<&[u8]>),
@@ -402,7 +403,7 @@ impl Connection {
                 self.replies.set_silent(false);
                 self.replies.ok(style);
             }
-            // CLIENT REPLY OFF holds until it is turned on.
+            // CLIENT REPLY OFF stays in effect until CLIENT REPLY ON.
             ClientAsk::ReplySkip if self.reply_mode == ReplyMode::Off => self.replies.ok(style),
             ClientAsk::ReplySkip => self.silence(ReplyMode::Skip, style),
             ClientAsk::SetName(new) => {
@@ -416,7 +417,7 @@ impl Connection {
         }
     }
 
-    /// This request is not answered either.
+    /// Sets the reply mode for CLIENT REPLY OFF or SKIP. That request itself gets no reply either.
     fn silence(&mut self, reply_mode: ReplyMode, style: Style) {
         self.reply_mode = reply_mode;
         self.replies.set_silent(true);

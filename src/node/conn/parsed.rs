@@ -1,4 +1,4 @@
-//! A request on its way through a connection.
+//! A parsed request, as it is passed around within a connection.
 
 use base::proto::{Args, Style};
 use data::{
@@ -6,14 +6,14 @@ use data::{
     store::Key,
 };
 
-/// A request as the parser has left it.
+/// A request as the parser has produced it.
 #[derive(Clone, Copy)]
 pub(super) struct Parsed<'a> {
-    /// None if it names no command, or has too few or too many words for it.
+    /// The command, or `None` if the request names no command or has the wrong number of arguments for it.
     pub(super) called: Option<&'static Spec>,
     pub(super) args: Args<'a>,
     pub(super) command: &'a Result<Command<'a>, CommandError<'a>>,
-    /// What [`super::Host::prefetch`] made of its likely key.
+    /// The likely key of the request, as hashed by [`super::Host::prefetch`].
     pub(super) hashed: Option<&'a Key<'a>>,
     pub(super) style: Style,
 }

@@ -1,5 +1,5 @@
-//! Requests in RESP that have arrived together: they are parsed together, so that the host can load
-//! all their keys at once.
+//! Pipelined RESP requests. Requests that have arrived together are parsed together, so that the host can prefetch all
+//! their keys at once.
 
 use smallvec::SmallVec;
 
@@ -11,12 +11,13 @@ use base::{
 };
 use data::{acl::Login, command::Command, store::PREFETCH_MAX};
 
-/// A longer first argument is seldom a key, and takes longer to hash than to find.
+/// Maximum size of a prefetched key, in bytes. A longer first argument is seldom a key, and takes longer to hash than
+/// to look up.
 const PREFETCHED_SIZE_MAX: usize = 256;
 
 impl Connection {
-    /// Takes complete requests at the start of `bytes`, and returns their size. Everything unusual
-    /// is left to the caller.
+    /// Handles the complete requests at the start of `bytes`, and returns the number of bytes consumed. Anything
+    /// unusual is left to the caller.
     pub(super) fn take_pipeline(
         &mut self,
         bytes: &[u8],
@@ -66,7 +67,7 @@ impl Connection {
         taken
     }
 
-    /// The likely key of the first request in `bytes`, and its database.
+    /// Returns the selected database and the likely key of the first request in `bytes`.
     pub fn first_key<'b>(&self, bytes: &'b [u8]) -> Option<(Db, &'b [u8])> {
         Some((
             self.db,
@@ -74,18 +75,18 @@ impl Connection {
         ))
     }
 
-    /// Whether the client has sent RESP, and need not log in any more.
+    /// Whether the client has sent RESP, and is logged in or needs no login.
     pub fn speaks_resp(&self) -> bool {
         self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
     }
 
-    /// Any request may change this, and with it how the next one is parsed.
+    /// Whether the next request may be parsed as part of a pipeline. Any request may change this.
     pub(super) fn takes_pipelines(&self) -> bool {
         self.parses() && self.speaks_resp()
     }
 }
 
-/// A wrong guess costs only time.
+/// Returns the argument that is probably the request's key. A wrong guess costs only time.
 #[inline]
 fn likely_key(args: Args<'_>) -> &[u8] {
     let is_eval = args.len() > 3 && matches!(args.get(0), Some([b'E' | b'e', b'V' | b'v', ..]));

@@ -1,6 +1,6 @@
-//! What a connection gets without asking: the messages of its subscriptions, and the invalidations of CLIENT TRACKING.
+//! Push messages: the Pub/Sub messages of a connection's subscriptions, and the invalidations of CLIENT TRACKING.
 //!
-//! Here is what the connection itself needs to know of them. Its owner decides what is pushed.
+//! This module has the part that the connection itself needs. Its owner decides what is pushed.
 
 use super::{
     Connection, Done, Host,
@@ -25,7 +25,7 @@ const NO_OPT_OUT: &str =
     "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.";
 
 impl Connection {
-    /// None if it has never asked for any.
+    /// Returns the Pub/Sub and tracking state, or `None` if the client has never used either.
     pub(crate) fn pushes(&self) -> Option<&Pushes> {
         self.pushes.as_deref()
     }
@@ -51,13 +51,14 @@ impl Connection {
         self.pushes().is_some_and(|pushes| pushes.is_subscribing)
     }
 
-    /// The answer to UNSUBSCRIBE tells a client that it has got all earlier messages. So these go on until then, even
-    /// if the connection is being closed.
+    /// Whether a change of subscriptions has yet to be confirmed. The reply to UNSUBSCRIBE tells a client that it has
+    /// received all earlier messages. So messages are delivered until then, even if the connection is being closed.
     pub(super) fn owes_confirmation(&self) -> bool {
         self.is_subscribing() && self.has_open() && !flawed(Flaw::ConfirmsOverGap)
     }
 
-    /// SUBSCRIBE and its kin. Their replies are pushed, so CLIENT REPLY does not concern them.
+    /// Executes SUBSCRIBE or a related command. Their replies are push messages, so CLIENT REPLY does not suppress
+    /// them.
     pub(super) fn subscribe(&mut self, wish: Subscribe<'_>, style: Style, host: &mut impl Host) {
         let (pushes, ticket) = (self.pushes.get_or_insert_default(), self.replies.next());
         pushes.is_plain = style == Style::Plain;
@@ -80,7 +81,7 @@ impl Connection {
         self.replies.has_open()
     }
 
-    /// Sends something that is no reply, behind the replies to all requests so far.
+    /// Sends a push message after the replies to all requests so far.
     pub(crate) fn push_last(&mut self, bytes: &[u8]) {
         if self.finishing.is_some() {
             self.push_message(bytes);
@@ -90,7 +91,7 @@ impl Connection {
         }
     }
 
-    /// [`Connection::request`] for one that has subscriptions, or tracks keys.
+    /// The variant of [`Connection::request`] for a connection that has subscriptions or tracks keys.
     #[cold]
     pub(super) fn request_with_pushes(
         &mut self,
@@ -128,7 +129,7 @@ impl Connection {
         is_taken
     }
 
-    /// CLIENT CACHING.
+    /// Executes CLIENT CACHING.
     pub(super) fn choose_caching(&mut self, yes: bool, style: Style) {
         let tracking = self.pushes.as_mut().and_then(|pushes| pushes.tracking.as_mut());
         let error = match (tracking, yes) {
@@ -144,12 +145,12 @@ impl Connection {
         self.replies.say(style, |reply| reply.error(error));
     }
 
-    /// What CLIENT GETREDIR answers.
+    /// Returns the reply to CLIENT GETREDIR.
     pub(crate) fn redirect(&self) -> i64 {
         self.tracking().map_or(-1, |tracking| tracking.redirect.unwrap_or(0) as i64)
     }
 
-    /// CLIENT TRACKINGINFO.
+    /// Answers CLIENT TRACKINGINFO.
     pub(super) fn tell_tracking(&mut self, style: Style) {
         let redirect = self.redirect();
         let tracking = self.pushes.as_ref().and_then(|pushes| pushes.tracking.as_ref());
@@ -168,7 +169,8 @@ impl Connection {
         });
     }
 
-    /// Outside RESP3 a reply could be taken for a message. So PING answers like one, and others are refused.
+    /// Answers a request of a subscribed client that does not use RESP3. Such a client could mistake a reply for a
+    /// message, so PING is answered in the format of a message, and other commands are refused.
     fn answer_subscriber(
         &mut self,
         (called, args): (&'static Spec, Args<'_>),
@@ -222,8 +224,8 @@ impl Connection {
         })
     }
 
-    /// Keys are tracked before they are read, so that no change can come in between. Those of a script are not known
-    /// yet: the log will name them.
+    /// Tracks the keys that a request will read. This happens before the read, so that no change can come in between.
+    /// The keys that a script reads are not known yet: the log will name them.
     fn track(&self, (called, args): (&'static Spec, Args<'_>), host: &mut impl Host) {
         let is_tracked = self.is_tracked();
         let queued = self.multi.requests().filter(|_| called.name == "exec");
@@ -231,7 +233,7 @@ impl Connection {
         let all = queued.into_iter().flat_map(|all| all.iter()).chain(alone);
         for args in all.take_while(|_| is_tracked) {
             let Ok(called) = Spec::of(args) else { continue };
-            // An earlier leader names none, so the declared keys must do.
+            // A leader of an older release does not log what a script reads, so its declared keys are tracked instead.
             let reads =
                 if called.runs_script() { !host.all_are_newest() } else { called.is("readonly") };
             if reads {

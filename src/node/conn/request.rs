@@ -1,4 +1,4 @@
-//! Where a parsed request goes: to the strong databases, into a transaction, or to be answered at once.
+//! Routes a parsed request: to the strong databases, into a transaction, or to be answered at once.
 
 use super::{Connection, Host, multi, own, parsed::Parsed, replies::Held};
 use base::{
@@ -11,7 +11,7 @@ use data::{
 };
 
 impl Connection {
-    /// Takes one request. Returns false if it must wait.
+    /// Handles one request. Returns false if it must wait.
     #[inline]
     pub(super) fn request(
         &mut self,

@@ -1,5 +1,5 @@
-//! The limits on the size of a connection's next request. They depend on its state, so that a request which can only
-//! be refused is refused by its headers, before it takes memory.
+//! The limits on the size of a connection's next request. They depend on the connection's state, so that a request that
+//! is certain to be refused is refused from its headers, before it takes memory.
 
 use super::Connection;
 use base::{
@@ -9,18 +9,19 @@ use base::{
 };
 use data::{acl::Login, command::CommandError};
 
-/// Bytes of an argument in databases 1 and 2. Those that are no values, as of ECHO, may be larger than a value.
+/// Maximum size of an argument in databases 1 and 2, in bytes. Arguments that are not values, such as that of ECHO, may
+/// be larger than a value.
 const WEAK_BULK_SIZE_MAX: usize = 2 * VALUE_SIZE_MAX;
-/// A request of so many bytes is read even if the transaction is full, because it may be EXEC or DISCARD.
+/// A request of up to this many bytes is read even if the transaction is full, because it may be EXEC or DISCARD.
 const ALWAYS_READ: usize = 64 * 1024;
 
 impl Connection {
-    /// Bytes that may still be queued or watched.
+    /// Returns how many more bytes of queued requests or watched keys the transaction may have.
     pub(super) const fn transaction_room(&self, limits: &Limits) -> usize {
         limits.request_size_max.saturating_sub(self.multi.size() + self.strong.memory())
     }
 
-    /// The limits for the parser, if they are lower than those of the node.
+    /// Returns the limits for the parser, if they are lower than those of the node.
     #[inline]
     pub(super) fn lower_limits(&self, limits: &Limits) -> Option<Limits> {
         let is_strong = self.db == Db::STRONG;
@@ -38,7 +39,7 @@ impl Connection {
         Some(lower)
     }
 
-    /// Answers a request that the parser has refused, with the error of the limit that it has really passed.
+    /// Answers a request that the parser has refused, with the error for the limit that it has really exceeded.
     #[cold]
     pub(super) fn refuse_size(&mut self, error: RequestError, style: Style, limits: &Limits) {
         match error {

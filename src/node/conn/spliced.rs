@@ -1,31 +1,34 @@
-//! What is sent without a copy in the output: large values from the store, and the excerpts of long replies.
+//! Pieces of replies that are sent without being copied into the output buffer: large values from the store, and the
+//! excerpts (ranges of a collection's elements) of long replies.
 //!
-//! The output has the end of the reply to which such a piece belongs. So it is never empty while a piece is left, and
-//! whatever holds back the reply holds back the piece. Of the excerpts only the first has a slice in memory.
+//! The output buffer contains the end of the reply to which such a piece belongs. So the buffer is never empty while a
+//! piece is left, and whatever holds back the reply holds back the piece. Only the first excerpt has an encoded slice
+//! in memory.
 
 use std::{collections::VecDeque, sync::Arc};
 
 use base::buffer::{OutBuf, Shared};
 use data::tx::Excerpt;
 
-/// About the memory of an excerpt that it does not share: the root of its tree.
+/// Approximate size in bytes of the memory that an excerpt does not share: the root of its tree.
 const EXCERPT_COST: usize = 1024;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Spliced {
     pieces: VecDeque<Piece>,
-    /// Bytes that the pieces keep allocated, without the collections of excerpts; and those.
+    /// Bytes that the pieces keep allocated, not counting the collections that excerpts keep alive. `kept` counts
+    /// those.
     memory: usize,
     kept: usize,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Piece {
-    /// Where in the output it belongs, counted from the first byte ever.
+    /// The position in the output at which the piece belongs, counted from the first byte ever written.
     position: u64,
-    /// The value, or a slice. Never empty.
+    /// The bytes that are ready to be sent: the value, or a slice of the excerpt. Never empty.
     ready: Option<Shared>,
-    /// What follows that.
+    /// The rest of the excerpt, which follows `ready`.
     rest: Option<Box<Excerpt>>,
 }
 
@@ -40,12 +43,14 @@ impl Spliced {
         self.pieces.push_back(Piece { position, ready: None, rest: Some(Box::new(excerpt)) });
     }
 
-    /// What counts among the buffers of all clients. A collection does not, for it may be as large as memory.
+    /// Returns the bytes that count toward the buffers of all clients. Collections don't count, because one may be as
+    /// large as the whole memory.
     pub(super) const fn memory(&self) -> usize {
         self.memory
     }
 
-    /// What counts as unread. A client that keeps a large collection alive gets nothing else until it has read that.
+    /// Returns the bytes that count as unread output. This includes collections, so a client that keeps a large one
+    /// alive gets nothing else until it has read it.
     pub(super) const fn size(&self) -> usize {
         self.memory + self.kept
     }
@@ -55,7 +60,8 @@ impl Spliced {
         self.pieces.front().is_some_and(|first| first.ready.is_none())
     }
 
-    /// Lets `write` write the slice that is needed, which must not be empty. Returns the excerpt if it has ended.
+    /// Calls `write` to encode the next slice of the first excerpt. The slice must not be empty. Returns the excerpt if
+    /// that was its last slice.
     pub(super) fn write_slice(
         &mut self,
         write: impl FnOnce(&mut Excerpt, &mut OutBuf),
@@ -74,8 +80,8 @@ impl Spliced {
         self.pieces.into_iter().filter_map(|piece| Some(*piece.rest?))
     }
 
-    /// What is sent first of `output`, which begins at `written`: bytes, a piece, and the bytes up to the next one.
-    /// Empty parts are at the end.
+    /// Returns what is to be sent next, given that `output` starts at position `written`: the bytes before the first
+    /// piece, that piece, and the bytes up to the next one. Empty parts come last.
     #[inline]
     pub(super) fn parts<'a>(&'a self, output: &'a [u8], written: u64) -> [&'a [u8]; 3] {
         let offset = |piece: &Piece| (piece.position - written) as usize;
@@ -91,7 +97,8 @@ impl Spliced {
         }
     }
 
-    /// So many bytes of these parts were sent. Returns how many of them are of the output.
+    /// Records that `count` bytes of the result of `parts` were sent. Returns how many of them came from the output
+    /// buffer.
     #[inline]
     pub(super) fn consume(&mut self, count: usize, written: u64) -> usize {
         let Some(Piece { position, ready: ready @ Some(_), rest }) = self.pieces.front_mut() else {

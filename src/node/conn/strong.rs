@@ -1,4 +1,4 @@
-//! Requests for the strong databases. The connection checks them and hands them over as they came.
+//! Requests for the strong databases. The connection checks them and passes them to the host unchanged.
 
 use std::{iter::Peekable, sync::Arc};
 
@@ -24,9 +24,9 @@ use data::{
     tx::{Excerpt, Watched},
 };
 
-/// What a request counts for in the limit of its connection, besides its bytes.
+/// Bytes that a request counts for in its connection's output limit, in addition to its own size.
 const REQUEST_COST: usize = 64;
-/// Bytes of the requests that are handed over together. Limits are checked only between such runs.
+/// Maximum total size in bytes of the requests that are submitted together. Limits are checked only between such runs.
 const RUN_SIZE_MAX: usize = 64 * 1024;
 
 impl Connection {
@@ -39,45 +39,47 @@ impl Connection {
         before != all_are_strong && selected.any(|number| matches!(number, 1 | 2))
     }
 
-    /// The number of its database.
+    /// Returns the number of the selected database.
     pub fn db_number(&self) -> u8 {
         if self.db == Db::STRONG { self.strong.context.db.number() } else { self.db.number() }
     }
 
-    /// Replies for the first place that is open, whole and in its style.
+    /// Supplies replies for the first open place in the reply queue. They must be complete, and encoded in the style of
+    /// that place.
     #[inline]
     pub fn give(&mut self, replies: &[u8]) {
         self.replies.extend_run(replies);
     }
 
-    /// The same for a large value.
+    /// Like `give`, for a reply that is a large value.
     pub fn give_value(&mut self, value: &Shared) {
         self.replies.extend_run_by(value);
     }
 
-    /// The same for one reply with excerpts, each of which belongs behind so many of its bytes.
+    /// Like `give`, for one reply with excerpts. Each excerpt comes with the offset in `reply` at which it belongs.
     pub fn give_long(&mut self, reply: &[u8], excerpts: &[(usize, Excerpt)]) {
         self.replies.extend_run_around(reply, excerpts);
     }
 
-    /// Whether the client has got the last slice of a long reply, and there are more.
+    /// Whether the latest slice of a long reply has been sent, and the next one must be written.
     #[inline]
     #[must_use]
     pub fn needs_slice(&self) -> bool {
         self.replies.needs_slice()
     }
 
-    /// Writes the next one. Returns the excerpt if that has ended it.
+    /// Writes the next slice of a long reply. Returns the excerpt if that was its last slice.
     pub fn write_slice(&mut self, limits: &Limits) -> Option<Excerpt> {
         self.replies.write_slice(limits.reply_slice())
     }
 
-    /// The excerpts that are left when the client is gone.
+    /// Returns the unfinished excerpts of a client that has disconnected.
     pub fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
         self.replies.into_excerpts()
     }
 
-    /// That place has all its replies, or the rest comes later.
+    /// Ends a delivery of replies for the first open place. `is_complete` says whether the place has all its replies;
+    /// otherwise the rest comes later.
     pub fn end_place(&mut self, is_complete: bool, limits: &Limits) {
         self.replies.end_run(is_complete);
         if self.replies.size() > limits.output_pause && !self.closing {
@@ -86,18 +88,18 @@ impl Connection {
         }
     }
 
-    /// Whether the client must read before more of its requests are carried out.
+    /// Whether the client must read before more of its requests are executed.
     #[must_use]
     pub const fn is_backed_up(&self, limits: &Limits) -> bool {
         self.replies.unread() > limits.output_pause
     }
 
-    /// A transaction has selected this database.
+    /// Switches to this strong database, as after a SELECT in a transaction.
     pub const fn select_strong(&mut self, db: StrongDb) {
         self.strong.context.db = db;
     }
 
-    /// The result of a WATCH, none if it failed.
+    /// Stores the result of a WATCH, which is `None` if it failed.
     pub fn watch_strong(&mut self, watched: Option<Vec<Watched>>) {
         match watched {
             Some(more) => self.strong.watch(more),
@@ -118,7 +120,7 @@ impl Connection {
         self.select_strong(StrongDb::FIRST);
     }
 
-    /// Takes complete requests in RESP, and returns their size.
+    /// Handles complete RESP requests, and returns the number of bytes consumed.
     pub(super) fn take_strong_pipeline<'a>(
         &mut self,
         requests: impl Iterator<Item = (Args<'a>, usize)>,
@@ -144,8 +146,8 @@ impl Connection {
         }
     }
 
-    /// Hands over together the next requests that need no attention of their own, and returns their size. Most of a
-    /// pipeline goes this way.
+    /// Submits the next requests that need no special handling as one run, and returns their size in bytes. Most of a
+    /// pipeline takes this path.
     #[inline(always)]
     fn take_run<'a>(
         &mut self,
@@ -207,7 +209,8 @@ impl Connection {
         taken
     }
 
-    /// Takes a request if it concerns these databases. Returns false then if it must wait.
+    /// Handles a request if it concerns the strong databases, and otherwise returns `None`. Returns `Some(false)` if
+    /// the request must wait.
     pub(super) fn take_strong(
         &mut self,
         (called, args): (&'static Spec, Args<'_>),
@@ -249,7 +252,8 @@ impl Connection {
         Some(self.submit((called, args), None, (style, after), host))
     }
 
-    /// Whether a request can be part of a transaction, if that is one in these databases.
+    /// Checks whether a request can be part of a transaction in the strong databases. Returns `None` if no strong
+    /// database is selected, or if the leader can't run the command inside a transaction.
     pub(super) fn may_queue_strong(&mut self, args: Args<'_>) -> Option<Result<(), NotQueued>> {
         let chosen = Some(&mut self.strong).filter(|_| self.db == Db::STRONG)?;
         let called = Spec::of(args).ok().filter(|called| called.is_nestable())?;
@@ -257,14 +261,14 @@ impl Connection {
             match Selected::of(args.get(1)?, chosen.context.all_are_strong) {
                 Ok(Selected::Level(_)) => return Some(Err(NotQueued::OtherLevel)),
                 Ok(Selected::Strong(db)) => chosen.selects = Some(db),
-                // It fails when it is carried out.
+                // An invalid SELECT fails when it is executed.
                 Err(_) => {}
             }
         }
         Some(Ok(()))
     }
 
-    /// Whether the user and the node allow a request. If not, it is answered.
+    /// Returns whether the user's ACL rules and the node allow a request. If not, answers it with an error.
     #[inline(always)]
     fn begin_strong(
         &mut self,
@@ -317,7 +321,8 @@ impl Connection {
         host: &mut impl Host,
     ) -> bool {
         let leaves_some = self.multi.leaves_some();
-        // What is pushed would wait for the earlier requests too, and they may wait for a key.
+        // EXEC waits for earlier requests. Otherwise push messages would be held back for those too, and they may be
+        // blocked on a key.
         if !self.replies.takes_runs()
             || (leaves_some && (self.has_open() || self.awaits_shards(style, host)))
         {
@@ -377,7 +382,7 @@ impl Connection {
             selects.map_or(After::Nothing, After::Select)
         };
         self.submit(exec, Some((&Arc::new(transaction.requests), watched)), (style, after), host);
-        // If it was refused, it has its reply.
+        // A transaction that was refused already has its reply.
         if let Some(finishing) = finishing.filter(|_| self.has_open()) {
             self.begin_finishing(finishing);
         }
@@ -395,7 +400,7 @@ impl Connection {
         host.end(called, args, self.replies.last().failed);
     }
 
-    /// Returns false if the request must wait.
+    /// Submits one request to the host. Returns false if the request must wait.
     fn submit(
         &mut self,
         (called, args): (&'static Spec, Args<'_>),
@@ -417,7 +422,7 @@ impl Connection {
         let (is_alone, user, is_tracked) =
             (after != After::Nothing, self.limited_user(), self.is_tracked());
         let context = &mut self.strong.context;
-        // The node reads the reply to WATCH.
+        // The node itself parses the reply to WATCH, so that is always in RESP.
         (context.style, context.user) =
             (if after == After::Watch { Style::Resp } else { style }, user);
         let ticket: Ticket = self.replies.run_for(style, is_alone);

@@ -1,5 +1,5 @@
-//! Dialogues: bytes in, replies out. [`check`] runs each in many ways: the replies are the same
-//! however the input is cut, and however slowly they are read.
+//! Tests of dialogues: bytes in, replies out. [`check`] runs each in many ways, because the replies must be the same
+//! however the input is split, and however slowly they are read.
 
 use proptest::prelude::prop;
 
@@ -24,7 +24,7 @@ struct Pair {
     connection: Connection,
     workspace: Workspace,
     limits: Limits,
-    /// How many bytes the client reads at a time; all there is, without.
+    /// Number of bytes that the client reads at a time. With `None` it reads all that is available.
     reads: Option<usize>,
     store: Store,
     received: Vec<u8>,
@@ -48,7 +48,7 @@ impl Pair {
         pair
     }
 
-    /// One input: bytes, the end of the input, or a chance to resume.
+    /// Gives the connection one input: bytes, the end of the input, or a chance to resume.
     fn input(&mut self, input: Input<'_>) {
         let Self { connection, workspace, limits, store, .. } = self;
         match input {
@@ -64,7 +64,7 @@ impl Pair {
         assert!(!connection.closing || connection.tail.is_empty());
     }
 
-    /// The client reads until the connection has nothing more to say or do.
+    /// Reads output until the connection has nothing more to send or do.
     fn drain(&mut self) {
         while !self.connection.output().is_empty() {
             let output = self.connection.output();
@@ -95,15 +95,15 @@ enum Input<'a> {
     Resume,
 }
 
-/// Runs a dialogue in a strong database and in database 2, whose requests take different ways.
+/// Runs a dialogue in a strong database and in database 2, whose requests take different code paths.
 #[track_caller]
 fn check(input: &[u8], expected: &str) {
     check_in(Db::STRONG, input, expected);
     check_in(Db::EVENTUAL, input, expected);
 }
 
-/// Runs a dialogue whole, cut in two at every place, byte by byte, with hardly any room for output,
-/// and with a client that sends all before it reads. Each time the replies must be `expected`.
+/// Runs a dialogue whole, split in two at every position, byte by byte, with hardly any room for output, and with a
+/// client that sends everything before it reads. Each time the replies must be `expected`.
 #[track_caller]
 fn check_in(db: Db, input: &[u8], expected: &str) {
     let run = |limits: Limits, pieces: &[&[u8]], reads| {

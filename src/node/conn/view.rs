@@ -1,4 +1,4 @@
-//! What others see of a connection, and what they may send to its client.
+//! Accessors that let other parts of the node inspect a connection, and push messages to its client.
 
 use std::hash::{Hash, Hasher};
 
@@ -6,7 +6,8 @@ use super::{Connection, Note};
 use base::record::Db;
 use data::command::Spec;
 
-/// The last command, and the size of its request. It is no part of the state.
+/// The last command, and the size of its request in bytes. It is not part of the connection's state, so it is not
+/// hashed.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Last(pub(super) Option<&'static Spec>, pub(super) usize);
 
@@ -15,17 +16,17 @@ impl Hash for Last {
 }
 
 impl Connection {
-    /// Unique in the node.
+    /// Returns the client ID, which is unique within the node.
     pub const fn id(&self) -> u64 {
         self.id
     }
 
-    /// Set by CLIENT SETNAME.
+    /// Returns the name that CLIENT SETNAME has set.
     pub fn name(&self) -> &[u8] {
         &self.name
     }
 
-    /// The client's library and its version.
+    /// Returns the name and the version of the client's library.
     pub const fn library(&self) -> &[Box<[u8]>; 2] {
         &self.library
     }
@@ -46,22 +47,22 @@ impl Connection {
         self.last.0
     }
 
-    /// Bytes of the last request.
+    /// Returns the size of the last request, in bytes.
     pub const fn last_size(&self) -> usize {
         self.last.1
     }
 
-    /// Bytes that were read and not carried out.
+    /// Returns the number of bytes that were received but not executed yet.
     pub fn unparsed(&self) -> usize {
         self.tail.len()
     }
 
-    /// How many more fit without an allocation.
+    /// Returns how many more bytes fit into the input buffer without an allocation.
     pub fn unparsed_room(&self) -> usize {
         self.tail.capacity().saturating_sub(self.tail.len())
     }
 
-    /// The number of requests since MULTI, if there was one, and the memory that they take.
+    /// Returns the number of requests queued since MULTI (`None` outside a transaction), and the memory that they take.
     pub fn queued(&self) -> (Option<usize>, usize) {
         (self.multi.queued(), self.multi.memory())
     }
@@ -70,7 +71,7 @@ impl Connection {
         self.replies.memory()
     }
 
-    /// Bytes of replies that were not sent.
+    /// Returns the number of reply bytes that were not sent yet.
     pub const fn unwritten(&self) -> usize {
         match &self.finishing {
             Some(finishing) => self.replies.size() + finishing.pushed.len(),
@@ -78,18 +79,18 @@ impl Connection {
         }
     }
 
-    /// Bytes of replies that the client could read, or that wait only for the disk.
+    /// Returns the number of reply bytes that the client could read, or that wait only for the disk.
     pub const fn unread(&self) -> usize {
         self.replies.unread()
     }
 
-    /// Shows the requests whose replies had to wait and need not any more: each note, its words, and
-    /// the client's name.
+    /// Calls `show` for the requests whose replies have finished waiting, with the note, its arguments, and the
+    /// client's name. Removes these notes.
     pub fn take_ended(&mut self, mut show: impl FnMut(&Note, &[u8], &[u8])) {
         self.replies.take_ended(|note, words| show(note, words, &self.name));
     }
 
-    /// Sends something that is no reply, between replies.
+    /// Sends a push message between replies.
     pub fn push_message(&mut self, bytes: &[u8]) {
         let is_over = self.closing && !self.owes_confirmation();
         match &mut self.finishing {

@@ -1,5 +1,5 @@
-//! Who a client of the sentinel port claims to be. Only SENTINEL FAILOVER checks the claim: it takes the same right as
-//! FAILOVER on the node's own port.
+//! The identity that a client of the sentinel port claims. Only SENTINEL FAILOVER checks it, and requires the same
+//! permission as FAILOVER on the node's main port.
 
 use crate::Proof;
 use base::{
@@ -17,18 +17,18 @@ const NOT_ALLOWED: &str = "NOPERM this user has no permissions to run the 'failo
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Credentials {
-    /// The node's own port would take this client although the default user has no password.
+    /// Whether the node's main port would accept this client even if the default user has no password.
     is_trusted: bool,
-    /// The user of the client's certificate.
+    /// The user named by the client's certificate.
     holder: Option<Box<[u8]>>,
-    /// User and password of the last AUTH.
+    /// The user name and password hash of the last AUTH.
     given: Option<(Box<[u8]>, PasswordHash)>,
 }
 
-/// Checks credentials, and keeps guessing as slow as on one connection to the node's own port.
+/// Checks credentials, and keeps password guessing as slow as on a single connection to the node's main port.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Guard {
-    /// A password was wrong, so none is checked before this time.
+    /// After a wrong password, no password is checked before this time.
     closed_until: Instant,
 }
 
@@ -47,7 +47,7 @@ impl Credentials {
         self.given = Some((user.unwrap_or(DEFAULT_USER).into(), PasswordHash::of(password)));
     }
 
-    /// The user that the node's own port would let in with these credentials.
+    /// Returns the user as which the node's main port would accept these credentials.
     fn user<'u>(&self, users: &'u Users) -> Option<&'u User> {
         let holder = self.holder.as_ref().and_then(|name| users.get(name)).filter(|it| it.is_on());
         if !self.is_trusted && holder.is_none() && users.default_user().is_open() {
@@ -55,7 +55,7 @@ impl Credentials {
         }
         let user = match (&self.given, &self.holder) {
             (Some((name, password)), holder) => {
-                // A certificate does not lead to another user who has no password.
+                // A client with a certificate can't log in as a different user who has no password.
                 let is_other = holder.as_ref().is_some_and(|holder| holder != name);
                 let user = users.get(name).filter(|user| user.accepts_hash(password));
                 user.filter(|user| !(is_other && user.is_open()))
@@ -68,7 +68,8 @@ impl Credentials {
 }
 
 impl Guard {
-    /// Whether the client may run FAILOVER. A wrong password closes the guard for `pause`. `request` is the client's.
+    /// Checks that the client may run FAILOVER. After a wrong password, all passwords are refused for `pause`.
+    /// `request` is the client's SENTINEL FAILOVER request.
     pub(crate) fn check(
         &mut self,
         (now, pause): (Instant, Millis),

@@ -1,16 +1,17 @@
-//! The sentinel port: it answers as Redis Sentinel does, so that clients find a live node without a proxy.
+//! The sentinel port, which answers as Redis Sentinel does, so that clients find a live node without a proxy.
 //!
-//! Nothing is decided here: Raft elects, and every node serves every request. The port tells a client where to
-//! connect, and subscribers when that changes. It shows only addresses, so only SENTINEL FAILOVER needs a login.
+//! This port decides nothing: Raft elects the leader, and every node serves every request. The port tells a client
+//! where to connect, and tells subscribers when that changes. It reveals only addresses, so only SENTINEL FAILOVER
+//! needs a login.
 //!
 //! | file | owns |
 //! |---|---|
-//! | [`watch`] | which member is named, and which events that causes |
+//! | [`watch`] | which member is reported as the master, and which events that causes |
 //! | [`session`] | one connection: its bytes and subscriptions |
-//! | [`credentials`] | who a client is, and whether it may move the leadership |
-//! | [`report`] | the replies and events, in the words of Redis Sentinel |
+//! | [`credentials`] | who a client is, and whether it may start a failover |
+//! | [`report`] | the replies and events, in the format of Redis Sentinel |
 //!
-//! It knows nothing of Raft, peers and data: the node hands it an [`Outlook`] and its [`Directory`].
+//! This module knows nothing of Raft, peers and data: the node passes it an [`Outlook`] and its [`Directory`].
 
 use std::{collections::VecDeque, net::IpAddr};
 
@@ -29,19 +30,19 @@ mod watch;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Sentinel {
-    /// The name that clients ask for.
+    /// The master name that clients ask for.
     name: Box<str>,
     watch: Watch,
     pub(crate) guard: Guard,
     sessions: Table<Session>,
-    /// Connections so far, which is the ID of the last one.
+    /// Number of connections opened so far, which is also the ID of the last one.
     opened: u64,
-    /// The ends of links that have left `sessions`.
+    /// Pending actions that close the links that were removed from `sessions`.
     ended: VecDeque<Action>,
     workspace: Workspace,
 }
 
-/// The members.
+/// Tracking of the leader and the other members.
 impl Sentinel {
     pub(crate) fn new(name: Box<str>, me: NodeId, timing: &Timing) -> Self {
         Self {
@@ -55,7 +56,7 @@ impl Sentinel {
         }
     }
 
-    /// Takes what the node knows now, and publishes what has changed.
+    /// Updates the port with the node's current view of the cluster, and publishes the changes to subscribers.
     pub(crate) fn look(
         &mut self,
         now: Instant,
@@ -90,10 +91,10 @@ impl Sentinel {
     }
 }
 
-/// The connections.
+/// Handling of client connections.
 impl Sentinel {
-    /// A client has reached the port at this address. If that makes more than `room`, one is closed: the oldest
-    /// without a subscription, which may be the new one.
+    /// Accepts a client that has connected to the local address `reached`. If there are then more than `room`
+    /// connections, closes the oldest one without a subscription, which may be the new one.
     pub(crate) fn open(
         &mut self,
         link: LinkId,
@@ -176,7 +177,8 @@ impl Sentinel {
         self.ended.pop_front()
     }
 
-    /// A session has changed: its output is sent, or it ends.
+    /// Acts on a change in a session: schedules its output for sending, or closes it if it is finished or has too much
+    /// unread output.
     fn settle(&mut self, link: LinkId) {
         let Some(session) = self.sessions.get(link) else { return };
         if session.is_overfull() {

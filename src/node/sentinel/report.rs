@@ -1,10 +1,10 @@
-//! What the sentinel port tells one client, in the words of Redis Sentinel.
+//! Formats the replies and events for one client of the sentinel port, as Redis Sentinel does.
 //!
-//! Replicas are listed only if followers say on their main port that they are replicas, because clients check that.
+//! Replicas are listed only if followers report themselves as replicas on their main port, because clients check that.
 //!
-//! When nobody can be named, each question gets the reply that makes its clients try the next sentinel: the flag
-//! `s_down` in lists, and the error IDONTKNOW for the address, a single master and HELLO. A null would mean that there
-//! is no master of that name, and clients would give up.
+//! When this node can't name a master, each request gets the reply that makes clients try the next sentinel: the flag
+//! `s_down` in lists, and the error IDONTKNOW for GET-MASTER-ADDR-BY-NAME, MASTER and HELLO. A null would mean that
+//! there is no master of that name, and clients would give up.
 
 use std::net::IpAddr;
 
@@ -46,7 +46,7 @@ impl Report<'_> {
             && self.names_nobody()
     }
 
-    /// Answers SENTINEL. `words` follow that word.
+    /// Answers SENTINEL. `words` are its arguments, starting with the subcommand.
     pub(super) fn answer(&self, words: Args<'_>, reply: &mut ReplyWriter<'_>) {
         let question = words.get(0).unwrap_or_default().to_ascii_lowercase();
         let is_ours = words.get(1) == Some(self.name.as_bytes());
@@ -102,7 +102,8 @@ impl Report<'_> {
         )
     }
 
-    /// The channels and messages of an event. A member that is no sentinel comes and goes without one.
+    /// Returns the channel and text of each Pub/Sub message for an event. A member without a sentinel port goes down
+    /// and comes back without a message.
     pub(super) fn messages(&self, event: Event) -> Vec<(&'static str, String)> {
         let name = self.name;
         let channel = |is_up| if is_up { "-sdown" } else { "+sdown" };
@@ -156,7 +157,8 @@ impl Report<'_> {
         write_fields(&fields, reply);
     }
 
-    /// Without a leader all count as down: during an election every node says that it is the master.
+    /// Answers SENTINEL REPLICAS. Without a leader all replicas are reported as down, because during an election every
+    /// node says that it is the master.
     fn replicas(&self, reply: &mut ReplyWriter<'_>) {
         let Outlook { leader, in_reach, .. } = self.watch.outlook;
         let (master_host, master_port) = self.address(self.watch.last_named());
@@ -182,7 +184,8 @@ impl Report<'_> {
         }
     }
 
-    /// The setting is this node's. A member without a sentinel port can't have it.
+    /// Returns the members that are listed as replicas. That depends on this node's own `followers_are_replicas`
+    /// setting. A member without a sentinel port can't have that setting, and is left out.
     fn replica_ids(&self) -> impl Iterator<Item = NodeId> {
         let is_replica =
             |member: &NodeId| *member != self.watch.last_named() && self.port(*member).is_some();
@@ -211,12 +214,13 @@ impl Report<'_> {
         }
     }
 
-    /// The sentinel port of a member. One without it is named when it leads, but is no sentinel.
+    /// Returns the sentinel port of a member. A member without one is reported as the master when it leads, but is not
+    /// listed as a sentinel.
     fn port(&self, member: NodeId) -> Option<u16> {
         self.directory.door(member, Mode::Sentinel, self.members).map(|door| door.port)
     }
 
-    /// Host and port of a member. A former member has this node's.
+    /// Returns the host and port of a member, or those of this node if the member has been removed.
     fn address(&self, member: NodeId) -> (String, u16) {
         let member = self.members.map().get(member).map_or_else(|| self.members.me(), |_| member);
         let contact = self.directory.contact(member, Mode::Sentinel, self.members);

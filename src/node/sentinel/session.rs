@@ -1,10 +1,10 @@
 //! One connection to the sentinel port: requests in, replies and events out.
 //!
-//! Every request is answered at once. Requests have the small limits of a client that has not logged in,
-//! and whatever exceeds a limit ends the connection.
+//! Every request is answered at once. Requests have the small limits of a client that has not logged in, and exceeding
+//! a limit closes the connection.
 //!
-//! AUTH is answered OK without a look at the password. Some clients send that of the data, some one for sentinels,
-//! and most none. All of them must work. Only SENTINEL FAILOVER checks the password.
+//! AUTH is answered OK without checking the password. Some clients send the password for the data, some send one for
+//! sentinels, and most send none. All of them must work. Only SENTINEL FAILOVER checks the password.
 
 use std::{collections::BTreeSet, net::IpAddr};
 
@@ -19,14 +19,14 @@ use base::{
 };
 use data::command::{about::REDIS_VERSION, glob};
 
-/// Bytes of replies that a client may leave unread: a hundred of them.
+/// Maximum number of reply bytes that a client may leave unread, which is about a hundred replies.
 const UNREAD_MAX: usize = 32 * 1024;
-/// Channels and patterns of a connection. Redis Sentinel has fewer kinds of events.
+/// Maximum number of channels and patterns per connection. Redis Sentinel has fewer kinds of events than this.
 const SUBSCRIPTIONS_MAX: usize = 64;
-/// Bytes of a channel or pattern.
+/// Maximum size of a channel name or pattern, in bytes.
 const TOPIC_SIZE_MAX: usize = 64;
 
-/// Takes a client's SENTINEL FAILOVER, or returns the error for it.
+/// A callback that starts a client's SENTINEL FAILOVER, or returns the error for it.
 pub(super) type BeginFailover<'a> =
     dyn FnMut(&Credentials, Args<'_>) -> Result<(), &'static str> + 'a;
 
@@ -37,18 +37,18 @@ pub(super) struct Session {
     pub(super) reached: IpAddr,
     pub(super) credentials: Credentials,
     pub(super) out: OutBuf,
-    /// No request is answered any more.
+    /// Whether the session accepts no more requests.
     pub(super) is_closing: bool,
-    /// The client has sent its last byte.
+    /// Whether the client's input has ended.
     pub(super) has_ended: bool,
     /// An unfinished request.
     tail: Vec<u8>,
     progress: Progress,
     is_resp3: bool,
-    /// The client has sent nothing but AUTH and CLIENT SETNAME, in RESP, so it may be redis-rb 4. That library takes
-    /// every error of a sentinel as final, and asks the next one only after a null or a closed connection.
+    /// Whether the client has sent only AUTH and CLIENT SETNAME, in RESP, and so may be redis-rb 4. That library treats
+    /// every error from a sentinel as final, and asks the next sentinel only after a null or a closed connection.
     may_be_redis_rb: bool,
-    /// That of the last request, which events have too.
+    /// The reply style of the last request, which is also used for events.
     style: Style,
     subscriptions: BTreeSet<(Topic, Box<[u8]>)>,
 }
@@ -121,7 +121,7 @@ impl Session {
         (self.is_closing, self.has_ended) = (true, true);
     }
 
-    /// Sends an event once for each subscription that it fits. Returns whether there was one.
+    /// Sends an event once for each matching subscription. Returns whether there was any.
     pub(super) fn publish(&mut self, channel: &str, message: &str) -> bool {
         let (channel, message, before) = (channel.as_bytes(), message.as_bytes(), self.out.len());
         for (topic, name) in self.subscriptions.iter().filter(|_| !self.is_closing) {
@@ -156,7 +156,7 @@ impl Session {
                 self.reply().ok();
             }
             (b"client", 1..) => self.client(word(1)),
-            // In RESP2 a subscriber gets nothing but lists.
+            // In RESP2 a subscriber gets only arrays.
             (b"ping", 0 | 1) if self.is_subscribed() && self.style == Style::Resp => {
                 let mut reply = self.reply();
                 reply.array(2);
@@ -192,7 +192,7 @@ impl Session {
         }
     }
 
-    /// Names and libraries are not kept: nothing here lists clients.
+    /// Answers CLIENT. Client and library names are not stored, because the sentinel port does not list clients.
     fn client(&mut self, subcommand: &[u8]) {
         let (id, mut reply) = (self.id as i64, self.reply());
         match &subcommand.to_ascii_lowercase()[..] {
@@ -247,7 +247,7 @@ impl Session {
         }
     }
 
-    /// Without names it ends all subscriptions of this kind.
+    /// Executes UNSUBSCRIBE or PUNSUBSCRIBE. Without names, ends all subscriptions of this kind.
     fn unsubscribe(&mut self, command: &str, topic: Topic, names: Args<'_>) {
         let mut names: Vec<Box<[u8]>> = names.iter().map(Box::from).collect();
         if names.is_empty() {

@@ -1,4 +1,4 @@
-//! The sentinel port alone: outlooks and bytes go in, bytes come out.
+//! Tests of the sentinel port on its own: views of the cluster (`Outlook`) and bytes go in, bytes come out.
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -22,7 +22,7 @@ const ROOM: usize = 3;
 const CLIENT: LinkId = LinkId(0);
 const LISTENER: LinkId = LinkId(1);
 
-/// The first of three members, with one client and one subscriber.
+/// The sentinel port of the first of three members, with one client and one subscriber.
 struct Bench {
     sentinel: Sentinel,
     members: Members,
@@ -50,7 +50,7 @@ impl Bench {
         bench
     }
 
-    /// Returns the events, without the IDs of sentinels.
+    /// Updates the port's view of the cluster. Returns the events that this publishes, without the IDs of sentinels.
     fn look(&mut self, leader: Option<u16>, in_reach: &[u16]) -> String {
         let (leader, can_serve) = (leader.map(NodeId), !in_reach.is_empty());
         let in_reach = in_reach.iter().copied().map(NodeId).collect();

@@ -1,12 +1,12 @@
-//! Which member clients are sent to, and what subscribers are told. The cluster port has such a watch too.
+//! Decides which member clients are sent to, and which events subscribers get. The cluster port uses a `Watch` too.
 //!
-//! The leader is named. While there is none, a node that hears a majority names itself, for requests wait there
-//! through an election. That is never announced: each node would announce another one, and some clients follow
-//! whichever sentinel has spoken last.
+//! The leader is named as the master. While there is no leader, a node that hears from a majority names itself, because
+//! requests can wait there until the election ends. That is never announced to subscribers: each node would announce a
+//! different master, and some clients follow whichever sentinel published last.
 //!
-//! Without a leader for long, the node counts as cut off. It names nobody, and sends its clients away. That happens
-//! before their requests are refused: clients ask a sentinel after a broken connection, but not after an error, and
-//! a Celery worker ends at one.
+//! A node that has had no leader for too long counts as cut off. It names no master, and disconnects its clients. It
+//! does so before their requests would be refused, because clients ask a sentinel after a broken connection but not
+//! after an error, and a Celery worker exits on an error.
 
 use base::{
     limits::Timing,
@@ -15,14 +15,15 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// What a node knows of its cluster at one moment.
+/// A node's view of its cluster at one moment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Outlook {
-    /// A member that leads and serves, if this node is that one or has a link to it.
+    /// The leader, if it serves requests and this node either is that leader or has a link to it.
     pub(crate) leader: Option<NodeId>,
-    /// Without a leader: whether this node will serve once there is one, and has just heard a majority.
+    /// Used while there is no leader: whether this node will serve once there is one, and has recently heard from a
+    /// majority.
     pub(crate) can_serve: bool,
-    /// The other members that it has links to.
+    /// The other members that this node has links to.
     pub(crate) in_reach: Votes,
     pub(crate) term: u64,
 }
@@ -48,23 +49,24 @@ pub(crate) enum Event {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Watch {
     me: NodeId,
-    /// How long a node may be without a leader, and how often it sends clients away after that.
+    /// How long a node may be without a leader before it counts as cut off. After that it disconnects its clients every
+    /// `interval`.
     patience: Millis,
     interval: Millis,
     pub(crate) outlook: Outlook,
-    /// The last leader.
+    /// The leader that was last announced to subscribers.
     announced: Option<NodeId>,
-    /// A client may have been sent to this node since then. Some stay until they hear of a switch, and would hear
-    /// of none if this node failed as a follower.
+    /// Whether a client may have been sent to this node since the last announcement. Some clients stay until they get
+    /// `+switch-master`, and would get none if this node failed as a follower.
     has_named_itself: bool,
     is_cut_off: bool,
-    /// When clients are sent away next. None while there is a leader.
+    /// When clients are disconnected next, or `None` while there is a leader.
     due: Option<Instant>,
 }
 
 impl Watch {
     pub(crate) fn new(me: NodeId, timing: &Timing) -> Self {
-        // A request may have waited already for as long as it takes to notice the loss.
+        // A request may already have waited for as long as it takes to notice that the leader is lost.
         let noticed_after = timing.silence.0 + 2 * timing.heartbeat.0;
         let patience = Millis(timing.request.0.saturating_sub(noticed_after)).max(timing.silence);
         Self {
@@ -79,13 +81,13 @@ impl Watch {
         }
     }
 
-    /// Where a client should connect.
+    /// Returns the member that clients should connect to, if there is one.
     pub(crate) fn named(&self) -> Option<NodeId> {
         let stands_in = self.outlook.can_serve && !self.is_cut_off;
         self.outlook.leader.or_else(|| stands_in.then_some(self.me))
     }
 
-    /// The same, or else the last member that was announced.
+    /// Returns the result of `named`, or else the last announced leader, or else this node.
     pub(super) fn last_named(&self) -> NodeId {
         self.named().or(self.announced).unwrap_or(self.me)
     }
@@ -114,17 +116,19 @@ impl Watch {
         match self.announced.replace(to) {
             Some(from) if from != to => Event::Switch { from, to },
             Some(member) if !stood_in => Event::Leader { member, is_up: true },
-            // The first leader after a start is announced too. A subscriber may still use one from before the start.
+            // The first leader after this node starts is announced too, because a subscriber may still use a master
+            // from before the start.
             Some(_) | None => Event::Switch { from: self.me, to },
         }
     }
 
-    /// A client may have been told who is named.
+    /// Records that a client may have been given the master's address, which matters if this node has named itself.
     pub(super) fn on_asked(&mut self) {
         self.has_named_itself |= self.outlook.leader.is_none() && self.named().is_some();
     }
 
-    /// Whether clients are to be sent away now. They are not while the node starts: errors then say what it waits for.
+    /// Returns whether clients are to be disconnected now. That does not happen while the node is starting, when its
+    /// errors tell clients what it waits for.
     pub(crate) fn poll_cut_off(&mut self, now: Instant) -> bool {
         let is_due = self.due.is_some_and(|due| due <= now);
         if is_due {
@@ -133,7 +137,8 @@ impl Watch {
         is_due && self.sends_away()
     }
 
-    /// A member has been busy until now, and may have held up the election. It gets its full time again.
+    /// Restarts the timeout for finding a leader, because a member has been busy until now and may have delayed the
+    /// election.
     pub(crate) fn postpone(&mut self, now: Instant) {
         if !self.is_cut_off {
             self.due = self.due.map(|_| now + self.patience);

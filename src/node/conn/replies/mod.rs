@@ -1,12 +1,11 @@
 //! The replies of a connection, in the order of their requests.
 //!
-//! While no reply is deferred, replies are written straight to the output. A deferred reply opens a
-//! place and has a [`Ticket`]. Replies behind it get places too, already filled. When the first
-//! place is filled its reply goes to the output, and so do those behind it, up to the next open
-//! place. Neighbouring filled places become one, so a place takes memory only next to an open one.
+//! While no reply is deferred, replies are written straight to the output. A deferred reply gets a [`Ticket`] and a
+//! *place*, an entry in the reply queue that is *open* until the reply fills it. Later replies get places too, which
+//! are already filled. When the first place is filled its reply goes to the output, and so do the following ones, up to
+//! the next open place. Adjacent filled places are merged, so a place takes memory only next to an open one.
 //!
-//! The first place is always open. Tickets are the numbers of places, which rise and are never used
-//! again.
+//! The first place is always open. Tickets are the numbers of places, which increase and are never reused.
 
 use std::{collections::VecDeque, mem};
 
@@ -30,8 +29,8 @@ use base::{
 mod runs;
 mod slices;
 
-/// Places for which memory is kept while none is open: enough for a short pipeline, and little
-/// enough for 10,000 connections.
+/// Capacity that the queue of places keeps while it is empty: enough for a short pipeline, and small enough for 10,000
+/// connections.
 const PLACES_KEPT: usize = 16;
 
 /// All replies of a connection that were not sent yet.
@@ -39,79 +38,80 @@ const PLACES_KEPT: usize = 16;
 pub(super) struct Replies {
     output: OutBuf,
     spliced: Spliced,
-    /// Bytes that have left `output`.
+    /// Number of bytes removed from the front of `output` so far.
     written: u64,
-    /// Bytes that were sent.
+    /// Number of bytes sent to the client so far.
     taken: u64,
-    /// What has left `output` while its reader is not known. Then every reply has a frame.
+    /// Replies that were moved out of `output` while the kind of their reader is not known. While this is set, every
+    /// reply is framed.
     pub(super) hold: Option<Box<Hold>>,
-    /// What of `output` must wait.
+    /// Marks the parts of `output` that must wait.
     gate: Gate,
-    /// The number of the first place.
+    /// The ticket number of the first place.
     first: u64,
     places: VecDeque<Place>,
-    /// A reply behind an open place, until it has a place of its own.
+    /// Buffer for a new reply that follows an open place, until it gets a place of its own.
     fresh: OutBuf,
-    /// Bytes in filled places.
+    /// Total size of the replies in filled places, in bytes.
     behind: usize,
-    /// Memory of filled places.
+    /// Memory allocated for the replies in filled places, in bytes.
     held: usize,
-    /// How many places have a wait.
+    /// Number of places that have a `wait`.
     waits: usize,
-    /// Bytes that open places expect.
+    /// Total expected size of the replies of open places, in bytes.
     expected: usize,
-    /// Replies are left out, as the client wants none.
+    /// Whether replies are discarded, because the client wants none.
     silent: bool,
-    /// Open places that are no runs.
+    /// Number of open places that are not runs.
     others: usize,
-    /// Requests may join the last run.
+    /// Whether more requests may join the last run.
     is_run_open: bool,
-    /// What became of the last reply.
+    /// The outcome of the last reply.
     last: Answered,
     notes: Notes,
-    /// [`Limits::reply_size_max`], as it was when the last request began.
+    /// [`Limits::reply_size_max`], as it was when the last request started.
     pub(super) size_max: usize,
-    /// The connection came to the cluster port.
+    /// Whether this is a connection to the cluster port.
     pub(super) speaks_cluster: bool,
 }
 
-/// What became of a reply.
+/// The outcome of a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) struct Answered {
-    /// Its error code, if it is an error.
+    /// The error code, if the reply is an error.
     pub(super) failed: Option<&'static str>,
     pub(super) held: Held,
-    /// No other request may begin before it is given.
+    /// Whether other requests must wait until the reply is supplied.
     pub(super) alone: bool,
 }
 
 /// What a reply waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(super) enum Held {
-    /// For nothing of its own.
+    /// The reply has no wait of its own.
     #[default]
     No,
-    /// It is written, but must not leave before this.
+    /// The reply is written, but must not be sent before this wait has ended.
     Gate(Wait),
-    /// It is deferred, and its place is the last one.
+    /// The reply is deferred, and its place is the last one.
     Open,
 }
 
-/// A reply, or several in a row.
+/// An entry in the reply queue, for one reply or several consecutive ones.
 #[derive(Clone, Debug, Hash)]
 struct Place {
     style: Style,
-    /// None while it is open.
+    /// The encoded reply, or `None` while the place is open.
     reply: Option<OutBuf>,
-    /// The expected size of its reply, 0 once that is known.
+    /// The expected size of the reply in bytes, or 0 once the reply is known.
     expected: usize,
-    /// What its first byte must wait for once it is in the output.
+    /// What the first byte of the reply must wait for once it is in the output.
     wait: Option<Wait>,
-    /// The client does not want it.
+    /// Whether the reply is discarded, because the client does not want it.
     silent: bool,
-    /// The note of its request, while it is open.
+    /// The note on the request, while the place is open.
     note: Option<Note>,
-    /// It is for requests in a row to the Raft engine, whose replies come in parts.
+    /// Whether the place is for a run: consecutive requests to the Raft engine, whose replies arrive in parts.
     is_run: bool,
 }
 
@@ -132,8 +132,7 @@ impl Replies {
         self.say(style, |reply| reply.ok());
     }
 
-    /// Writes the next reply, or leaves a place open for it, which has the number of
-    /// [`Replies::next`].
+    /// Writes the next reply, or opens a place for it if it is deferred. The ticket of that place is [`Replies::next`].
     #[inline]
     pub(super) fn answer(&mut self, style: Style, write: impl FnOnce(ReplyWriter<'_>) -> Done) {
         let first = self.places.is_empty() || planted(Mutant::RepliesSwapped);
@@ -191,8 +190,8 @@ impl Replies {
         self.places.is_empty() && self.hold.is_none()
     }
 
-    /// Writes it there. Returns where it begins, what it must wait for, and its error code. Unless the reply
-    /// before it has the same wait and code, [`Replies::begin_run`] must follow.
+    /// Writes a reply straight to the output. Returns its start position, what it must wait for, and its error code.
+    /// Unless the previous reply has the same wait and code, [`Replies::begin_run`] must follow.
     #[inline(always)]
     pub(super) fn write_direct(
         &mut self,
@@ -231,12 +230,12 @@ impl Replies {
         self.last
     }
 
-    /// Whether replies are left out from now on.
+    /// Sets whether replies are discarded from now on.
     pub(super) const fn set_silent(&mut self, silent: bool) {
         self.silent = silent;
     }
 
-    /// Keeps a note of the last request until its reply need not wait any more.
+    /// Keeps a note on the last request until its reply has finished waiting.
     #[inline]
     pub(super) fn remember(
         &mut self,
@@ -259,12 +258,12 @@ impl Replies {
         }
     }
 
-    /// Notes of requests whose replies need not wait any more.
+    /// Passes the notes of requests whose replies have finished waiting to `show`, and removes them.
     pub(super) fn take_ended(&mut self, show: impl FnMut(&Note, &[u8])) {
         self.notes.take_ended(self.places.iter().find_map(|place| place.note.as_ref()), show);
     }
 
-    /// Writes bytes that are no reply.
+    /// Writes a push message straight to the output.
     pub(super) fn push_message(&mut self, bytes: &[u8]) {
         if self.hold.is_some() {
             begin_frame(&mut self.output);
@@ -275,7 +274,7 @@ impl Replies {
         self.output.extend(bytes);
     }
 
-    /// The ticket of the next reply, if it is deferred.
+    /// Returns the ticket that the next reply gets if it is deferred.
     pub(super) fn next(&self) -> Ticket {
         Ticket(self.first + self.places.len() as u64)
     }
@@ -344,7 +343,7 @@ impl Replies {
         }
     }
 
-    /// The part of `output` that waits for nothing.
+    /// Returns the part of `output` that waits for nothing.
     pub(super) fn free(&self) -> &[u8] {
         let pending = self.output.pending();
         match self.gate.held_from() {
@@ -378,7 +377,7 @@ impl Replies {
         self.taken
     }
 
-    /// Whether anything waits for something else than the client.
+    /// Whether any reply waits for something other than the client reading it.
     pub(super) fn is_held(&self) -> bool {
         self.awaits_disk() || self.has_open()
     }
@@ -391,18 +390,19 @@ impl Replies {
         !self.places.is_empty()
     }
 
-    /// Open places, and filled ones behind them.
+    /// Returns the number of places: the open ones, and the filled ones after them.
     pub(super) fn places(&self) -> usize {
         self.places.len()
     }
 
-    /// Releases replies whose wait is over. Returns whether any of them was in the output.
+    /// Releases the replies whose wait has ended. Returns whether any of them was in the output.
     pub(super) fn release(&mut self, is_over: impl Fn(Wait) -> bool) -> bool {
         while let Some((_, note)) = self.notes.held.pop_front_if(|(wait, _)| is_over(*wait)) {
             self.notes.ended.push(note);
         }
         if self.waits > 0 {
-            // This is not reported again once they are in the output.
+            // Clear the waits of places now, because their end is not reported again once the replies are in the
+            // output.
             for place in &mut self.places {
                 if place.wait.take_if(|wait| is_over(*wait)).is_some() {
                     self.waits -= 1;
@@ -425,7 +425,7 @@ impl Replies {
         self.output.is_empty() && self.places.is_empty() && !held
     }
 
-    /// Bytes that were not sent yet, and those that are expected.
+    /// Returns the number of bytes that were not sent yet, including the expected size of deferred replies.
     pub(super) const fn size(&self) -> usize {
         let held = match &self.hold {
             Some(hold) => hold.size(),
@@ -439,7 +439,7 @@ impl Replies {
         self.output.trim();
     }
 
-    /// Memory held, in bytes.
+    /// Returns the memory that the replies hold, in bytes.
     pub(super) fn memory(&self) -> usize {
         let places = self.places.capacity() * size_of::<Place>();
         let more = self.notes.memory() + self.spliced.memory();
@@ -447,7 +447,7 @@ impl Replies {
         self.output.capacity() + self.fresh.capacity() + self.held + places + more + held
     }
 
-    /// Checks the invariants of this module, and the counts.
+    /// Checks the invariants of this module, and that the counters match the places.
     #[cfg(test)]
     pub(super) fn check(&self) {
         let replies = || self.places.iter().filter_map(|place| place.reply.as_ref());
@@ -459,7 +459,7 @@ impl Replies {
         assert!(self.fresh.is_empty());
     }
 
-    /// Where the output ends, counted from the first byte ever.
+    /// Returns the position of the end of the output, counted from the first byte ever written.
     const fn end(&self) -> u64 {
         self.written + self.output.len() as u64
     }
@@ -483,7 +483,7 @@ impl Replies {
     fn place_fresh(&mut self, style: Style, wait: Option<Wait>) {
         self.behind += self.fresh.len();
         if let Some(Place { reply: Some(last), wait: held, .. }) = self.places.back_mut()
-            // What is behind a wait waits too.
+            // A reply that follows a waiting one waits too.
             && (wait.is_none() || *held == wait)
         {
             self.held -= last.capacity();
@@ -545,7 +545,7 @@ impl Replies {
         self.hold.as_ref().is_some_and(|hold| hold.reader.is_none())
     }
 
-    /// The reader of held replies is known.
+    /// Sets the kind of reader for the held replies, unless it is already known.
     pub(super) fn decide(&mut self, reader: Reader) {
         if let Some(hold) = &mut self.hold {
             hold.reader.get_or_insert(reader);
@@ -553,8 +553,8 @@ impl Replies {
         }
     }
 
-    /// Moves what waits for nothing else to `hold`, if there is one, and lets it go on if the
-    /// reader is known.
+    /// If there is a `hold`, moves the output that waits for nothing else into it. The hold passes that on for sending
+    /// if the reader is known.
     #[inline]
     fn pass_to_hold(&mut self) {
         if self.hold.is_some() {
@@ -580,7 +580,7 @@ impl Replies {
     }
 }
 
-/// Replaces the reply behind the first `before` bytes by an error if it is too large, and frees unused memory.
+/// Replaces the reply after the first `before` bytes of `out` by an error if it is too large, and frees unused memory.
 #[cold]
 fn limit_reply(out: &mut OutBuf, before: usize, style: Style, size_max: usize) {
     let size = out.len() - before;

@@ -1,7 +1,7 @@
-//! Runs: requests in a row to the Raft engine share one place, and their replies come in parts.
+//! Runs: consecutive requests to the Raft engine share one place in the reply queue, and their replies arrive in parts.
 //!
-//! A run is opened only while no other kind of place is open. So each is the first place when its replies come, and
-//! they go straight to the output.
+//! A run is opened only while no other kind of place is open. So each run is the first place when its replies arrive,
+//! and they go straight to the output.
 
 use super::{Place, Replies};
 use crate::conn::{
@@ -18,7 +18,7 @@ impl Replies {
         self.others == 0
     }
 
-    /// The ticket of the run that the next request joins, or else of the one that it opens.
+    /// Returns the ticket of the run that the next request joins, or else of the run that it opens.
     #[inline]
     pub(in crate::conn) fn run_for(&self, style: Style, is_alone: bool) -> Ticket {
         let is_plain = !is_alone && !self.silent && self.hold.is_none();
@@ -28,7 +28,7 @@ impl Replies {
         Ticket(self.next().0 - u64::from(is_plain && joins && self.is_run_open))
     }
 
-    /// A request of so many bytes is in that run.
+    /// Adds a request of `size` bytes to the run with this ticket, and opens the run if it is new.
     #[inline]
     pub(in crate::conn) fn add_to_run(
         &mut self,
@@ -52,7 +52,7 @@ impl Replies {
         (self.expected, self.is_run_open) = (self.expected + size, !is_alone);
     }
 
-    /// Replies of the first run, whole and in its style.
+    /// Appends replies of the first run to the output. They must be complete, and encoded in the run's style.
     #[inline]
     pub(in crate::conn) fn extend_run(&mut self, replies: &[u8]) {
         let Some(run) = self.places.front().filter(|run| !run.silent && !replies.is_empty()) else {
@@ -67,7 +67,7 @@ impl Replies {
         }
     }
 
-    /// The same for a large value.
+    /// Like `extend_run`, for a reply that is a large value.
     pub(in crate::conn) fn extend_run_by(&mut self, value: &Shared) {
         if self.hold.is_some() {
             let mut reply = OutBuf::new();
@@ -78,7 +78,8 @@ impl Replies {
         }
     }
 
-    /// The first run has all its replies, or else no more requests join it: its memory counts until it ends.
+    /// Ends the first run if it has all its replies (`is_complete`). Otherwise no more requests may join it, because
+    /// its memory counts until it ends.
     pub(in crate::conn) fn end_run(&mut self, is_complete: bool) {
         self.is_run_open &= self.places.len() > 1;
         if is_complete {
@@ -89,7 +90,7 @@ impl Replies {
         self.pass_to_hold();
     }
 
-    /// Bytes that the client could read, or that wait only for the disk.
+    /// Returns the number of bytes that the client could read, or that wait only for the disk.
     pub(in crate::conn) const fn unread(&self) -> usize {
         self.size() - self.expected - self.behind
     }

@@ -1,4 +1,4 @@
-//! Long replies, whose excerpts are written a slice at a time.
+//! Long replies. They contain excerpts (ranges of a collection's elements), which are encoded one slice at a time.
 
 use super::{Replies, limit_reply};
 use crate::conn::hold::{Reader, begin_frame, end_frame};
@@ -6,7 +6,8 @@ use base::{buffer::OutBuf, proto::Style};
 use data::tx::Excerpt;
 
 impl Replies {
-    /// A reply of the first run, whose excerpts belong behind so many of its bytes.
+    /// Appends a reply of the first run that has excerpts. Each excerpt comes with the offset in `reply` at which it
+    /// belongs.
     pub(in crate::conn) fn extend_run_around(
         &mut self,
         reply: &[u8],
@@ -15,11 +16,11 @@ impl Replies {
         let Some(style) = self.places.front().filter(|run| !run.silent).map(|run| run.style) else {
             return;
         };
-        // Nobody asks for so much who does not read it.
+        // A client that asks for this much data is one that reads its replies.
         self.decide(Reader::Person);
         let is_for_tool = self.hold.as_ref().is_some_and(|hold| hold.reader == Some(Reader::Tool));
         if is_for_tool && style == Style::Plain {
-            // It gets the size of a plain reply first.
+            // `redis-cli --pipe` is sent the size of a plain reply first, so the whole reply is built at once.
             return self.extend_run(joined(reply, excerpts, self.size_max).pending());
         }
         let mut given = 0;
@@ -36,7 +37,7 @@ impl Replies {
         self.spliced.needs_slice() && self.hold.as_ref().is_none_or(|hold| hold.is_empty())
     }
 
-    /// Returns the excerpt if it has ended.
+    /// Encodes the next slice of the first excerpt. Returns the excerpt if that was its last slice.
     pub(in crate::conn) fn write_slice(&mut self, size: usize) -> Option<Excerpt> {
         let is_framed = self.hold.is_some();
         let ended = self.spliced.write_slice(|excerpt, out| {
@@ -58,7 +59,7 @@ impl Replies {
     }
 }
 
-/// A plain reply with all its elements.
+/// Returns a plain reply with the elements of all its excerpts written out.
 fn joined(reply: &[u8], excerpts: &[(usize, Excerpt)], size_max: usize) -> OutBuf {
     let (mut whole, mut given) = (OutBuf::new(), 0);
     for (place, excerpt) in excerpts {

@@ -1,21 +1,22 @@
-//! Deferred replies of databases 1 and 2: given in any order, they leave in the order of their requests.
+//! Tests that the deferred replies of databases 1 and 2 are sent in the order of their requests, in whatever order they
+//! are supplied.
 //!
-//! The node behind the connection is told by each key what to do: `GET now` is answered at once,
-//! `GET wait2` when two checkpoints are complete, `GET later` when the test gives the reply. All
-//! replies are the request's number and what it asked for.
+//! The key of each request tells the mock host what to do: `GET now` is answered at once, `GET wait2` when two
+//! checkpoints are complete, and `GET later` when the test supplies the reply. Each reply consists of the request's
+//! number and its key.
 
 use proptest::prelude::{Strategy, prop, prop_oneof};
 
 use super::*;
 
-/// A client that has sent much and reads what it may.
+/// A connection with a mock host, and a client that sends many requests and reads whatever is released.
 struct Talk {
     connection: Connection,
     workspace: Workspace,
     limits: Limits,
-    /// What was asked, in order.
+    /// The requests that have reached the host, in order.
     asked: Vec<Asked>,
-    /// So many checkpoints are complete.
+    /// Number of completed checkpoints.
     saved: u64,
     received: Vec<u8>,
 }
@@ -95,7 +96,7 @@ impl Talk {
         self.input(Input::Bytes(bytes));
     }
 
-    /// Gives the reply to the request of that number. Whether it was awaited.
+    /// Supplies the reply to the request with this number. Returns whether it was awaited.
     fn give(&mut self, number: usize) -> bool {
         let asked = &mut self.asked[number];
         let text = asked.text.clone();
@@ -109,7 +110,7 @@ impl Talk {
         awaited
     }
 
-    /// The numbers of requests that wait for their reply.
+    /// Returns the numbers of the requests that wait for their reply.
     fn open(&self) -> Vec<usize> {
         let open = |number: &usize| self.asked[*number].state == State::Open;
         (0..self.asked.len()).filter(open).collect()
@@ -136,7 +137,7 @@ impl Talk {
         count
     }
 
-    /// Gives and reads until nothing is left to do.
+    /// Supplies replies and reads output until nothing is left to do.
     fn settle(&mut self) {
         while self.connection.is_held() || !self.connection.output().is_empty() {
             self.open().into_iter().rev().for_each(|number| assert!(self.give(number)));
@@ -146,7 +147,7 @@ impl Talk {
         assert!(!self.connection.is_paused());
     }
 
-    /// All that can be read now, as text.
+    /// Reads all output that is available now, and returns it as text.
     fn read_all(&mut self) -> String {
         let before = self.received.len();
         while self.read(usize::MAX) > 0 {}
@@ -206,8 +207,8 @@ fn a_wait_counts_behind_a_deferred_reply_too() {
     assert!(!talk.connection.is_held());
 }
 
-/// Otherwise a client that reads nothing could have as many large values held for it as it may have
-/// requests open.
+/// Without this, a client that reads nothing could make the node hold one large value for each request that it may have
+/// open.
 #[test]
 fn what_replies_are_expected_to_hold_counts_as_if_it_were_there() {
     let mut talk = Talk::new(Limits { output_pause: 100, ..LIMITS });
@@ -250,7 +251,7 @@ fn requests_say_whether_a_copy_may_answer() {
     let mut talk = Talk::new(LIMITS);
     talk.send(b"GET now\nREADONLY\nGET later\nSELECT 2\nGET now\nREADWRITE\nGET now\n");
     let readonly: Vec<bool> = talk.asked.iter().map(|asked| asked.readonly).collect();
-    // What shows this node's copy waits for all before it.
+    // A read of this node's replica waits for all earlier requests.
     assert_eq!(readonly, [false, true]);
     assert!(talk.give(1));
     talk.input(Input::Resume);
@@ -347,7 +348,7 @@ fn a_deferred_reply_makes_further_requests_wait_as_it_comes() {
     talk.send(b"GET now\n");
     assert_eq!(talk.asked.len(), 2);
     assert!(talk.give(0));
-    // Who reads goes on.
+    // Reading the output resumes the connection.
     assert_eq!(talk.read_all(), format!("0 later\n{value}\n2 now\n"));
 }
 
@@ -368,15 +369,15 @@ fn replies_given_in_order_take_no_memory_of_their_own() {
 
 #[derive(Clone, Debug)]
 enum Move {
-    /// Send so many bytes more.
+    /// Send this many more bytes.
     Send(usize),
-    /// Give one of the open replies.
+    /// Supply one of the deferred replies.
     Give(prop::sample::Index),
     Read(usize),
     Save(u64),
 }
 
-/// Few checkpoints, so that much is given while replies still wait for one.
+/// Generates few checkpoints, so that many deferred replies are supplied while others still wait for a checkpoint.
 fn moves() -> impl Strategy<Value = Move> {
     prop_oneof![
         6 => (1..40_usize).prop_map(Move::Send),
@@ -386,7 +387,8 @@ fn moves() -> impl Strategy<Value = Move> {
     ]
 }
 
-/// What may have left: the replies before the first that is still awaited or waits.
+/// Returns the bytes that may have been sent: the replies before the first one that is still deferred or waits for a
+/// checkpoint.
 fn allowed(asked: &[Asked]) -> Vec<u8> {
     let given = asked.iter().take_while(|asked| asked.state == State::Given);
     given.flat_map(|asked| asked.reply.clone()).collect()

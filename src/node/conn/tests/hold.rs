@@ -1,14 +1,15 @@
-//! Replies to lines while nobody knows who reads them: people, or a tool that ends with an ECHO in
-//! RESP.
+//! Tests of the replies to text lines while it is not known who reads them: a person, or a tool that ends its input
+//! with an ECHO in RESP.
 
 use super::{super::hold::HEAD, *};
 
 const HOLDS: Limits = Limits { held_max: 4096, ..LIMITS };
-/// What `redis-cli --pipe` sends behind a file.
+/// The bytes that `redis-cli --pipe` sends after a file.
 const LAST: &str = "\r\n*2\r\n$4\r\nECHO\r\n$20\r\n01234567890123456789\r\n";
 const ECHOED: &str = "$20\r\n01234567890123456789\r\n";
 
-/// What is received when this is sent in two pieces, cut anywhere, and then nothing for a while.
+/// Returns what the client receives when it sends `sent` in two pieces and then pauses. Checks that this is the same
+/// for every split.
 fn told(sent: &str) -> String {
     let mut all: Vec<String> = (0..sent.len())
         .map(|cut| {
@@ -35,9 +36,9 @@ fn a_tool_reads_resp_from_the_first_reply_on() {
     let unknown = "ERR unknown command 'NOPE'; try HELP";
     let replies = format!("+OK\r\n+1\r\n-{unknown}\r\n+Not Found\r\n-{quotes}\r\n");
     assert_eq!(told(&format!("{lines}{LAST}")), replies + ECHOED);
-    // The last line of a file may have no end.
+    // The last line of a file may have no line ending.
     assert_eq!(told(&format!("SET a 1\nSET a 2{LAST}")), format!("+OK\r\n+OK\r\n{ECHOED}"));
-    // Several lines are one reply.
+    // A reply of several lines becomes one RESP reply.
     assert_eq!(told(&format!("HELP get\nPING\n{LAST}")).matches("\r\n").count(), 2 + 1 + 2);
 }
 
@@ -55,7 +56,7 @@ fn everybody_else_reads_plain_lines() {
     ends.send(b"\n");
     assert!(!ends.connection.has_one_line(), "a file may have more");
     assert_eq!(ends.end(), "OK\n1\n");
-    // What was said in RESP at first is answered at once, whatever follows.
+    // If the first reply is in RESP, nothing is held back, whatever follows.
     let mut client = Pair::new(HOLDS);
     client.send(b"PING\r\n");
     client.send(b"PING\n");

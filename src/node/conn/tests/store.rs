@@ -14,7 +14,7 @@ use data::{
 pub(super) struct Store {
     tables: Tables,
     map: BTreeMap<(Db, Vec<u8>), Vec<u8>>,
-    /// The replies of each run that are not given yet.
+    /// The replies of each run that have not been delivered to the connection yet.
     runs: VecDeque<(Ticket, tx::Replies)>,
 }
 
@@ -23,7 +23,7 @@ impl Store {
         Self { tables: Tables::new(1, 1), map: BTreeMap::new(), runs: VecDeque::new() }
     }
 
-    /// Gives the replies of the first run. Returns whether there was one.
+    /// Delivers the replies of the first run. Returns whether there was a run.
     pub(super) fn deliver(&mut self, connection: &mut Connection, limits: &Limits) -> bool {
         let Some((_, replies)) = self.runs.pop_front() else { return false };
         connection.give(replies.bytes(0, replies.len()));

@@ -1,9 +1,9 @@
-//! What a connection hands over for the strong databases, and when. The test gives the replies.
+//! Tests of what a connection submits for the strong databases, and when. The tests supply the replies.
 
 use super::*;
 use data::{store::strong::Watch, tx::Watched};
 
-/// Notes each request: its ticket, its database, and its words. It refuses the key `refused`.
+/// A host that records the ticket, database and arguments of each request. It refuses the key `refused`.
 #[derive(Default)]
 struct Notes {
     seen: Vec<String>,
@@ -52,7 +52,7 @@ impl Talk {
         Self { connection: Connection::new(), limits, host: Notes::default() }
     }
 
-    /// Returns what was handed over because of these bytes.
+    /// Sends these bytes, and returns the requests that reached the host as a result.
     fn send(&mut self, bytes: &str) -> Vec<String> {
         let (workspace, host) = (&mut Workspace::new(), &mut self.host);
         self.connection.resume(&self.limits, workspace, host);
