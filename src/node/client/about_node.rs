@@ -1,5 +1,5 @@
-//! What clients ask of the node as a whole: CONFIG, SLOWLOG, LATENCY, MEMORY, and requests about other
-//! connections, which are left to the node.
+//! Commands about the node as a whole: CONFIG, SLOWLOG, LATENCY and MEMORY. Requests that involve other connections are
+//! passed on to the node as inquiries.
 
 use crate::{
     admin::{cross_slot::CrossSlot, observer::Observer},
@@ -105,7 +105,7 @@ impl Executor<'_> {
         self.inquire_alone(ticket, about)
     }
 
-    /// Answers what needs no other connection.
+    /// Answers the requests that involve no other connection.
     fn answer(&mut self, ask: Ask<'_>, reply: &mut ReplyWriter<'_>) {
         let observer = &mut *self.observer;
         match ask {
@@ -153,7 +153,7 @@ impl Executor<'_> {
         if (events.is_some() || password.is_some()) && self.has_several_shards() {
             (self.observer.settings, self.observer.tuning) = before;
             return match events {
-                // The first shard may refuse its part.
+                // The first shard may refuse these parameters, so they can't be set together with others.
                 _ if pairs.len() > 2 => fail(NOT_ALONE, reply),
                 Some(new) => self.inquire_alone(ticket, About::Change(keeper::Change::Events(new))),
                 None => self.set_password(ticket, password.unwrap_or_default(), reply),
@@ -173,7 +173,7 @@ impl Executor<'_> {
         if let Some(password) = password {
             return self.set_password(ticket, password, reply);
         } else if events.is_some() {
-            // The leader must have it before the client's next write.
+            // The leader must have the new `notify-keyspace-events` before the client's next write.
             return self.inquire_alone(ticket, Errand::Replicated(Answer::Ok));
         } else if has_new_limits {
             // The client's next request waits, so that the new limits apply to it.
@@ -188,7 +188,7 @@ impl Executor<'_> {
         Parameters { settings, tuning, address: self.client_info.addresses.to }
     }
 
-    /// MEMORY USAGE.
+    /// Runs MEMORY USAGE.
     fn usage(&self, place: Place, key: &[u8], reply: &mut ReplyWriter<'_>) {
         let held = self.replica.store.held((place.db, place.strong_db), key);
         match held.filter(|record| record.visible(self.now.wall_ms).is_some()) {

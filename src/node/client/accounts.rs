@@ -1,9 +1,9 @@
-//! The users of the cluster as this node knows them, and who its connections are.
+//! The cluster's ACL users as this node knows them, and which user each connection is logged in as.
 //!
-//! Each user is a record of its own database, whose value is the user's rules. So a change reaches all
-//! nodes as a write in database 2 does, and of two changes of one user the later one wins.
+//! Each user is a record in the users database, and its value is the user's rules. So a change reaches all nodes as a
+//! write in database 2 does, and of two changes to one user the later one wins.
 //!
-//! Outside the first shard the users are those of a [`Roster`] instead.
+//! Outside the first shard the users come from a [`Roster`] instead: the list of users that the first shard publishes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -38,12 +38,12 @@ use data::{
 };
 use log::Loss;
 
-/// How long the answer to a wrong password takes. A connection has one at a time.
+/// Delay of the reply to a wrong password. A connection can try only one password at a time.
 pub(crate) const GUESS_PAUSE: Millis = Millis(250);
-/// The least time between two warnings about certificates.
+/// Minimum time between two warnings about certificates.
 const WARNING_PAUSE: Millis = Millis(60_000);
 
-/// For a client on another host, if the default user needs no password.
+/// The error for a client on another host while the default user needs no password.
 pub(crate) const NOT_PROTECTED: &str = "DENIED this node takes clients from other hosts only when the user default \
     has a password: set one on the node's own machine with CONFIG SET requirepass, or start the node with \
     --password-file";
@@ -56,18 +56,20 @@ pub(crate) struct Accounts {
     pub(crate) strangers: Strangers,
     pub(super) access: Access,
     pub(super) pending: Pending,
-    /// The start has found that any part of the disk may be lost.
+    /// Whether recovery at startup found that any part of the data on disk may be lost.
     pub(super) is_damaged: bool,
-    /// Users have changed since the leader of the first shard last looked, or the roster was last stored.
+    /// The dirty flag: whether users have changed since the leader of the first shard last checked them, or since the
+    /// roster was last stored.
     pub(crate) is_stirred: bool,
-    /// Connections that wait for a change of theirs. Their logins are older than that, whatever the clocks say.
+    /// Connections that wait for a change that they requested. Their logins predate that change, whatever the clocks
+    /// say.
     pub(crate) changing: BTreeSet<LinkId>,
     /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
     pub(super) changed_logins: Vec<LinkId>,
     roster: Option<Arc<Roster>>,
-    /// By stored user: a hash of its name and version.
+    /// A hash of the name and version of each stored user, by name.
     hashes: BTreeMap<Box<[u8]>, u128>,
-    /// The exclusive or of them.
+    /// The XOR of all `hashes`.
     digest: u128,
     quiet_until: Instant,
 }
@@ -92,29 +94,29 @@ impl Accounts {
         }
     }
 
-    /// The same at members that have the same stored users; 0 without any.
+    /// Returns a digest that is equal on members with the same stored users, and 0 if there are none.
     pub(super) fn digest(&self) -> u128 {
         self.roster.as_ref().map_or(self.digest, |roster| roster.number.into())
     }
 
-    /// The one that this node goes by. None in the first shard.
+    /// Returns the roster that this node takes its users from, or `None` in the first shard.
     pub(crate) const fn roster(&self) -> Option<&Arc<Roster>> {
         self.roster.as_ref()
     }
 
-    /// Whether all members go by the same roster.
+    /// Whether all members use the same roster.
     pub(crate) fn all_have_roster(&self, peers: &Peers) -> bool {
         let has_it = |(_, digest)| digest == self.digest();
         self.roster.is_some() && peers.iter().all(|peer| peer.users.heard.is_some_and(has_it))
     }
 
-    /// The error if this node makes no change of users and no flush now.
+    /// Returns the error to reply with if this node currently refuses user changes and flushes.
     pub(super) fn change_refusal(&self, peers: &Peers) -> Option<Answer<'static>> {
         let unmet = || Answer::Error(NO_PEER_MET.into());
         peers.refusal().or_else(|| self.admission.refuses_changes().then(unmet))
     }
 
-    /// What a start has found. `has_formed` is whether the log says that the cluster has formed.
+    /// Takes note of what recovery found at startup. `has_formed` is whether the log says that the cluster has formed.
     pub(crate) fn on_recovered(&mut self, found: &Found, has_formed: bool) {
         self.is_damaged = found.loss == Loss::More;
         if found.disaster || has_formed {
@@ -122,14 +124,14 @@ impl Accounts {
         }
     }
 
-    /// Those of a login that happens now.
+    /// Returns the time and password hash to record for a login that happens now.
     pub(crate) fn login_facts(&self, now: Now, password: Option<&[u8]>) -> LoginFacts {
         let at_ms = (self.admission.stage() == Stage::Current).then_some(now.wall_ms);
         LoginFacts { at_ms, password: password.map(PasswordHash::of) }
     }
 
-    /// Who a connection is at its beginning, and after RESET. One with a certificate is never the
-    /// default user by default.
+    /// Returns the login of a connection when it opens, and after RESET. A connection with a user's certificate never
+    /// falls back to the default user.
     pub(crate) fn first_login(&self, proof: Option<&Proof>) -> Login {
         match proof {
             Some(Proof::User(name)) => self.users.proved(name.as_bytes()).unwrap_or(Login::Nobody),
@@ -142,7 +144,7 @@ impl Accounts {
         !self.users.default_user().takes_any_password()
     }
 
-    /// The password of the file.
+    /// Sets the default user's password from `--password-file`.
     pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
         self.users.set_initial(Some(password));
         self.pending.password = Some(PasswordHash::of(password));
@@ -158,7 +160,7 @@ impl Accounts {
         self.admission.trust_disk();
     }
 
-    /// The other side of a link has proved who it is.
+    /// Records the identity that the other side of a link has proved. A user's certificate logs the connection in.
     pub(crate) fn on_proved(&mut self, link: LinkId, proof: &Proof, table: &mut Connections) {
         table.change(link, |Client { connection, proof: known, client_info, .. }| {
             if let Proof::User(name) = proof {
@@ -172,7 +174,7 @@ impl Accounts {
         });
     }
 
-    /// Whether a client comes from another host, and anybody could do everything.
+    /// Whether the client connects from another host while anybody could run any command without logging in.
     pub(super) fn is_unprotected(&self, client: &Client) -> bool {
         let is_user = |name: &str| self.users.proved(name.as_bytes()).is_some();
         !self.access.trusts_network
@@ -193,7 +195,7 @@ impl Accounts {
         let mut times = BTreeMap::new();
         for name in names {
             let record = store.get(Db::USERS, &name);
-            // What a client of this node has changed is in the list of users already.
+            // A change made by a client of this node is in `self.users` already.
             if self.read(&name, record) {
                 times.insert(name, record.map_or(0, |record| time_of(record.version, peers)));
             }
@@ -202,7 +204,7 @@ impl Accounts {
         self.renew_logins(table);
     }
 
-    /// The users of a roster replace all that this node had.
+    /// Replaces all users of this node with those of `roster`, and applies them to open connections.
     pub(super) fn follow(&mut self, now: Now, roster: &Arc<Roster>, table: &mut Connections) {
         let joins =
             self.roster.replace(Arc::clone(roster)).is_none() && !flawed(Flaw::KeepsOldLogins);
@@ -212,7 +214,7 @@ impl Accounts {
         for name in BTreeSet::from_iter(names.map(Box::<[u8]>::from)) {
             let initial = (*name == *DEFAULT_USER).then_some(&*roster.initial);
             let has_changed = self.set_rules(&name, roster.value(&name).or(initial));
-            // Nothing says when a password file has changed.
+            // The time at which a password file changed is not recorded.
             let changed_ms = roster.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
             if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
                 times.insert(name, ms);
@@ -226,7 +228,8 @@ impl Accounts {
         self.is_stirred = true;
     }
 
-    /// Requests that wait, subscriptions and monitors have got their permission under the rules of the empty cluster.
+    /// Closes the connections whose permissions change when this node gets its first roster. Their blocked requests,
+    /// subscriptions and monitors were permitted under the rules of the empty cluster, before it became a shard.
     fn close_privileged(&self, table: &mut Connections) {
         let mut outdated = Vec::new();
         table.change_all(|link, Client { connection, client_info, .. }| {
@@ -249,7 +252,7 @@ impl Accounts {
             connection.set_login(renewed.unwrap_or(Login::Nobody));
         });
         for link in gone {
-            // Whoever has deleted itself gets its reply first.
+            // A client that has deleted its own user gets its reply first.
             table.shut(link);
             if table.get(link).is_some_and(|client| client.connection.is_finished()) {
                 table.close(link);
@@ -257,8 +260,9 @@ impl Accounts {
         }
     }
 
-    /// Whoever is logged in stays so when a password changes. That is not for those who came after the change,
-    /// and were let in because this node had not heard of it. `times` tell when each user was changed.
+    /// Checks logins again that happened after their user was changed, and may have succeeded only because this node
+    /// had not received the change yet. Earlier logins stay valid when a password changes. `times` holds the time at
+    /// which each user was changed.
     fn check_late_logins(
         &mut self,
         now: Now,
@@ -279,7 +283,7 @@ impl Accounts {
                 return;
             }
             if connection.last().is_none() && facts.password.is_none() {
-                // It has done nothing yet, so it begins anew.
+                // The connection has run no command yet, so it is treated like a new one.
                 let was_in = *login != Login::Nobody;
                 connection.set_login(self.first_login(proof.as_ref()));
                 client_info.is_let_in = false;
@@ -296,13 +300,13 @@ impl Accounts {
         outdated.into_iter().for_each(|link| table.close(link));
     }
 
-    /// Takes a user's record. Returns whether the user is another one than before.
+    /// Updates a user from its record. Returns whether the user has changed.
     fn read(&mut self, name: &[u8], record: Option<Record<'_>>) -> bool {
         self.update_digest(name, record);
         self.set_rules(name, record.and_then(|record| record.value))
     }
 
-    /// Includes a record in the digest, so that a member which starts lets clients in only when it has that record.
+    /// Includes a record in the digest, so that a starting member admits clients only once it has that record.
     pub(super) fn update_digest(&mut self, key: &[u8], record: Option<Record<'_>>) {
         self.digest ^= self.hashes.remove(key).unwrap_or(0);
         if let Some(Record { version, value: Some(_), .. }) = record {
@@ -312,7 +316,7 @@ impl Accounts {
         }
     }
 
-    /// Without rules the user is removed. Returns whether it is another one than before.
+    /// Sets a user's rules, or removes the user if `rules` is `None`. Returns whether the user has changed.
     fn set_rules(&mut self, name: &[u8], rules: Option<&[u8]>) -> bool {
         let before = self.users.get(name).cloned();
         if let Some(rules) = rules {
@@ -327,7 +331,7 @@ impl Accounts {
         self.users.get(name) != before.as_ref()
     }
 
-    /// Whether a connection would be let in as its user today.
+    /// Whether the current rules would accept the login of a connection.
     fn still_admits(&self, login: &Login, facts: &LoginFacts, proof: Option<&Proof>) -> bool {
         match facts.password {
             Some(hash) => self.users.get(login.name()).is_some_and(|user| user.accepts_hash(&hash)),
@@ -336,18 +340,18 @@ impl Accounts {
     }
 }
 
-/// The other records of that database have a zero in their keys.
+/// Whether a key of the users database is a user name. All other keys there contain a zero byte.
 pub(super) fn is_user(key: &[u8]) -> bool {
     !key.contains(&0)
 }
 
-/// When a version was assigned, by this node's clock.
+/// Returns the time at which a version was assigned, converted to this node's clock.
 fn time_of(version: Version, peers: &Peers) -> u64 {
     let offset_ms = peers.clock.offset_ms(version.node()).unwrap_or(0);
     hlc_ms(version.hlc()).saturating_add_signed(offset_ms.saturating_neg())
 }
 
-/// Whether an address is this machine's own. Simulated clients have none.
+/// Whether an address is this machine's own. The unspecified address, which simulated clients have, counts as local.
 pub(crate) fn is_local(from: IpAddr) -> bool {
     from.to_canonical().is_loopback() || from.is_unspecified()
 }

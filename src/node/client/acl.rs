@@ -1,4 +1,4 @@
-//! ACL, and the password of the default user.
+//! The ACL command, and `CONFIG SET requirepass`.
 
 use crate::{
     capacity::disk::Fullness,
@@ -79,7 +79,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Whether the leader of the first shard makes the changes of users and scripts.
+    /// Whether the cluster has several shards, so that the leader of the first shard makes all changes to users and
+    /// scripts.
     pub(super) fn has_several_shards(&self) -> bool {
         self.accounts.roster().is_some() || self.replica.store.strong.sharded().is_some()
     }
@@ -98,12 +99,12 @@ impl Executor<'_> {
         Done::Now(if matches!(answer, Answer::Error(_)) { None } else { self.all_durable() })
     }
 
-    /// The error if this node makes no change of users and no flush now.
+    /// Returns the error to reply with if this node currently refuses user changes and flushes.
     pub(super) fn change_refusal(&self) -> Option<Answer<'static>> {
         self.accounts.change_refusal(self.peers)
     }
 
-    /// CONFIG SET requirepass: the password of the default user; none if it is empty.
+    /// CONFIG SET requirepass: sets the password of the default user. An empty password means that none is needed.
     pub(super) fn set_password(
         &mut self,
         ticket: Ticket,
@@ -129,7 +130,7 @@ impl Executor<'_> {
     }
 }
 
-/// ACL DRYRUN.
+/// Runs ACL DRYRUN.
 fn dry_run(users: &Users, db: u8, name: &[u8], request: Args<'_>, reply: &mut ReplyWriter<'_>) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let Some(user) = users.get(name) else {

@@ -1,25 +1,25 @@
-//! Whether this node knows the cluster's users well enough to let clients in (`docs/protocol.md#users`).
+//! Decides whether this node knows the cluster's users well enough to admit clients (`docs/protocol.md#users`).
 //!
-//! Each member tells its peers a digest of its users, and how far it trusts them. A node that starts, or
-//! that was cut off, lets its clients wait until repair has made its digest equal to theirs. If it reaches
-//! nobody, it goes by the users on its own disk. If it has none that it can trust, it refuses clients,
-//! unless the cluster may be new.
+//! Each member sends its peers a digest of its users, and how far it trusts them. A node that starts, or that was cut
+//! off, makes its clients wait until repair has made its digest equal to that of its peers. If it reaches no peer, it
+//! uses the users on its own disk. If it has none that it can trust, it refuses clients, unless the cluster may be new.
 //!
 //! This file only decides. [`super::entrance`] acts on connections and links.
 
 use base::time::{Instant, Millis};
 
-/// A member adds this to its [`Trust`] if the cluster has shards. So an empty node knows it before it takes clients.
+/// A flag that a member adds to the [`Trust`] it sends if the cluster has shards. An empty node thus learns of the
+/// shards before it admits clients.
 pub(crate) const HAS_SHARDS: u8 = 0x80;
 
-/// How far a member trusts its users. The numbers are those of the peer protocol.
+/// How far a member trusts its copy of the users. The numbers are those of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Trust {
-    /// It may have lost them, or has never had them.
+    /// The member may have lost the users, or has never had them.
     None = 0,
-    /// They are those of its own disk, and may be outdated.
+    /// The users come from the member's own disk, and may be outdated.
     Own = 1,
-    /// It has compared them with its peers.
+    /// The member has compared its users with those of its peers.
     Current = 2,
 }
 
@@ -29,7 +29,8 @@ impl Trust {
     }
 }
 
-/// What a peer and this node have told each other on the present links: trust and digest of their users.
+/// The trust level and digest of the users, as last received from a peer (`heard`) and sent to it (`said`) on the
+/// current links.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct UsersTold {
     pub(crate) heard: Option<(Trust, u128)>,
@@ -39,11 +40,11 @@ pub(crate) struct UsersTold {
 /// What this node knows of the users of one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PeerUsers {
-    /// It has the same users, and trusts them so far.
+    /// The peer has the same users, at this trust level.
     Same(Trust),
-    /// It has other users, and trusts them so far.
+    /// The peer has different users, at this trust level.
     Other(Trust),
-    /// It has not told yet.
+    /// The peer has not sent its digest yet.
     Awaited,
     Unreachable,
 }
@@ -51,26 +52,26 @@ pub(crate) enum PeerUsers {
 /// What this node knows of its own data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Data {
-    /// Nothing says that the cluster has formed.
+    /// There is no sign that the cluster has formed.
     New,
-    /// It lacks what it had, or joins.
+    /// The node has lost data, or is joining an existing cluster.
     Lost,
     Whole,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Stage {
-    /// No peer is in reach, and clients are served by this node's own users.
+    /// No peer is reachable, and clients are served according to this node's own copy of the users.
     Alone,
     Current,
     /// Clients get an error.
     Refusing,
-    /// The cluster seems new, and clients are served. Until a peer is met it may as well be an old one
-    /// whose disk this node has lost.
+    /// The cluster seems new, and clients are served. Until a peer is reached, it could also be an existing cluster in
+    /// which this node has lost its disk.
     Unformed {
         has_met_peer: bool,
     },
-    /// Clients wait. The time is set at the first look.
+    /// Clients wait. The deadline is set by the first call of `look`.
     Waiting {
         until: Option<Instant>,
     },
@@ -79,13 +80,14 @@ pub(crate) enum Stage {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Admission {
     stage: Stage,
-    /// This node's users are the cluster's, as they were at some time.
+    /// Whether this node has the cluster's users, as they were at some point in time.
     has_users: bool,
-    /// An attempt to reach a peer has ended with neither an answer nor a refusal, so the peer may be running.
+    /// Whether an attempt to reach a peer has ended with neither an answer nor a refusal, so that the peer may be
+    /// running.
     has_met_silence: bool,
-    /// This node is of another shard than the first, and has not tried yet to get the users from there.
+    /// Whether this node is outside the first shard, and has yet to try to get the users from that shard.
     awaits_first_shard: bool,
-    /// How long clients wait at most.
+    /// The longest time that clients are made to wait.
     patience: Millis,
 }
 
@@ -101,17 +103,19 @@ impl Admission {
         }
     }
 
-    /// The users on this node's disk count if no peer is reached.
+    /// Allows the users on this node's disk to be used if no peer is reached.
     pub(crate) const fn trust_disk(&mut self) {
         self.has_users = true;
     }
 
-    /// This node has dropped users that it had copied, so clients wait until it has compared them again.
+    /// Makes clients wait until the users have been compared again. Called when this node has dropped users that it had
+    /// copied.
     pub(crate) const fn begin_again(&mut self) {
         (self.stage, self.has_users) = (Stage::Waiting { until: None }, false);
     }
 
-    /// This node has found the users of the first shard among its records. They may be outdated in all members.
+    /// Makes clients wait until this node has tried to reach the first shard. Called when it finds that shard's users
+    /// among its records, because they may be outdated on all members.
     pub(crate) const fn await_first_shard(&mut self) {
         (self.stage, self.awaits_first_shard) = (Stage::Waiting { until: None }, true);
     }
@@ -146,18 +150,18 @@ impl Admission {
         !self.holds() && !self.refuses()
     }
 
-    /// Whether changes of users and flushes are refused. They would take effect in a cluster that may exist
-    /// and may not allow them.
+    /// Whether user changes and flushes are refused. The cluster may already exist, and they would then take effect in
+    /// it even if its rules don't allow them.
     pub(crate) const fn refuses_changes(&self) -> bool {
         matches!(self.stage, Stage::Unformed { has_met_peer: false })
     }
 
-    /// The same for all writes.
+    /// Whether all writes are refused, for the same reason as in `refuses_changes`.
     pub(crate) const fn refuses_writes(&self) -> bool {
         self.refuses_changes() && self.has_met_silence
     }
 
-    /// What peers are told. `has_any` is whether this node has any stored user.
+    /// Returns the trust level to send to peers. `has_any` is whether this node has any stored user.
     pub(crate) const fn trust(&self, has_any: bool) -> Trust {
         match self.stage {
             Stage::Current => Trust::Current,
@@ -174,14 +178,14 @@ impl Admission {
         }
     }
 
-    /// A member has been busy until now, so waiting clients get the full time again.
+    /// Restarts the timeout of waiting clients, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         if let Stage::Waiting { until: Some(until) } = &mut self.stage {
             *until = now + self.patience;
         }
     }
 
-    /// Goes on to the stage that follows from what is known now.
+    /// Moves to the stage that follows from what is now known about this node's data and its peers' users.
     pub(crate) fn look(&mut self, now: Instant, data: Data, peers: &[PeerUsers]) {
         self.has_users |= data == Data::Whole;
         let any = |wanted: PeerUsers| peers.contains(&wanted);
@@ -192,7 +196,7 @@ impl Admission {
         let has_source = any(PeerUsers::Same(Trust::Own))
             || any(PeerUsers::Same(Trust::Current))
             || peers.iter().all(|peer| matches!(peer, PeerUsers::Same(_)));
-        // One peer that is current is enough, so that another one that hangs holds nobody up.
+        // One peer with current users is enough, so that another peer that hangs delays no client.
         let is_settled =
             !differs && (any(PeerUsers::Same(Trust::Current)) || !any(PeerUsers::Awaited));
         let waiting = Stage::Waiting { until: Some(now + self.patience) };
@@ -208,7 +212,7 @@ impl Admission {
             Stage::Unformed { .. } => waiting,
             Stage::Waiting { until } => {
                 let is_late = until.is_some_and(|until| until <= now);
-                // A node that has lost data does not go by its disk against a peer's word.
+                // A node that has lost data does not trust its disk if a peer reports different users.
                 self.has_users &= !(is_late && differs && data == Data::Lost);
                 if (!is_settled || self.awaits_first_shard) && !is_late {
                     until.map_or(waiting, |_| self.stage)
@@ -237,7 +241,7 @@ mod tests {
     const PATIENCE: Millis = Millis(1000);
     const WAITING: Stage = Stage::Waiting { until: Some(Instant::from_micros(1_000_000)) };
 
-    /// The stage at the first look, and when the patience is over.
+    /// Returns the stage after the first `look`, and the stage after the timeout.
     fn stages(data: Data, peers: [PeerUsers; 2]) -> [Stage; 2] {
         let mut admission = Admission::new(true, PATIENCE);
         [Instant::ZERO, Instant::ZERO + PATIENCE].map(|now| {

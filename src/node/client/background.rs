@@ -1,9 +1,9 @@
-//! Background jobs: requests that take more time than a turn should. KEYS, RANDOMKEY where keys are rare, and
+//! Background jobs: requests that take longer than a turn should. These are KEYS, RANDOMKEY when keys are sparse, and
 //! large commands and transactions in databases 1 and 2.
 //!
-//! A turn does one slice of one job, so that other clients are served in between. The jobs take turns. The
-//! client of a job gets no other reply before it is done. A KEYS holds all names that it has found until its
-//! reply may leave, so only the first KEYS makes progress.
+//! Each turn runs one slice of one job, in round-robin order, so that other clients are served in between. The client
+//! of a job gets no other reply until the job is done. A KEYS holds all key names that it has found until its reply may
+//! be sent, so only the first KEYS makes progress.
 
 use std::collections::VecDeque;
 
@@ -29,7 +29,7 @@ use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
 pub(crate) const OPS_PER_SLICE: usize = 256;
-/// A slice takes no further operation once it has so many bytes. What it writes goes into one batch of the log.
+/// A slice takes no further operation once it has this many bytes. What it writes goes into one batch of the log.
 pub(crate) const SLICE_SIZE: usize = 8 * 1024 * 1024;
 
 /// The jobs of all clients.
@@ -42,7 +42,8 @@ pub(crate) struct Background {
 pub(crate) struct Running {
     caller: Caller,
     job: Job,
-    /// The work is done. The reply waits until this is durable, since it may show recent writes.
+    /// Set when the work is done: the log batch that must be durable before the reply is sent, since the reply may show
+    /// recent writes.
     unsynced: Option<Batch>,
 }
 
@@ -58,19 +59,19 @@ pub(crate) enum Job {
 pub(crate) struct Many {
     db: Db,
     way: Way,
-    /// The operations that have not begun, and their bytes.
+    /// The operations that have not started. `size` is their total size in bytes.
     ops: VecDeque<KeptOp>,
     size: usize,
-    /// The number of the next operation.
+    /// The index of the next operation.
     index: u32,
-    /// How the answers say that a key does not exist, if the command looks keys up.
+    /// Which answer means that a key does not exist, if the command looks keys up.
     absence: Option<Absence>,
-    /// The form of the reply, until the first slice begins the fan-out.
+    /// The form of the reply. The first slice takes it to start the fan-out.
     shape: Option<Box<Shape>>,
     fan_out: Option<u64>,
 }
 
-/// The operation on each key.
+/// The operation that a multi-key command runs on each key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Kind {
     Delete,
@@ -97,7 +98,7 @@ impl Kind {
         Op::new(key, action)
     }
 
-    /// How the answers say that a key does not exist, if the command looks keys up.
+    /// Returns which answer means that a key does not exist, if the command looks keys up.
     pub(crate) const fn absence(self) -> Option<Absence> {
         self.op(&[], &[]).absence()
     }
@@ -134,7 +135,7 @@ impl Many {
         Self { db, way, ops, size, index: 0, absence, shape: Some(Box::new(shape)), fan_out: None }
     }
 
-    /// Hands out the operations of one slice, each with its number.
+    /// Removes the operations of one slice, and passes each to `take` with its index.
     fn take_slice(&mut self, mut take: impl FnMut(u32, &Op<'_>)) {
         let before = self.size;
         for _ in 0..OPS_PER_SLICE {
@@ -150,13 +151,13 @@ impl Many {
 enum Slice {
     Done,
     More,
-    /// It can make no progress now.
+    /// The job can make no progress now.
     Waits,
-    /// Its operations need other members.
+    /// The job's operations need other members.
     Spreads,
 }
 
-/// What a slice works on.
+/// The parts of the node that a slice needs.
 pub(crate) struct Bench<'a> {
     pub(crate) now: Now,
     pub(crate) replica: &'a mut Replica,
@@ -171,8 +172,8 @@ impl Background {
         self.queue.push_back(Running { caller, job, unsynced: None });
     }
 
-    /// Does a slice of the first job that can make progress. A job whose operations need other members is returned
-    /// instead: [`Running::spread`] and [`Background::put_back`] must follow.
+    /// Runs a slice of the first job that can make progress. A job whose operations need other members is returned
+    /// instead, and the caller must then call [`Running::spread`] and [`Background::put_back`].
     pub(crate) fn run(&mut self, bench: &mut Bench<'_>) -> Option<Running> {
         let mut searched = self.holds_keys();
         for _ in 0..self.queue.len() {
@@ -187,7 +188,7 @@ impl Background {
             searched |= is_keys;
             match running.slice(bench) {
                 Slice::Done => {}
-                // This KEYS holds names already, so it stays first.
+                // This KEYS holds key names already, so it stays first.
                 Slice::More if is_keys => self.queue.push_front(running),
                 Slice::More => self.queue.push_back(running),
                 Slice::Spreads => return Some(running),
@@ -201,14 +202,14 @@ impl Background {
         None
     }
 
-    /// Takes a job back that was spread, unless others answer all the rest.
+    /// Requeues a job after `spread`, unless all its operations have been submitted.
     pub(crate) fn put_back(&mut self, running: Running) {
         if matches!(&running.job, Job::Many(many) if !many.ops.is_empty()) {
             self.queue.push_back(running);
         }
     }
 
-    /// A connection is gone.
+    /// Drops the jobs of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId, fan_outs: &mut FanOuts) {
         for running in self.queue.iter().filter(|running| running.caller.0 == link) {
             if let Job::Many(Many { fan_out: Some(fan_out), .. }) = running.job {
@@ -227,7 +228,7 @@ impl Background {
         })
     }
 
-    /// Whether a job has yet to write to this node's copy, without asking who serves its keys.
+    /// Whether a job may still write to this node's replica without checking which shard serves its keys.
     pub(crate) fn writes_to_copy(&self) -> bool {
         let writes =
             |running: &Running| matches!(running.job, Job::Many(Many { way: Way::Copy, .. }));
@@ -241,7 +242,7 @@ impl Background {
         self.queue.iter().any(holds)
     }
 
-    /// The number of jobs, and the bytes that they hold.
+    /// Returns the number of jobs, and the bytes that they hold.
     pub(crate) fn load(&self) -> (usize, usize) {
         let size = |running: &Running| match &running.job {
             Job::Keys(search) => search.size(),
@@ -257,7 +258,7 @@ impl Running {
         self.caller.0
     }
 
-    /// Hands out the operations of one slice, to be submitted to their database.
+    /// Passes the operations of one slice to `submit`, which submits them to their database.
     pub(crate) fn spread(&mut self, mut submit: impl FnMut(ReplyTo, Db, &Op<'_>)) {
         if let Job::Many(many) = &mut self.job
             && let Many { db, fan_out: Some(fan_out), .. } = *many
@@ -275,7 +276,8 @@ impl Running {
                 Job::Random(search) => search.step(&replica.store, now.wall_ms),
                 Job::Many(many) => {
                     if let Some(shape) = many.shape.take() {
-                        // On this node's copy one more part stands for the log, which must have all of them.
+                        // A job on the local replica has one extra part that never gets an answer, so that the fan-out
+                        // stays open until the log has all the writes.
                         let count = many.ops.len() + usize::from(many.way == Way::Copy);
                         many.fan_out = Some(fan_outs.begin(*caller, *shape, count));
                     }

@@ -1,4 +1,4 @@
-//! CLUSTER and ASKING on the cluster port. Questions about the topology are left to the node.
+//! CLUSTER and ASKING on the cluster port. Questions about the topology are passed on to the node.
 
 use crate::{
     client::{
@@ -21,7 +21,7 @@ use data::{
 };
 
 impl Executor<'_> {
-    /// `user` is who asks, unless that user may do everything.
+    /// Runs CLUSTER or ASKING. `user` is the client's user, or `None` if that user is unrestricted.
     pub(super) fn cluster(
         &mut self,
         place: Place,

@@ -1,8 +1,9 @@
-//! The connections of clients: who gets which reply, when it may leave, and how much memory all of them may hold.
+//! The table of client connections. It routes replies, releases them when they may be sent, and limits the total memory
+//! of all connections.
 //!
-//! A connection changes only inside a closure that this file calls, so the sum of all buffers is always right.
-//! A connection that is closed here is gone from the table at once. The node learns of it from
-//! [`Connections::poll_closed`], and then tells its other parts and the driver.
+//! A connection changes only inside a closure that this file calls, so the total size of all buffers is always right. A
+//! connection that is closed here leaves the table at once. The node learns of it from [`Connections::poll_closed`],
+//! and then notifies its other parts and the driver.
 
 mod closing;
 mod unread;
@@ -27,11 +28,11 @@ use data::{
     tx::Excerpt,
 };
 
-/// Connections to the port for HTTP, each of which lasts for one request.
+/// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;
 /// Slices of long replies that one turn writes, for all clients together.
 const SLICES_PER_TURN: usize = 2;
-/// How often a client that does not read is looked at.
+/// Interval between checks of a client that does not read its replies.
 const WATCH: Millis = Millis(1000);
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -40,17 +41,19 @@ pub(crate) struct Connections {
     pub(super) limits: Limits,
     /// Bytes in the buffers of all clients.
     buffered: usize,
-    /// Those at the port for HTTP. They don't count as clients, or they could keep clients out.
+    /// Connections to the HTTP port. They don't count as clients, because they could otherwise keep clients out.
     for_pages: VecDeque<LinkId>,
     /// Clients that were answered since their finished requests were last counted.
     answered: Vec<LinkId>,
-    /// Clients whose replies wait for the disk. Each batch goes through them, so one that waits for a key is not here.
+    /// Clients whose replies wait for the disk. The list is scanned for each log batch, so clients that are blocked on
+    /// a key are left out.
     held: Vec<LinkId>,
-    /// Clients that have read enough of their replies for their next requests.
+    /// Clients that have read enough of their replies for their next requests to run.
     resumable: VecDeque<LinkId>,
     /// Clients that need the next slice of a long reply, in the order in which they get it.
     sliced: VecDeque<LinkId>,
-    /// Excerpts that were written to their end in this turn, or whose client is gone.
+    /// Excerpts (the collection data behind long replies) that were completely written in this turn, or whose client is
+    /// gone.
     dropped: Vec<Excerpt>,
     slow_readers: Vec<Watch>,
     overfull: Vec<Overfull>,
@@ -62,7 +65,7 @@ pub(crate) struct Connections {
 #[derive(Clone, Copy, Debug, Hash)]
 struct Watch {
     link: LinkId,
-    /// The result of [`passed`] at the last look, and since when it is the same.
+    /// The result of [`passed`] at the last check. `since` is when it last changed.
     passed: u64,
     since: Instant,
     look_at: Instant,
@@ -72,7 +75,7 @@ struct Watch {
 #[derive(Clone, Copy, Debug, Hash)]
 struct Overfull {
     link: LinkId,
-    /// The buffers of all clients together are over their limit.
+    /// Whether the buffers of all clients together are over their limit.
     all: bool,
 }
 
@@ -81,7 +84,7 @@ impl Connections {
         Self { limits, ..Self::default() }
     }
 
-    /// Takes the limits that the settings change. `initial` are those that the node was started with.
+    /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
     pub(crate) fn follow(&mut self, settings: &Settings, initial: &Limits) {
         self.limits = settings.applied_to(initial);
     }
@@ -95,7 +98,7 @@ impl Connections {
         self.table.iter()
     }
 
-    /// Open connections, without those to the port for HTTP.
+    /// Returns the number of open connections, excluding those to the HTTP port.
     pub(crate) fn count(&self) -> usize {
         self.table.len() - self.for_pages.len()
     }
@@ -104,12 +107,12 @@ impl Connections {
         self.buffered
     }
 
-    /// By how many bytes the sum of the buffers is wrong.
+    /// Returns the difference in bytes between the tracked total of the buffers and their actual total.
     pub(crate) fn miscounted(&self) -> usize {
         self.buffered.abs_diff(self.iter().map(|(_, client)| client.connection.buffered()).sum())
     }
 
-    /// Whether a client has yet to get a reply.
+    /// Whether any client has yet to get a reply.
     pub(crate) fn owes(&self) -> bool {
         let mut connections = self.iter().map(|(_, client)| &client.connection);
         connections.any(|connection| {
@@ -117,8 +120,9 @@ impl Connections {
         })
     }
 
-    /// Whether a connection takes more bytes. One that sends without reading its replies gets a share of what is
-    /// free, so that there is room for others however many do that, and for a buffer that has to double.
+    /// Whether to read more bytes from a connection. A client that sends without reading its replies gets only a share
+    /// of the free buffer space. That leaves room for other clients however many do so, and for a buffer that has to
+    /// double.
     pub(crate) fn takes_more(&self, connection: &Connection) -> bool {
         connection.wants_read()
             || connection.reads_ahead(self.limits.buffers_total.saturating_sub(self.buffered) / 8)
@@ -132,9 +136,9 @@ impl Connections {
         }
     }
 
-    /// Replaces a new connection by the one that the driver has served while the node recovered.
+    /// Replaces a new connection with `served`, which the driver served while the node was recovering.
     pub(crate) fn take_over(&mut self, now: Now, link: LinkId, mut served: Connection) {
-        // One that stalls was refused, because there are too many.
+        // A new connection for which `may_stall` holds was refused, because there are too many clients.
         if self.get(link).is_some_and(|client| !client.connection.may_stall()) {
             self.write(link, |client| {
                 served.set_login(client.connection.login().clone());
@@ -144,7 +148,7 @@ impl Connections {
         }
     }
 
-    /// A link is gone, or has turned out to be a member's.
+    /// Removes the connection of a link that is closed, or has turned out to be a member's.
     pub(crate) fn remove(&mut self, link: LinkId) {
         let Some(client) = self.table.remove(link) else { return };
         self.buffered -=
@@ -161,7 +165,7 @@ impl Connections {
         self.closed.push_back(link);
     }
 
-    /// Accepts no more requests of a client, and closes it when it has all replies.
+    /// Accepts no more requests from a client, and closes it once it has all its replies.
     pub(crate) fn shut(&mut self, link: LinkId) {
         self.write(link, |client| client.connection.shut());
     }
@@ -180,12 +184,12 @@ impl Connections {
         });
     }
 
-    /// Whether a client must read before more of its requests are carried out.
+    /// Whether a client must read its replies before more of its requests run.
     pub(crate) fn is_backed_up(&self, link: LinkId) -> bool {
         self.get(link).is_some_and(|client| client.connection.is_backed_up(&self.limits))
     }
 
-    /// Another node carries out a write of this client in database 1 or 2.
+    /// Records that another node runs a write of this client in database 1 or 2.
     pub(crate) fn note_relayed_write(&mut self, link: LinkId) {
         self.change(link, |client| client.wrote.is_relayed = true);
     }
@@ -210,13 +214,13 @@ impl Connections {
         }
     }
 
-    /// A change that may leave output.
+    /// Like `change`, for a change that may produce output. Marks the link as dirty.
     pub(super) fn write(&mut self, link: LinkId, change: impl FnOnce(&mut Client)) {
         self.change(link, change);
         self.table.mark_dirty(link);
     }
 
-    /// A change that carries out requests.
+    /// Applies a change that runs requests, and then updates the client's queues and enforces the buffer limits.
     #[inline]
     pub(crate) fn run(&mut self, now: Now, link: LinkId, run: impl FnOnce(&mut Client, &Limits)) {
         let Some(client) = self.table.get_mut(link) else { return };
@@ -242,7 +246,7 @@ impl Connections {
         }
     }
 
-    /// A change that gives replies, and returns whether any was awaited.
+    /// Applies a change that delivers replies. The closure returns whether the connection was waiting for any of them.
     #[inline]
     pub(crate) fn give(&mut self, link: LinkId, give: impl FnOnce(&mut Client, &Limits) -> bool) {
         let Some(client) = self.table.get_mut(link) else { return };
@@ -252,7 +256,7 @@ impl Connections {
         }
         let all = self.buffered > self.limits.buffers_total && self.buffered > before;
         if all || client.connection.is_paused() {
-            // It is not closed here, for the caller may have more replies for it.
+            // The client is not closed here, because the caller may have more replies for it.
             self.overfull.push(Overfull { link, all });
         }
         if client.connection.can_resume() {
@@ -274,7 +278,8 @@ impl Connections {
         self.give(link, |client, limits| client.connection.reply(ticket, limits, write));
     }
 
-    /// The same for the answers to operations. INFO counts how long the client waited, and whether keys were found.
+    /// Like `reply`, for the answers to operations. Also records for INFO how long the client waited, and whether keys
+    /// were found.
     pub(crate) fn answer(
         &mut self,
         now: Now,
@@ -302,7 +307,7 @@ impl Connections {
             self.answered.push(*link);
             if released {
                 self.table.mark_dirty(*link);
-                // The client could not read them before, so it gets its full time from now on.
+                // The client could not read the replies before, so its timeout restarts now.
                 let watched = self.slow_readers.iter_mut().filter(|watch| watch.link == *link);
                 watched.for_each(|watch| watch.since = now.mono);
             }
@@ -310,7 +315,7 @@ impl Connections {
         });
     }
 
-    /// All clients were kept waiting, and may go on.
+    /// Resumes all clients after they were made to wait.
     pub(super) fn wake_all(&mut self) {
         let all: Vec<_> =
             self.iter().map(|(link, client)| (link, client.connection.can_resume())).collect();
@@ -320,8 +325,8 @@ impl Connections {
         }
     }
 
-    /// So many bytes of a client's output are written. Returns whether it takes more replies, and how to end its link
-    /// if these were the last.
+    /// Removes `count` written bytes from a client's output. Returns whether the client can take more replies, and the
+    /// action that ends its link if these bytes were the last.
     #[inline]
     pub(crate) fn consume(&mut self, link: LinkId, count: usize) -> Option<(bool, Option<Action>)> {
         let client = self.table.get_mut(link)?;
@@ -343,7 +348,7 @@ impl Connections {
         !self.sliced.is_empty()
     }
 
-    /// Goes on with long replies, in turn.
+    /// Writes the next slices of long replies, in round-robin order.
     pub(crate) fn write_slices(&mut self) {
         for _ in 0..SLICES_PER_TURN {
             let Some(link) = self.sliced.pop_front() else { return };
@@ -356,13 +361,13 @@ impl Connections {
         }
     }
 
-    /// The next excerpt that no client needs any more.
+    /// Returns the next excerpt that no client needs any more.
     pub(crate) fn poll_dropped(&mut self) -> Option<Excerpt> {
         self.dropped.pop()
     }
 
     /// Frees memory if all buffers together are too large, watches clients that don't read, and counts the requests
-    /// whose replies may leave now.
+    /// whose replies may be sent now.
     pub(crate) fn end_turn(&mut self, now: Now, Admin { observer, stats }: &mut Admin) {
         for Overfull { link, all } in std::mem::take(&mut self.overfull) {
             if all {
@@ -406,7 +411,7 @@ impl Connections {
         }
     }
 
-    /// This node has written nothing for `span`, so that time is not held against clients that don't read.
+    /// Extends the timeout of clients that don't read by `span`, the time for which this node has written nothing.
     pub(crate) fn postpone(&mut self, span: Millis) {
         self.slow_readers.iter_mut().for_each(|watch| watch.since = watch.since + span);
     }
@@ -424,7 +429,7 @@ impl Connections {
         self.table.pop_dirty()
     }
 
-    /// How many clients can go on with their requests.
+    /// Returns the number of clients that can go on with their requests.
     pub(crate) fn resumable(&self) -> usize {
         self.resumable.len()
     }
@@ -452,7 +457,7 @@ impl Connections {
     }
 }
 
-/// Changes a client, and the sum of all buffers by as much as its own.
+/// Applies `change` to a client, and adjusts `sum` by the change in the size of its buffers.
 #[inline(always)]
 fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
     let before = client.connection.buffered();
@@ -468,8 +473,8 @@ fn note_sliced(sliced: &mut VecDeque<LinkId>, link: LinkId, client: &mut Client)
     }
 }
 
-/// Bytes of replies that a client has read and of requests that it has sent: while the sum grows, the
-/// client is alive.
+/// Returns the reply bytes that a client has read plus the unparsed request bytes that it has sent. While this sum
+/// grows, the client is alive.
 fn passed(connection: &Connection) -> u64 {
     connection.written() + connection.unparsed() as u64
 }

@@ -4,18 +4,18 @@ use crate::{peers::Peers, replica::Replica, strong::Engine};
 use base::{limits::Timing, members::Members, time::Now};
 use log::Batch;
 
-/// This node's copy, and what it knows of the others.
+/// This node's replica, and what the node knows about the replicas of other members.
 pub(crate) struct Copies<'a> {
     pub(crate) now: Now,
     pub(crate) members: &'a Members,
     pub(crate) replica: &'a mut Replica,
     pub(crate) peers: &'a mut Peers,
     pub(crate) strong: &'a mut Engine,
-    /// Each batch of the log is synced, and not only on demand.
+    /// Whether every batch of the log is synced, rather than only on demand.
     pub(crate) synced: bool,
     pub(crate) timing: &'a Timing,
     pub(crate) votes: bool,
-    /// The node stops, so nothing waits for other members.
+    /// Whether the node is stopping, in which case nothing waits for other members.
     pub(crate) stops: bool,
 }
 

@@ -1,7 +1,8 @@
-//! The default user and the password file: what the operator of a machine can do without a login.
+//! `--password-file` and `--reset-default-user`: how the operator of a machine controls the default user without
+//! logging in.
 //!
-//! The file counts while the cluster has no record of that user. So the way back from a lost password or from
-//! wrong rules is to delete the record.
+//! The password file applies only while the cluster has no record of that user. So deleting the record is the way to
+//! recover from a lost password or from wrong rules.
 
 use crate::{
     client::{admission::Admission, local},
@@ -14,17 +15,17 @@ use data::{
     store::Store,
 };
 
-/// What is to be done once this node has the users of its cluster.
+/// Startup actions that wait until this node has the users of its cluster.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Pending {
     pub(super) reset: bool,
-    /// The password of the file, which was not compared with the stored user yet.
+    /// The password from the file, until it has been compared with the stored user.
     pub(super) password: Option<PasswordHash>,
 }
 
 impl Pending {
-    /// Returns whether the record is deleted now. It waits for the users, or the deletion could be older than the
-    /// record that it is meant for.
+    /// Carries out `--reset-default-user`, and returns whether this call deleted the user's record. The reset waits
+    /// until the node has the users, or else the deletion could be older than the record that it is meant for.
     pub(super) fn maybe_reset(
         &mut self,
         now: Now,
@@ -51,7 +52,7 @@ impl Pending {
         is_deleted
     }
 
-    /// Outside the first shard neither has an effect.
+    /// Drops the pending reset and password with a warning, because neither has an effect outside the first shard.
     pub(super) fn give_up(&mut self, users: &Users) {
         if std::mem::take(&mut self.reset) {
             tracing::warn!(
@@ -75,7 +76,7 @@ impl Pending {
             return;
         };
         let user = users.default_user();
-        // A user that is off was not meant to have a password.
+        // A disabled user was not meant to have a password.
         if user.is_on() && (user.takes_any_password() || !user.accepts_hash(&password)) {
             tracing::warn!(
                 "the password of --password-file has no effect, because a command has changed the user default; \

@@ -1,8 +1,8 @@
-//! Carries out what [`super::admission`] decides: clients wait, are refused or are let in, and peers are told
-//! about this node's users.
+//! Carries out what [`super::admission`] decides: makes clients wait, refuses them or admits them, and sends peers the
+//! digest of this node's users.
 //!
-//! While clients wait, none of their requests begins and none of their replies leaves. So a connection whose
-//! login turns out to be outdated is closed before it has seen anything new.
+//! While clients wait, none of their requests starts and none of their replies is sent. So a connection whose login
+//! turns out to be outdated is closed before it has seen anything new.
 
 use smallvec::SmallVec;
 
@@ -24,7 +24,8 @@ pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of 
     that has them; use another node, or try again soon";
 
 impl Accounts {
-    /// Whether an input of a client is to be given to its connection. `resumes` says that it brings nothing new.
+    /// Whether to pass an input of a client on to its connection. `resumes` is true if the input has no new data, and
+    /// only resumes waiting requests.
     #[inline]
     pub(crate) fn lets_in(
         &self,
@@ -53,7 +54,7 @@ impl Accounts {
         true
     }
 
-    /// What this node knows of its own data. `is_first` says that the members have never changed.
+    /// Returns what this node knows about its own data. `is_first` is whether the membership has never changed.
     pub(crate) fn own_data(&self, votes: bool, formation: &Formation, is_first: bool) -> Data {
         if votes || (formation.has_formed() && !formation.is_lost()) {
             Data::Whole
@@ -64,7 +65,8 @@ impl Accounts {
         }
     }
 
-    /// At the end of a turn, after changed users were read. Returns whether they must be read again.
+    /// Updates the admission stage at the end of a turn, after changed users were read. Returns whether the users must
+    /// be read again, because the default user was reset.
     pub(crate) fn admit(
         &mut self,
         now: Now,
@@ -84,7 +86,8 @@ impl Accounts {
         self.pending.maybe_reset(now, &self.admission, replica, peers)
     }
 
-    /// Tells the peers about this node's users, and the operator about a password file without effect.
+    /// Sends peers the digest of this node's users if it has changed, and warns the operator if the password file has
+    /// no effect.
     pub(crate) fn tell(&mut self, peers: &mut Peers) {
         if self.roster().is_some() {
             self.pending.give_up(&self.users);
@@ -101,7 +104,8 @@ impl Accounts {
     }
 
     fn users_of(&self, peer: &Peer, replica: &Replica) -> PeerUsers {
-        // Older releases tell nothing, and users that change all the time may never be the same.
+        // A full repair pass can stand in for equal digests, because the digests of users that change constantly may
+        // never match.
         let has_shown_all = || {
             let is_needed = !self.admission.has_users();
             is_needed && peer.has_full_pass && peer.voted && replica.watermarks.is_clean()

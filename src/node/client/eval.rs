@@ -1,4 +1,4 @@
-//! EVAL and SCRIPT at the client's node: it finds the script and keeps it. The leader runs it.
+//! EVAL and SCRIPT on the client's node, which looks the script up and caches it. The leader runs it.
 
 use std::sync::Arc;
 
@@ -22,7 +22,8 @@ use data::command::{
 type Resolved = (Hash, Arc<[u8]>);
 
 impl Executor<'_> {
-    /// Keeps the script of a request for the strong databases. Returns it if the request has only its hash.
+    /// Caches and stores the script of a request for the strong databases. Returns the script if the request contains
+    /// only its hash.
     pub(super) fn resolve(&mut self, eval: Eval<'_>) -> Result<Option<Resolved>, String> {
         let hash = match eval.script {
             Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
@@ -87,7 +88,7 @@ impl Executor<'_> {
         Done::Now(None)
     }
 
-    /// Checks a script, and keeps it if there is room.
+    /// Compiles a script, and caches it if there is room. `by_load` is whether it comes from SCRIPT LOAD.
     pub(super) fn learn(&mut self, text: &[u8], by_load: bool) -> Result<Hash, String> {
         let hash = self.strong.lua.compile(text)?;
         self.keeper().keep_script(hash, text, by_load);

@@ -1,5 +1,5 @@
-//! Transactions and LCS in databases 1 and 2. Their operations are carried out one by one, in order and each at the
-//! level of its database, and the reply waits for all of them. What must be atomic is refused.
+//! Transactions and LCS in databases 1 and 2. Their operations run one by one, in order and each at the consistency
+//! level of its database, and the reply waits for all of them. Commands that must be atomic are refused.
 
 use std::collections::BTreeMap;
 
@@ -23,8 +23,9 @@ use data::command::{
     op::{Absence, Action, Answer, Op},
 };
 
-/// The most operations, and bytes of their keys and values, that begin in one turn. A larger transaction becomes a
-/// background job, because it could overflow a batch of the log or keep its own operations waiting for too long.
+/// Maximum number of operations, and of bytes in their keys and values, that start in one turn. A larger transaction
+/// becomes a background job, because it could overflow a batch of the log or keep its own operations waiting for too
+/// long.
 const AT_ONCE_MAX: usize = 65_536;
 const AT_ONCE_SIZE_MAX: usize = 8 * 1024 * 1024;
 
@@ -63,7 +64,7 @@ impl Executor<'_> {
         self.one_by_one(place, Shape::Joined(Join::Lcs(ask)), &gets, reply)
     }
 
-    /// EXEC. The connection hands over its transaction.
+    /// Runs EXEC with the transaction that the connection has queued.
     pub(super) fn exec(
         &mut self,
         place: Place,
@@ -117,7 +118,7 @@ impl Executor<'_> {
         }
     }
 
-    /// Carries out parts one by one.
+    /// Runs the operations in `parts` one by one, and replies in the form of `shape`.
     fn one_by_one(
         &mut self,
         place: Place,
@@ -159,7 +160,8 @@ impl Executor<'_> {
         self.fan_out(place, shape, parts.iter())
     }
 
-    /// The expected size of each answer. A read shows what an earlier part has written to its key.
+    /// Returns the expected size of each answer. A read returns what an earlier operation in `parts` has written to its
+    /// key.
     fn answer_sizes(&self, db: Db, parts: &[Op<'_>]) -> impl Iterator<Item = usize> {
         let mut written = BTreeMap::new();
         let reads = parts.iter().rposition(Op::shows_value).map_or(0, |last| last + 1);
@@ -173,7 +175,7 @@ impl Executor<'_> {
     }
 }
 
-/// How the answers to a command say that a key does not exist, if it looks keys up.
+/// Returns which answer to a command means that a key does not exist, if the command looks keys up.
 const fn absence(command: &Command<'_>) -> Option<Absence> {
     match command {
         Command::Op { op } => op.absence(),

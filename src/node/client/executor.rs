@@ -1,5 +1,4 @@
-//! Carries out the requests of one client in one turn. Operations on keys are in
-//! [`super::operations`].
+//! Runs the requests of one client in one turn. Operations on keys are in [`super::operations`].
 
 use std::{fmt::Display, sync::Arc};
 
@@ -78,7 +77,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) recovery: &'a Recovery,
     pub(crate) strong: &'a mut Engine,
     pub(crate) quorum: &'a mut Quorum,
-    /// Only with several shards.
+    /// Routes the operations of databases 1 and 2 between shards. `None` unless there are several shards.
     pub(crate) levels: Option<&'a mut Levels>,
     pub(crate) fan_outs: &'a mut FanOuts,
     pub(crate) listeners: &'a mut Listeners,
@@ -103,11 +102,11 @@ pub(crate) struct Executor<'a> {
     pub(crate) formation: &'a Formation,
     pub(crate) numbering: &'a mut Numbering,
     pub(crate) inquiries: &'a mut Vec<Inquiry>,
-    /// To which databases the connection has ever written.
+    /// The databases that the connection has ever written to.
     pub(crate) wrote: &'a mut Wrote,
     /// The connection's operations that have no answer yet.
     pub(crate) asked: &'a mut Asked,
-    /// For the note of the last request.
+    /// The database under which the latency of the last request is recorded, if its reply has to wait. `note` takes it.
     pub(crate) timed: Option<Db>,
 }
 
@@ -117,13 +116,13 @@ pub(super) struct Place {
     pub(super) db: Db,
     pub(super) strong_db: StrongDb,
     pub(super) ticket: Ticket,
-    /// READONLY: this node's copy may answer its reads.
+    /// Whether the client has sent READONLY, so that this node's replica may answer its reads.
     pub(super) readonly: bool,
     pub(super) speaks_cluster: bool,
 }
 
 impl Host for Executor<'_> {
-    /// Carries out a request, or begins to. The result says what its reply must wait for.
+    /// Runs or starts a request. Returns what its reply must wait for.
     #[inline]
     fn execute(&mut self, request: Request<'_>) -> Done {
         let Request {
@@ -350,14 +349,16 @@ impl Host for Executor<'_> {
 }
 
 impl Executor<'_> {
-    /// The key of an operation. `hashed` is a guess.
+    /// Returns the hashed key of an operation. `hashed` is the key that prefetching has guessed, and is used only if
+    /// the guess was right.
     #[inline(always)]
     fn key<'k>(&self, hashed: Option<&Key<'k>>, op: &Op<'k>) -> Key<'k> {
         let hashed = hashed.filter(|key| std::ptr::eq(key.bytes, op.key));
         hashed.copied().unwrap_or_else(|| self.replica.store.key(op.key))
     }
 
-    /// Kept apart from operations on one key, which should not pay for its large stack frame.
+    /// Runs any command other than a single-key operation. Not inlined, so that those operations don't pay for its
+    /// large stack frame.
     #[inline(never)]
     fn dispatch(
         &mut self,
@@ -437,7 +438,8 @@ impl Executor<'_> {
         self.observer.feed.note(self.now, (db, &address), called, args);
     }
 
-    /// The request took no time by the node's clock, but a threshold of 0 logs every request.
+    /// Adds a request to the slow log. The request took no time by the node's clock, but a threshold of 0 logs every
+    /// request.
     #[cold]
     fn log_as_slow(&mut self, called: &'static Spec, args: Args<'_>) {
         let (settings, mut words) = (self.observer.settings, Vec::new());
@@ -446,13 +448,13 @@ impl Executor<'_> {
         self.observer.slow_log.note(self.now, 0, &settings, &words, asker);
     }
 
-    /// RECORDS: a part of this node's copy for a backup.
+    /// RECORDS: returns a part of this node's replica for a backup.
     fn records(&self, db: Db, at: [u64; 3], reply: &mut ReplyWriter<'_>) -> Done {
         if reply.style() == Style::Plain {
             return fail(records::NO_TEXT, reply);
         }
         if !self.recovery.votes() {
-            // Its copy may lack acknowledged writes.
+            // The replica of a node that does not vote may lack acknowledged writes.
             let refusal = self.recovery.refusal(self.peers, "this node does not vote");
             refusal.reply(true).write(reply);
             return Done::Now(None);
@@ -461,18 +463,18 @@ impl Executor<'_> {
         Done::Now(self.all_durable())
     }
 
-    /// TIME.
+    /// Returns the answer to TIME.
     pub(super) fn time(&self) -> Answer<'static> {
         Answer::time(self.peers.clock.shown_ms(self.now.mono))
     }
 
-    /// Leaves a request to the whole node, which answers it in the same turn or later.
+    /// Passes a request on to the node as a whole, which answers it in the same turn or later.
     pub(super) fn inquire(&mut self, ticket: Ticket, about: impl Into<About>) -> Done {
         self.inquiries.push(Inquiry { link: self.link, ticket, about: about.into() });
         Done::Later(0)
     }
 
-    /// The same for a request whose answer the connection must have before it goes on.
+    /// Like `inquire`, but the connection runs no further request until it has the answer.
     pub(super) fn inquire_alone(&mut self, ticket: Ticket, about: impl Into<About>) -> Done {
         self.inquire(ticket, about);
         Done::Alone(0)
@@ -544,7 +546,7 @@ impl Executor<'_> {
         Some(Wait::Saved(self.checkpoint.completed() + 1))
     }
 
-    /// Counts a command that does not exist in databases 1 and 2, and returns its error.
+    /// Counts the refusal of a command that is not available in databases 1 and 2, and returns its error.
     pub(super) fn needs_strong(&mut self, name: &str) -> String {
         self.on_level_refusal();
         format!(
@@ -553,13 +555,13 @@ impl Executor<'_> {
         )
     }
 
-    /// What a reply waits for that may show any recent write.
+    /// Returns what a reply must wait for if it may show any recent write.
     pub(super) fn all_durable(&self) -> Option<Wait> {
         self.replica.group_commit.wait_for_all().map(Wait::Durable)
     }
 }
 
-/// Replies with an error, which waits for nothing.
+/// Replies with an error at once.
 pub(super) fn fail(error: impl Display, reply: &mut ReplyWriter<'_>) -> Done {
     reply.error(error);
     Done::Now(None)

@@ -34,7 +34,7 @@ pub(crate) enum Join {
     AllOk,
     Lcs(LcsAsk),
     List,
-    /// The only answer.
+    /// The reply is the answer of the single operation.
     One,
     Sum,
 }
@@ -50,9 +50,9 @@ pub(crate) enum Shape {
 /// An element of the reply to EXEC.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Element {
-    /// Joins this many of the next answers.
+    /// The element combines this many of the next answers.
     Joined(Join, usize),
-    /// Needs no operation.
+    /// The element is known without running an operation.
     Known(Answer<'static>),
 }
 
@@ -61,21 +61,21 @@ pub(crate) enum Element {
 pub(crate) struct Tally {
     pub(crate) since: Instant,
     pub(crate) db: Db,
-    /// One per element: its command, and how its answers say that a key does not exist.
+    /// One per element: its command, and which answer means that a key does not exist.
     pub(crate) requests: Vec<(&'static Spec, Option<Absence>)>,
 }
 
-/// Statistics don't distinguish states.
+/// Hashes nothing: node states that differ only in statistics count as the same state.
 impl Hash for Tally {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// Requests in progress.
+/// The fan-outs in progress.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct FanOuts {
     open: BTreeMap<u64, FanOut>,
     last: u64,
-    /// Parts that are answered once a batch of the log is durable.
+    /// Operations that are answered once the given batch of the log is durable.
     owed: VecDeque<(Batch, ReplyTo)>,
 }
 
@@ -96,7 +96,7 @@ struct FanOut {
 }
 
 impl FanOuts {
-    /// Begins a request of `count` operations, at least one. Returns its number.
+    /// Starts a fan-out of `count` operations, at least one. Returns its number.
     pub(crate) fn begin(&mut self, caller: Caller, shape: Shape, count: usize) -> u64 {
         self.last += 1;
         let answers = vec![None; count];
@@ -104,23 +104,23 @@ impl FanOuts {
         self.last
     }
 
-    /// One of its operations is answered when a batch of the log is durable.
+    /// Arranges for the operation `part` to be answered when `batch` is durable.
     pub(crate) fn answer_when_durable(&mut self, batch: Batch, part: ReplyTo) {
         self.owed.push_back((batch, part));
     }
 
-    /// The next operation whose batch is durable now.
+    /// Returns the next operation whose batch has become durable.
     pub(crate) fn poll_durable(&mut self, log: &GroupCommit) -> Option<ReplyTo> {
         self.owed.pop_front_if(|(batch, _)| log.is_durable(*batch)).map(|(_, part)| part)
     }
 
-    /// Ends a request with the answers that it has.
+    /// Removes a fan-out, and returns it with the answers that it has so far.
     pub(crate) fn end(&mut self, number: u64) -> Option<Joined> {
         let FanOut { caller, shape, answers, .. } = self.open.remove(&number)?;
         Some(Joined { caller, shape, answers: answers.into_iter().flatten().collect() })
     }
 
-    /// Takes the answer to one operation. Returns the request if it is complete.
+    /// Records the answer to one operation. Returns the request if it is complete.
     pub(crate) fn on_part(
         &mut self,
         number: u64,
@@ -200,7 +200,7 @@ fn failure(answer: &Answer<'_>) -> Option<&'static str> {
 }
 
 impl Join {
-    /// Writes the joined answers. If an operation failed, so does the whole. If some writes may have taken
+    /// Writes the combined answers. If an operation failed, the whole request fails. If some writes may have taken
     /// effect, the reply is INDOUBT.
     pub(crate) fn write(self, answers: &[Answer<'_>], reply: &mut ReplyWriter<'_>) {
         if self == Self::One {

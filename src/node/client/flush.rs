@@ -15,7 +15,8 @@ use crate::{
 use base::{record::Db, time::Instant};
 use data::command::op::Answer;
 
-/// The strong databases are flushed: flushes the others. Returns the part that is to be answered at once, if any.
+/// Flushes databases 1 and 2 after the strong databases were flushed. Returns the part of the fan-out that the caller
+/// must answer at once, if any.
 pub(crate) fn others(
     caller: Caller,
     fan_outs: &mut FanOuts,
@@ -35,7 +36,7 @@ pub(crate) fn others(
     None
 }
 
-/// The same with several shards, of so many slots.
+/// Like `others`, in a cluster with several shards. `slots` is the total number of slots.
 pub(crate) fn all_shards(
     now: Instant,
     caller: Caller,

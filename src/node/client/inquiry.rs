@@ -1,5 +1,5 @@
-//! Requests about the node, the cluster or other connections. They are noted while the requests of one
-//! connection are carried out, and answered right after that, when the whole node is accessible.
+//! Inquiries: requests about the node, the cluster or other connections. They are queued while the requests of one
+//! connection run, and answered right afterwards, when the whole node is accessible.
 
 use crate::{
     LinkId,
@@ -21,14 +21,14 @@ pub(crate) struct Inquiry {
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum About {
-    /// With several shards.
+    /// A change of users, scripts or settings in a cluster with several shards.
     Change(keeper::Change),
     Clients(Errand),
     CrossSlot {
         json: bool,
         shows_keys: bool,
     },
-    /// With the timeout that the client has given.
+    /// FAILOVER or CLUSTER FAILOVER, with the timeout that the client has given.
     Failover(Target, Option<Millis>),
     FailoverAbort,
     Members {
@@ -37,7 +37,7 @@ pub(crate) enum About {
     MembersChange(Change),
     MemoryDoctor,
     MemoryStats,
-    /// CONFIG SET has changed the limits of connections. This gives no reply.
+    /// CONFIG SET has changed the limits of connections. This inquiry produces no reply.
     NewLimits,
     Page(Get),
     Shards {
@@ -54,12 +54,12 @@ pub(crate) enum About {
     Unblock(u64, crate::strong::Ending),
 }
 
-/// What one of the parts of [`super::Clients`] answers.
+/// A request that one of the parts of [`super::Clients`] answers.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Errand {
     ClientInfo,
     ClientKill(Kill<Box<[u8]>>),
-    /// Of the connections with these IDs; of all, or all of a kind, if there are none.
+    /// CLIENT LIST of the connections with these IDs. Without IDs it lists all connections, or all of the given kind.
     ClientList(Vec<u64>, Option<ClientKind>),
     ConfigRewrite,
     /// A request that takes several turns.
@@ -69,11 +69,11 @@ pub(crate) enum Errand {
         db: (Db, StrongDb),
         key: Box<[u8]>,
     },
-    /// The answer to a change of scripts, for when the members in reach have it.
+    /// The answer to a change of scripts or keyspace events, to be sent once the reachable members have the change.
     Replicated(Answer<'static>),
-    /// DEBUG SLEEP, or a login that has failed.
+    /// A reply that is delayed by this time: to DEBUG SLEEP, or to a failed login.
     Sleep(Millis, Delayed),
-    /// None is OFF.
+    /// CLIENT TRACKING. `None` means OFF.
     Tracking(Option<Tracking>),
     Wait(Wanted),
 }

@@ -1,7 +1,7 @@
-//! Changes of this node's records in the database of users: users, scripts, and the keyspace events.
+//! Changes this node's records in the users database, which holds users, scripts and `notify-keyspace-events`.
 //!
-//! With one shard the client's node makes them. With several, the leader of the first shard does
-//! (`shards/commons`), and the nodes of the other shards go by the [`Roster`] that it logs.
+//! With one shard, the client's node makes the changes. With several, the leader of the first shard does
+//! (`shards/commons`), and the nodes of the other shards use the [`Roster`] that it logs.
 
 use std::{fmt, sync::Arc};
 
@@ -36,9 +36,9 @@ use data::{
     tx::NEEDS_UPGRADE,
 };
 
-/// In the first shard: the version of this record is that of the last SCRIPT FLUSH.
+/// Key of a record in the first shard whose version is that of the last SCRIPT FLUSH.
 pub(crate) const FLUSHED: &[u8] = b"\0flushed ";
-/// In the other shards: the newest roster that a member has heard of.
+/// Key of a record outside the first shard that holds the newest roster that a member has received.
 pub(crate) const ROSTER: &[u8] = b"\0roster ";
 
 const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL SETUSER, and users outlive a \
@@ -46,7 +46,7 @@ const LOCKS_OUT: &str = "ERR this would leave no user who can log in and run ACL
 const NO_ROOM: &str = "ERR with several shards the rules of all users may take 1 MiB; delete some users, which \
     makes room once all members of shard 0 are up";
 
-/// What a client may change for the whole cluster.
+/// A cluster-wide change that a client can request.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(crate) enum Change {
     DeleteUsers(Vec<Box<[u8]>>),
@@ -61,7 +61,7 @@ pub(crate) enum Change {
     StrongDatabases(bool),
 }
 
-/// Rules may have passwords.
+/// Prints no fields, because ACL rules may contain passwords.
 impl fmt::Debug for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Change")
@@ -69,7 +69,8 @@ impl fmt::Debug for Change {
 }
 
 impl Change {
-    /// The records that a roster must have before the change is confirmed. No earlier flush may follow a script.
+    /// Returns the keys of the records that a roster must contain before the change is confirmed. For SCRIPT LOAD that
+    /// is `FLUSHED`, so that an earlier flush can't take effect after the load.
     pub(crate) fn keys(&self) -> Vec<&[u8]> {
         match self {
             Self::DeleteUsers(names) => names.iter().map(|name| &**name).collect(),
@@ -81,7 +82,7 @@ impl Change {
     }
 }
 
-/// The parts of a node that such changes need.
+/// The parts of a node that are needed to change the users database.
 #[derive(Debug)]
 pub(crate) struct Keeper<'a> {
     pub(crate) now: Now,
@@ -90,11 +91,12 @@ pub(crate) struct Keeper<'a> {
     pub(crate) replica: &'a mut Replica,
     pub(crate) peers: &'a mut Peers,
     pub(crate) settings: &'a mut Settings,
-    /// Not on a full disk, which must not keep a client from releasing its lock.
+    /// Whether scripts are stored as records. They are not on a full disk, which must not keep a client from releasing
+    /// its lock.
     pub(crate) stores_scripts: bool,
 }
 
-/// Users and events.
+/// Changes of users and keyspace events.
 impl Keeper<'_> {
     /// Makes a change, and sends the result to all members. The rules of a user may grow by `room` bytes.
     pub(crate) fn carry_out(&mut self, change: &Change, room: usize) -> Answer<'static> {
@@ -160,7 +162,7 @@ impl Keeper<'_> {
         Answer::Integer(deleted)
     }
 
-    /// The error if the users that `goes` names may not be replaced by `new`.
+    /// Returns an error if the users that `goes` selects may not be removed, or replaced by `new`.
     fn users_refusal(
         &self,
         goes: impl Fn(&[u8]) -> bool,
@@ -168,7 +170,8 @@ impl Keeper<'_> {
     ) -> Option<Answer<'static>> {
         let (users, by_certificate) =
             (&self.accounts.users, self.accounts.access.asks_certificates);
-        // Who is still connected after a lock-out may do anything that leads back.
+        // If everybody is locked out already, a client that is still connected may make any change, so that it can
+        // restore access.
         let locks_out = users.would_lock_out(goes, new, by_certificate)
             && !users.would_lock_out(|_| false, None, by_certificate);
         let refusal = self.accounts.change_refusal(self.peers);
@@ -197,13 +200,13 @@ impl Keeper<'_> {
     }
 }
 
-/// In the first shard.
+/// Methods for nodes of the first shard.
 impl Keeper<'_> {
     pub(crate) fn version(&self, key: &[u8]) -> Version {
         self.replica.store.get(Db::USERS, key).map_or(Version::NONE, |record| record.version)
     }
 
-    /// The entries of a roster that this node's records lag behind.
+    /// Returns the keys of the roster entries that are newer than this node's records.
     fn lacking<'r>(&self, roster: &'r Roster) -> impl Iterator<Item = &'r [u8]> {
         let lacks = |key: &&[u8]| match self.replica.store.get(Db::USERS, key) {
             Some(record) => record.version < roster.version(key),
@@ -218,7 +221,8 @@ impl Keeper<'_> {
         self.lacking(roster).next().is_none()
     }
 
-    /// For a leader: makes the changes again that an earlier leader has logged, and this node has not got.
+    /// On the leader: repeats the changes that an earlier leader has logged in `roster`, and that this node's records
+    /// lack.
     pub(crate) fn redo(&mut self, roster: &Roster) {
         for key in Vec::from_iter(self.lacking(roster)) {
             if self.replica.is_clean()
@@ -232,7 +236,8 @@ impl Keeper<'_> {
         }
     }
 
-    /// For a leader: what follows from the last roster and this node's records. It has the number of the last one.
+    /// On the leader: returns the last roster with this node's records merged in. The result keeps the number of
+    /// `last`.
     pub(crate) fn roster_after(&self, last: &Roster) -> Roster {
         let mut next = last.clone();
         next.initial = self.accounts.users.initial().rules().into();
@@ -248,9 +253,9 @@ impl Keeper<'_> {
     }
 }
 
-/// In the other shards.
+/// Methods for nodes outside the first shard.
 impl Keeper<'_> {
-    /// Goes by a roster from now on.
+    /// Switches to `roster`: applies its users, its keyspace events and its last SCRIPT FLUSH.
     pub(crate) fn follow(&mut self, roster: &Arc<Roster>, table: &mut Connections) {
         let (before, flushed) = (self.accounts.roster().cloned(), roster.version(FLUSHED));
         self.accounts.follow(self.now, roster, table);
@@ -265,8 +270,8 @@ impl Keeper<'_> {
         Roster::decode(&mut Fields::of(self.replica.store.get(Db::USERS, ROSTER)?.value?))
     }
 
-    /// Makes the record that of the roster in force, unless it is. So members that start or join get it with the
-    /// users. If that is not possible now, [`Accounts::is_stirred`] stays set.
+    /// Writes the current roster to its record, unless the record is up to date. Members that start or join thus get it
+    /// with the users. If the write is not possible now, [`Accounts::is_stirred`] stays set.
     pub(crate) fn store_roster(&mut self) {
         let Some(roster) = self.accounts.roster().cloned() else { return };
         let mut bytes = Vec::new();

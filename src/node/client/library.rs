@@ -1,4 +1,4 @@
-//! How scripts are kept, stored and evicted, and how they pass between shards.
+//! Caches, stores and evicts scripts, and exchanges them between shards.
 
 use std::sync::Arc;
 
@@ -19,10 +19,10 @@ use data::command::{
     script::{self, Hash},
 };
 
-/// The bytes of scripts in one message between shards. A larger script is sent alone.
+/// Maximum bytes of scripts in one message between shards. A larger script is sent alone.
 const TEXTS_SIZE_MAX: usize = 1024 * 1024;
-/// No script is stored while the next batch of the log has so many bytes. One transaction may bring more scripts than
-/// a batch can hold.
+/// No script is stored while the next batch of the log has at least this many bytes. One transaction may contain more
+/// scripts than a batch can hold.
 const GATHERED_MAX: usize = log::PAYLOAD_SIZE_MAX / 16 * 11;
 
 /// A script on its way to another shard.
@@ -32,9 +32,9 @@ pub(crate) struct Text {
     pub(crate) bytes: Arc<[u8]>,
 }
 
-/// In any cluster.
+/// Methods for any cluster.
 impl Keeper<'_> {
-    /// Keeps a script if there is room.
+    /// Caches a script if there is room, or if eviction can make room. `by_load` is whether it comes from SCRIPT LOAD.
     pub(super) fn keep_script(&mut self, hash: Hash, text: &[u8], by_load: bool) {
         while text.len() <= KEPT_SIZE_MAX && !self.scripts.contains(&hash) {
             if self.scripts.has_room(text.len()) {
@@ -45,7 +45,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// SCRIPT LOAD of a text that compiles.
+    /// Runs SCRIPT LOAD for a text that is known to compile.
     pub(crate) fn load_script(&mut self, hash: Hash, text: &[u8]) -> Answer<'static> {
         self.keep_script(hash, text, true);
         let Some(cached) = self.scripts.get(&hash) else {
@@ -58,7 +58,7 @@ impl Keeper<'_> {
         Answer::Bulk(script::hex(&hash).into_bytes().into())
     }
 
-    /// If that is not possible now, the next use of the script tries again.
+    /// Writes the record of a cached script. If that is not possible now, the next use of the script tries again.
     pub(super) fn store_script(&mut self, hash: &Hash) {
         if self.stores_scripts
             && self.replica.group_commit.gathered() < GATHERED_MAX
@@ -86,12 +86,12 @@ impl Keeper<'_> {
     }
 }
 
-/// With several shards.
+/// Methods for a cluster with several shards.
 impl Keeper<'_> {
-    /// The SCRIPT LOAD of a client of this node is over. `is_confirmed` says that the first shard has the script.
+    /// Completes the SCRIPT LOAD of a client of this node. `is_confirmed` is whether the first shard has the script.
     pub(crate) fn end_load(&mut self, text: &[u8], is_confirmed: bool) -> Answer<'static> {
         let hash = script::hash(text);
-        // A flush may have come meanwhile.
+        // A flush may have removed the script in the meantime.
         let answer = self.load_script(hash, text);
         if self.accounts.roster().is_some()
             && let Some(cached) = self.scripts.get(&hash)
@@ -102,7 +102,8 @@ impl Keeper<'_> {
         answer
     }
 
-    /// The first shard has flushed the scripts at this time. What clients have loaded here since then stays.
+    /// Applies a SCRIPT FLUSH that the first shard ran at `at_ms`. Scripts that clients have loaded on this node since
+    /// then stay.
     pub(super) fn flush_scripts_of(&mut self, at_ms: u64) {
         for hash in self.scripts.hashes() {
             let loaded_ms = self.scripts.peek(&hash).and_then(|cached| cached.loaded_ms);
@@ -114,8 +115,9 @@ impl Keeper<'_> {
         }
     }
 
-    /// The first shard lacks these scripts, and the node that was to bring them there may have stopped. This one does
-    /// so for those that are later than the last flush by any clock, unless they may have been evicted there.
+    /// Marks scripts to be sent to the first shard, which lacks them, because the node that should have sent them may
+    /// have stopped. This covers only scripts that are later than the last flush by any clock, and none if the first
+    /// shard may have evicted them.
     pub(crate) fn adopt_scripts<'h>(
         &mut self,
         hashes: impl Iterator<Item = &'h Hash>,
@@ -130,7 +132,7 @@ impl Keeper<'_> {
         }
     }
 
-    /// Takes a script of another shard as if a client had brought it.
+    /// Adds a script from another shard as if a client had sent it.
     pub(crate) fn take_script(&mut self, Text { is_loaded, bytes }: &Text) {
         let hash = script::hash(bytes);
         if *is_loaded {
@@ -141,8 +143,8 @@ impl Keeper<'_> {
         }
     }
 
-    /// Takes a script of the first shard. Only one of those that it lacks makes room, so that two full nodes don't
-    /// evict and fetch for ever. Returns whether there was room.
+    /// Adds a script from the first shard, and returns whether there was room. Only scripts in `surplus`, which the
+    /// first shard lacks, are evicted for it, so that two full nodes don't evict and fetch forever.
     pub(crate) fn copy_script(&mut self, text: &Text, surplus: &mut Vec<Hash>) -> bool {
         let is_known = self.scripts.contains(&script::hash(&text.bytes));
         while !is_known && !self.scripts.has_room(text.bytes.len()) {
@@ -159,7 +161,7 @@ impl Keeper<'_> {
         true
     }
 
-    /// The first of these scripts that fit into a message, with their hashes.
+    /// Returns the hashes and texts of the first of these scripts that fit into one message.
     pub(crate) fn texts(&self, hashes: impl Iterator<Item = Hash>) -> (Vec<Hash>, Vec<Text>) {
         let mut size = 0;
         let known = hashes.filter_map(|hash| Some((hash, self.scripts.peek(&hash)?)));

@@ -19,13 +19,13 @@ use data::{
 /// What other parts of the node know of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum State {
-    /// It waits for a key, or in WAIT.
+    /// The client is blocked on a key, or in WAIT.
     Blocked,
     Monitor,
     Usual,
 }
 
-/// A line for each wanted connection. `asker` is the one that wants them, if that is here.
+/// Returns a CLIENT LIST line for each wanted connection. `asker` is the requesting connection, if it is on this node.
 pub(super) fn lines(
     (now, asker): (Now, Option<LinkId>),
     table: &Connections,
@@ -47,7 +47,7 @@ pub(super) fn is_of(connection: &Connection, kind: Option<ClientKind>) -> bool {
     kind.is_none_or(|kind| kind == own)
 }
 
-/// CLIENT KILL.
+/// Runs CLIENT KILL.
 pub(crate) fn kill(
     now: Now,
     table: &mut Connections,
@@ -83,13 +83,13 @@ pub(crate) fn kill(
         count => writer.integer(count as i64),
     });
     for at in found {
-        // The one that asks gets its reply first.
+        // The requesting client gets its reply before it is closed.
         if at == link { table.shut(at) } else { table.close(at) }
     }
 }
 
-/// A line with the fields in the order of Redis 7.2, which some clients rely on. `asks` is true for the
-/// connection that asks.
+/// Appends a line with the fields in the order of Redis 7.2, which some clients rely on. `asks` is true for the
+/// requesting connection.
 pub(crate) fn line(
     text: &mut String,
     now: Now,

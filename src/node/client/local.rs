@@ -1,4 +1,4 @@
-//! Operations on this node's copy: all in database 2, and reads that READONLY allows.
+//! Operations on this node's replica: all those in database 2, and the reads that READONLY allows.
 
 use crate::{peers::Peers, replica::Replica};
 use base::{
@@ -11,7 +11,7 @@ use data::{
     store::Key,
 };
 
-/// Carries out an operation on this node's copy, and sends changes to the peers.
+/// Runs an operation on this node's replica, and sends any change to the peers.
 pub(crate) fn carry_out(
     now: Now,
     (replica, peers): (&mut Replica, &mut Peers),
@@ -41,7 +41,7 @@ pub(crate) fn carry_out(
     }
 }
 
-/// What this node's copy shows of a key.
+/// Returns the live value of a key in this node's replica.
 #[inline]
 pub(super) fn held<'r>(
     replica: &'r Replica,
@@ -53,7 +53,7 @@ pub(super) fn held<'r>(
     Held::of(&replica.store.find(db, key)?, wall_ms)
 }
 
-/// Returns whether the key existed.
+/// Deletes a key, and sends the tombstone to the peers. Returns whether the key existed.
 pub(crate) fn delete(
     now: Now,
     (replica, peers): (&mut Replica, &mut Peers),
@@ -74,10 +74,10 @@ pub(crate) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: 
     }
 }
 
-/// Who carries out a part of a command on many keys.
+/// Where the operations of a command run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Way {
-    /// This node, on its copy.
+    /// On this node's replica alone.
     Copy,
     /// Other members take part.
     Majority,

@@ -1,5 +1,5 @@
-//! REPLICAS: which member holds which version of a key. Each member answers with what it has durably. One that
-//! is not connected, or does not answer in time, is shown as unreachable.
+//! REPLICAS: reports which member holds which version of a key. Each member answers with what it has durably. A member
+//! that is not connected, or does not answer in time, is shown as unreachable.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -19,7 +19,7 @@ use log::Batch;
 /// How long members have to answer.
 const PATIENCE: Millis = Millis(1000);
 
-/// Requests in progress. Each counts among its connection's open requests.
+/// REPLICAS requests in progress. Each counts among its connection's open requests.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Locates {
     open: BTreeMap<u64, Locate>,
@@ -31,7 +31,7 @@ struct Locate {
     caller: Caller,
     db: Db,
     until: Instant,
-    /// Our own answer waits until this is durable.
+    /// The log batch that must be durable before this node's own answer is shown.
     wait: Option<Batch>,
     /// How many members have not answered yet.
     missing: usize,
@@ -65,7 +65,7 @@ impl Locates {
         self.open.insert(id, Locate { caller, db, until, wait, missing, held });
     }
 
-    /// A member answers which version it holds.
+    /// Records a member's answer about which version it holds.
     pub(crate) fn on_located(&mut self, from: NodeId, id: u64, holding: Holding) {
         let Some(locate) = self.open.get_mut(&id) else { return };
         if locate.held.insert(from, holding).is_none() {
@@ -73,7 +73,7 @@ impl Locates {
         }
     }
 
-    /// Replies to requests that are complete or late.
+    /// Replies to requests that are complete or have timed out.
     #[inline]
     pub(crate) fn run(&mut self, copies: &Copies<'_>, table: &mut Connections) {
         if self.open.is_empty() {
@@ -88,7 +88,7 @@ impl Locates {
         }
     }
 
-    /// A member has been busy until now, so all get the full time to answer again.
+    /// Restarts the timeout of all requests, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.open.values_mut().for_each(|locate| locate.until = now + PATIENCE);
     }
@@ -97,14 +97,14 @@ impl Locates {
         self.open.values().map(|locate| locate.until).min()
     }
 
-    /// A connection is closed.
+    /// Drops the requests of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.open.retain(|_, locate| locate.caller.0 != link);
     }
 }
 
 impl Holding {
-    /// What this node holds.
+    /// Returns the version of a key that this node holds, with its flags.
     pub(crate) fn own(
         replica: &Replica,
         votes: bool,
@@ -154,6 +154,6 @@ fn describe(db: Db, holding: Holding) -> String {
         return format!("absent{counts}");
     }
     let deleted = if flags & TOMBSTONE != 0 { ", deleted" } else { "" };
-    // In the form of VERSION.
+    // The same format as in the reply to VERSION.
     format!("version {:032x}{deleted}{counts}", version.to_bits())
 }

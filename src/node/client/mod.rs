@@ -1,7 +1,7 @@
-//! Requests of clients. The connection parses and orders them; here they are carried out.
+//! Runs the requests of clients, after their connection has parsed and ordered them.
 //!
-//! [`connections`] owns the connections. Each other part owns one kind of request or wait, and is handed the
-//! connections to reply. [`Clients`] has what concerns several of them.
+//! [`connections`] owns the connections. Each other module owns one kind of request or waiting state, and is passed the
+//! connections when it has to reply. [`Clients`] has the logic that involves several of them.
 
 use crate::{
     Access, Addresses, LinkId, Proof,
@@ -75,7 +75,7 @@ pub(crate) struct Clients {
     pub(crate) accounts: Accounts,
     pub(crate) scripts: scripts::Scripts,
     pub(crate) fan_outs: fan_out::FanOuts,
-    /// What clients asked about the node in this turn.
+    /// The requests about the node that clients have made in this turn.
     pub(crate) inquiries: Vec<Inquiry>,
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
@@ -85,7 +85,7 @@ pub(crate) struct Clients {
     pub(crate) sleeps: sleep::Sleeps,
     pub(crate) unblocks: unblock::Unblocks,
     pub(crate) pauses: pause::Pauses,
-    /// Who waits for CONFIG REWRITE.
+    /// The clients that wait for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
     pub(crate) workspace: Workspace,
 }
@@ -133,8 +133,8 @@ impl Clients {
         self.table.insert(link, client);
     }
 
-    /// The first bytes of a link show that it is a client's. Returns whether there is room for it, beside
-    /// so many `others` that count as clients.
+    /// Handles a link whose first bytes show that it is a client's. Returns whether there is room for it, and refuses
+    /// it otherwise. `others` is the number of further links that count as clients.
     pub(crate) fn on_identified(&mut self, link: LinkId, others: usize, admin: &mut Admin) -> bool {
         let is_local = self.table.change(link, |client| {
             client.fresh = false;
@@ -150,14 +150,15 @@ impl Clients {
         has_room
     }
 
-    /// The first bytes of a link show that it is a member's. It leaves the clients, and is closed unless this returns
-    /// true. A node that `is_apart` takes no members.
+    /// Removes a link from the clients because its first bytes show that it is a member's. Returns true if it is
+    /// accepted, and closes it otherwise. If `is_apart` is true, this node stays disconnected from its peers and
+    /// accepts none.
     pub(crate) fn hand_over(&mut self, link: LinkId, is_apart: bool, has_room: bool) -> bool {
         let has_proved =
             matches!(self.table.get(link), Some(Client { proof: Some(Proof::Member), .. }));
         if self.accounts.access.members_prove && !has_proved && !planted(Mutant::UnprovedAccepted) {
             reached(Hook::MemberRefused);
-            // The driver warns, who knows where it comes from.
+            // The driver logs the warning, because it knows the remote address.
             tracing::debug!("node connection refused: it has not proved to be a member's");
         } else if !is_apart && has_room {
             self.table.remove(link);
@@ -169,7 +170,7 @@ impl Clients {
         false
     }
 
-    /// Answers a request, or begins to.
+    /// Answers a request, or starts work on it.
     pub(crate) fn begin(
         &mut self,
         caller @ (link, _): Caller,
@@ -211,13 +212,14 @@ impl Clients {
         }
     }
 
-    /// A member asks for the clients that have a name.
+    /// Answers a member that asks for this node's named clients.
     pub(crate) fn tell_named(&self, asker: (NodeId, u64), feed: &Feed, copies: &mut Copies<'_>) {
         let lines = self.lines(None, (feed, copies), |_, client| !client.name().is_empty());
         named::answer(asker, &lines, copies);
     }
 
-    /// Those of CLIENT LIST, for the client that asks if that is one of this node.
+    /// Returns the CLIENT LIST lines of the wanted connections. `asker` is the requesting client, if it is on this
+    /// node.
     fn lines(
         &self,
         asker: Option<LinkId>,
@@ -241,7 +243,7 @@ impl Clients {
         }
     }
 
-    /// A connection is gone.
+    /// Drops all state of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.table.remove(link);
         self.accounts.changing.remove(&link);
@@ -254,7 +256,7 @@ impl Clients {
         self.unblocks.forget(link);
     }
 
-    /// Takes the answer to one operation of a fan-out, and replies if it was the last.
+    /// Records the answer to one operation of a fan-out, and replies if it was the last.
     pub(crate) fn on_part(
         &mut self,
         now: Now,
@@ -286,7 +288,7 @@ impl Clients {
         for key in changed.iter().filter(|key| numbering::KEYS.contains(&&***key)) {
             self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
         }
-        // The users that a shard had before it joined don't count.
+        // With a roster, the users that this shard had before it joined don't count.
         changed.retain(|key| accounts::is_user(key) && self.accounts.roster().is_none());
         if !changed.is_empty() {
             self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
@@ -294,7 +296,7 @@ impl Clients {
         }
     }
 
-    /// The bytes to write to a client now.
+    /// Returns the bytes to write to a client now.
     #[inline]
     pub(crate) fn output(&self, link: LinkId) -> [&[u8]; 3] {
         match self.table.get(link) {
@@ -322,7 +324,7 @@ impl Clients {
         self.accounts.strangers.close_late(now, &mut self.table);
     }
 
-    /// Closes the clients to which this node is of no use without a leader.
+    /// Closes the clients selected by `among` to which this node is of no use without a leader.
     pub(crate) fn close_those_of_leader(&mut self, among: impl Fn(&Connection) -> bool) {
         let is_useless = |client: &Client| client.needs_leader() && among(&client.connection);
         let useless = self.table.iter().filter(|(_, client)| is_useless(client));
@@ -346,9 +348,9 @@ impl Clients {
     }
 }
 
-/// The next connection of a node.
+/// Creates a connection with the next client ID. `only_pages` is true for the HTTP port.
 pub(crate) fn connection(stats: &mut Stats, all_are_strong: bool, only_pages: bool) -> Connection {
-    // Link ids are used again. A late answer must not reach another connection with the same id.
+    // Link ids are reused. A late answer must not reach another connection with the same id.
     let first = Ticket(stats.connections << 32);
     stats.connections += 1;
     let mut connection = Connection::numbered(stats.connections, first);

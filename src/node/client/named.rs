@@ -1,7 +1,7 @@
 //! The clients of other members in CLIENT LIST.
 //!
-//! Job queues find their workers by the names of their connections, at whichever node they ask. So the list also has
-//! the named clients of each member that answers in time. Their lines end with that member's address.
+//! Job queues find their workers by connection name, on whichever node they ask. So the list also contains the named
+//! clients of each member that answers in time. Their lines end with that member's address.
 
 use std::{collections::BTreeMap, fmt::Write as _};
 
@@ -18,12 +18,13 @@ use base::{
 
 /// How long members have to answer.
 const PATIENCE: Millis = Millis(500);
-/// The ID of another member's client is raised by a multiple of this, so that CLIENT KILL finds none here by it.
+/// A multiple of this is added to the ID of another member's client, so that CLIENT KILL with that ID matches no client
+/// of this node.
 const IDS_PER_MEMBER: u64 = 1_000_000_000_000;
-/// Bytes of the lines of one member: some 40,000 clients.
+/// Maximum bytes of one member's lines: about 40,000 clients.
 const LINES_SIZE_MAX: usize = FRAME_SIZE_MAX - 64;
 
-/// Requests in progress. A connection has one at most.
+/// CLIENT LIST requests in progress. A connection has at most one.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Named {
     open: BTreeMap<u64, Open>,
@@ -39,7 +40,7 @@ struct Open {
 }
 
 impl Named {
-    /// `lines` are those of this node's clients.
+    /// Asks the connected members for their named clients. `lines` holds the lines of this node's clients.
     pub(super) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
         self.last_id += 1;
         let (id, mut missing, asks) =
@@ -58,7 +59,7 @@ impl Named {
         }
     }
 
-    /// Replies to requests that are complete or late.
+    /// Replies to requests that are complete or have timed out.
     #[inline]
     pub(crate) fn run(&mut self, copies: &Copies<'_>, table: &mut Connections) {
         if self.open.is_empty() {
@@ -72,7 +73,7 @@ impl Named {
         }
     }
 
-    /// A member has been busy until now, so all get the full time to answer again.
+    /// Restarts the timeout of all requests, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.open.values_mut().for_each(|open| open.until = now + PATIENCE);
     }

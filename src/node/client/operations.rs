@@ -27,12 +27,12 @@ use data::{
 };
 use log::Batch;
 
-/// A value of this size is sent from the store. Copying a shorter one takes less than the system call of its own that
-/// it would need in a pipeline.
+/// A value of at least this size is sent straight from the store. Copying a shorter value is cheaper than the extra
+/// system call that it would need in a pipeline.
 const SHARED_SIZE_MIN: usize = 48 * 1024;
 
 impl Executor<'_> {
-    /// One operation on one key.
+    /// Runs or starts one operation on one key.
     pub(super) fn op(
         &mut self,
         place: Place,
@@ -48,19 +48,20 @@ impl Executor<'_> {
         self.end_op(place.db, batch)
     }
 
-    /// Whether this node alone carries out the operations of a database.
+    /// Whether this node runs the operations of a database without any other node.
     #[inline(always)]
     pub(super) fn needs_nobody(&self, db: Db) -> bool {
         self.peers.service == Service::Full && db == Db::EVENTUAL && self.levels.is_none()
     }
 
-    /// Whether this node's shard has the key, and no earlier operation of the client is with another one.
+    /// Whether this node's shard serves the key, and no earlier operation of the client is pending on another shard.
     #[inline(always)]
     fn is_here(&self, key: &[u8]) -> bool {
         self.levels.as_ref().is_none_or(|levels| levels.is_here(self.link, key))
     }
 
-    /// Carries out such an operation; the caller counts it. Returns the batch that the reply must wait for.
+    /// Runs an operation in a database for which `needs_nobody` holds. The caller counts it in the statistics. Returns
+    /// the batch that the reply must wait for.
     #[inline(always)]
     pub(super) fn direct_op(
         &mut self,
@@ -120,7 +121,7 @@ impl Executor<'_> {
         self.submit_op(place, ReplyTo::Client { link: self.link, ticket: place.ticket }, op)
     }
 
-    /// The same operation on several keys, with one joined answer.
+    /// Runs the same operation on several keys, and combines the answers into one reply.
     pub(super) fn ops(
         &mut self,
         place: Place,
@@ -133,7 +134,7 @@ impl Executor<'_> {
             return Done::Now(None);
         }
         let is_long = words.len() > OPS_PER_SLICE || words.size() > SLICE_SIZE;
-        // A slot may move between two slices.
+        // A long command never counts as local with several shards, because a slot may move between two slices.
         let is_here =
             self.levels.is_none() || (!is_long && kind.ops(words).all(|op| self.is_here(op.key)));
         let way = self.begin_op(place, matches!(kind, Kind::Exists | Kind::Get), is_here);
@@ -192,8 +193,8 @@ impl Executor<'_> {
         }
     }
 
-    /// Carries out an operation that needs no other member, and shows its answer. Returns the batch of
-    /// the log that the answer must wait for.
+    /// Runs an operation that needs no other member, and passes its answer to `show`. Returns the batch of the log that
+    /// the answer must wait for.
     #[inline(always)]
     fn at_once(
         &mut self,
@@ -216,7 +217,7 @@ impl Executor<'_> {
     #[inline]
     fn end_op(&mut self, db: Db, batch: Option<Batch>) -> Done {
         match batch {
-            // READONLY reads have no level.
+            // READONLY reads count toward the latency of no consistency level.
             _ if db != Db::EVENTUAL => {}
             Some(_) => self.timed = Some(db),
             None => self.stats.load.on_instant(self.now.mono, db, 1),
@@ -224,8 +225,8 @@ impl Executor<'_> {
         Done::Now(batch.map(Wait::Durable))
     }
 
-    /// Refuses `count` operations whose answers, of these sizes, are too large for one reply, before memory is taken
-    /// for them.
+    /// Replies with an error and returns true if the answers of `count` operations, with these sizes, are too large for
+    /// one reply. The check comes before memory is allocated for them.
     pub(super) fn refuses_reply(
         &self,
         count: usize,
@@ -243,7 +244,7 @@ impl Executor<'_> {
         refuses
     }
 
-    /// The expected size of the answer, by this node's copy.
+    /// Returns the expected size of the answer, going by this node's replica.
     pub(super) fn expected(&self, db: Db, op: &Op<'_>) -> usize {
         if !op.shows_value() {
             return 0;
@@ -266,7 +267,7 @@ impl Executor<'_> {
         Done::Later(ops.zip(0..).map(submit).sum())
     }
 
-    /// Returns the expected size of the answer.
+    /// Submits an operation to the shard, peer or majority that runs it. Returns the expected size of the answer.
     fn submit_op(&mut self, place: Place, origin: ReplyTo, op: &Op<'_>) -> usize {
         let Self { now, link, replica, peers, rng, levels, .. } = self;
         if let Some(levels) = levels
@@ -281,7 +282,7 @@ impl Executor<'_> {
         self.expected(place.db, op)
     }
 
-    /// Carries out an operation on this node's copy.
+    /// Runs an operation on this node's replica.
     pub(super) fn local(&mut self, db: Db, op: &Op<'_>) -> Answer<'static> {
         let key = self.replica.store.key(op.key);
         local::carry_out(self.now, (self.replica, self.peers), db, key, op)

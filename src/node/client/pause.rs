@@ -1,5 +1,5 @@
-//! Pauses tell people from client libraries. A client that sends lines and then pauses waits for its replies
-//! like a person or a script, so it gets plain text ([`crate::conn::Connection::is_undecided`]).
+//! Tells people from client libraries by pauses in their input. A client that sends lines and then pauses is waiting
+//! for its replies, like a person or a script, so it gets plain text ([`crate::conn::Connection::is_undecided`]).
 
 use std::collections::VecDeque;
 
@@ -9,17 +9,18 @@ use crate::{
 };
 use base::time::{Instant, Millis, Now};
 
-/// A pause after several lines. A tool that sends a file does not pause this long, and people don't notice.
+/// The silence that counts as a pause after several lines. A tool that sends a file does not pause this long, and
+/// people don't notice the delay.
 const PAUSE: Millis = Millis(50);
-/// A pause within a line.
+/// The silence that counts as a pause in the middle of a line.
 const PAUSE_IN_LINE: Millis = Millis(500);
-/// A pause after a first and only line, with which scripts begin. After a file of one line, redis-cli sends
-/// its ECHO at once.
+/// The silence that counts as a pause after a single first line, which is how scripts begin. After a file of one line,
+/// redis-cli sends its ECHO at once.
 const PAUSE_AFTER_LINE: Millis = Millis(5);
-/// How often a client is checked. It is the same for all, so the queue is in order of time.
+/// Interval between checks of a client. It is the same for all clients, so the queue stays sorted by time.
 const STEP: Millis = PAUSE_AFTER_LINE;
 
-/// Clients that may be a person or a program, in the order in which to look at them.
+/// Clients that may be a person or a program, in the order in which to check them.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Pauses {
     looks: VecDeque<Look>,
@@ -30,7 +31,7 @@ pub(crate) struct Pauses {
 struct Look {
     link: LinkId,
     at: Instant,
-    /// Silence counts only from here on: the client was not read before.
+    /// Silence counts only from this time on, because the node was not reading from the client before.
     read_since: Instant,
 }
 
@@ -49,7 +50,8 @@ impl Pauses {
         self.looks.front().map(|look| look.at)
     }
 
-    /// While the node `is_full` it reads no client, so their silence says nothing.
+    /// Checks whether clients have paused, if their check is due. While `is_full` is true the node reads from no
+    /// client, so their silence means nothing.
     pub(crate) fn look(&mut self, now: Now, is_full: bool, table: &mut Connections) {
         while let Some(look) = self.looks.pop_front_if(|look| look.at <= now.mono) {
             let Some(Client { connection, client_info, .. }) = table.get(look.link) else {

@@ -1,8 +1,9 @@
-//! What happens to the open requests of a client when its user is deleted or loses rights.
+//! What happens to the open requests of a client when its user is deleted or loses permissions.
 //!
 //! A request is checked when it arrives. Most run within milliseconds, so they count as having come before the change.
 //! But a blocking command, the pipeline behind it, and the pipeline of a client that does not read its replies can run
-//! at any later time. If one of those is no longer allowed, the connection is closed, which also ends its wait.
+//! at any later time. If the new rules forbid one of those, the connection is closed, which also ends its blocking
+//! command.
 
 use super::{Clients, connections::Connections};
 use crate::{LinkId, admin::monitor::Feed, strong::Engine};
@@ -12,7 +13,7 @@ use base::{
 };
 
 impl Clients {
-    /// Applies changed rules to what clients have begun before: requests, subscriptions and MONITOR.
+    /// Applies changed ACL rules to what clients started earlier: requests, subscriptions and MONITOR.
     pub(crate) fn enforce_rules(&mut self, now: Now, strong: &mut Engine, feed: &Feed) {
         self.listeners.close_forbidden(now, strong, &mut self.table);
         for link in std::mem::take(&mut self.accounts.changed_logins) {
@@ -27,7 +28,7 @@ impl Clients {
     }
 }
 
-/// Closes a client if a request that may be held up for long is not allowed for its present user.
+/// Closes a client if its user's current rules forbid one of its requests that may be delayed for long.
 #[cold]
 pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut Connections) {
     let Some(client) = table.get(link) else { return };

@@ -18,7 +18,7 @@ impl Executor<'_> {
         self.directory.own_port(Mode::Cluster) == Some(self.client_info.addresses.to.port())
     }
 
-    /// The role on the port that the client has come to.
+    /// Returns this node's role on the port that the client is connected to.
     pub(super) fn role_at_port(&self) -> Role {
         let me = self.members.me();
         let (mode, master) = match self.cluster_port.filter(|_| self.is_at_cluster_port()) {
@@ -39,7 +39,8 @@ impl Executor<'_> {
         }
     }
 
-    /// None if this node does not serve. During an election it does, because requests wait here for the new leader.
+    /// Returns the member that clients of the main port see as master, or `None` if this node does not serve. During an
+    /// election it does serve, because requests wait here for the new leader.
     fn master_of_main_port(&self) -> Option<NodeId> {
         let (raft, me) = (&self.strong.raft, self.members.me());
         let is_in_reach = |id: &NodeId| *id == me || self.peers.in_reach().contains(*id);

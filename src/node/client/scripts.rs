@@ -1,8 +1,8 @@
-//! The scripts that are known by their hashes, and the clients that wait to run one.
+//! The script cache, and the clients that wait to run a script.
 //!
-//! Each script is a record in the database of users, under a key that is no user's name. So it is logged,
-//! sent to all members and repaired as they are. Its value is a byte that says whether SCRIPT LOAD
-//! brought it, then its text.
+//! Each script is a record in the users database, under a key that can't be a user name. So it is logged, sent to all
+//! members and repaired like a user. Its value is one byte that says whether it came from SCRIPT LOAD, followed by its
+//! text.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -13,22 +13,24 @@ use crate::LinkId;
 use base::record::{Db, VALUE_SIZE_MAX};
 use data::{command::script::Hash, store::Store};
 
-/// Bytes of the largest script that is kept: what fits into the value of a record. A larger one runs by EVAL only.
+/// Size in bytes of the largest script that is cached: what fits into the value of a record. A larger one can only be
+/// run with EVAL.
 pub(crate) const KEPT_SIZE_MAX: usize = VALUE_SIZE_MAX - 1;
 
-/// Before the hash in the key of a record.
+/// The key of a script's record is this prefix followed by the hash.
 const PREFIX: &[u8] = b"\0script ";
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Cached {
     pub(super) text: Arc<[u8]>,
 
-    /// By SCRIPT LOAD: only another SCRIPT LOAD evicts it.
+    /// Whether the script came from SCRIPT LOAD. Only another SCRIPT LOAD evicts such a script.
     pub(super) is_loaded: bool,
-    /// Whether it has a record. Otherwise only this node knows it, until it stops.
+    /// Whether the script has a record. Otherwise only this node knows it, until it stops.
     pub(super) is_stored: bool,
-    /// Outside the first shard, if a client of this node has loaded it: when, or 0 if the first shard has confirmed it.
-    /// No other member can take it away then, for that one may only now hear of an earlier flush.
+    /// Outside the first shard: when a client of this node loaded the script, or 0 if the first shard has confirmed the
+    /// load. While this is set, a deletion by another member does not remove the script, because that member may only
+    /// now be learning of an earlier flush.
     pub(super) loaded_ms: Option<u64>,
     used: u64,
 }
@@ -36,18 +38,18 @@ pub(super) struct Cached {
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Scripts {
     cached: BTreeMap<Hash, Cached>,
-    /// Outside the first shard: those that clients of this node have brought, and the first shard may lack.
+    /// Outside the first shard: the scripts that clients of this node have sent, and that the first shard may lack.
     pub(crate) unshared: BTreeSet<Hash>,
-    /// A record has changed since the leader of the first shard last looked.
+    /// The dirty flag: whether a script's record has changed since the leader of the first shard last checked.
     pub(crate) is_stirred: bool,
     most: usize,
-    /// Bytes of all texts, and their limit.
+    /// Total bytes of all texts. `size_max` is the limit.
     size: usize,
     size_max: usize,
     uses: u64,
-    /// Clients whose next request needs the interpreter, which has had its share of a turn.
+    /// Clients whose next request needs the Lua interpreter, which has used up its share of the turn.
     waiting: VecDeque<LinkId>,
-    /// The first of them goes on just now.
+    /// Whether the client that was first in `waiting` is being resumed right now.
     is_resuming: bool,
 }
 
@@ -66,7 +68,7 @@ impl Scripts {
         Self { most, size_max, ..Self::default() }
     }
 
-    /// Whether a further script of so many bytes fits.
+    /// Whether another script of `size` bytes fits.
     pub(super) fn has_room(&self, size: usize) -> bool {
         self.len() < self.most && self.size + size <= self.size_max
     }
@@ -83,12 +85,12 @@ impl Scripts {
         self.cached.get(hash)
     }
 
-    /// Each one, and whether SCRIPT LOAD has brought it.
+    /// Returns the hash of each script, and whether it came from SCRIPT LOAD.
     pub(crate) fn list(&self) -> Vec<(Hash, bool)> {
         self.cached.iter().map(|(hash, cached)| (*hash, cached.is_loaded)).collect()
     }
 
-    /// Counts as a use.
+    /// Returns a script, and marks it as recently used.
     pub(super) fn get(&mut self, hash: &Hash) -> Option<&mut Cached> {
         let cached = self.cached.get_mut(hash)?;
         self.uses += 1;
@@ -114,13 +116,14 @@ impl Scripts {
         self.cached.keys().copied().collect()
     }
 
-    /// The least recently used script, first of those that only EVAL has brought.
+    /// Returns the least recently used script, preferring those that came only from EVAL. A script from SCRIPT LOAD is
+    /// eligible only if `by_load` is true.
     pub(super) fn evictable(&self, by_load: bool) -> Option<Hash> {
         let all = self.cached.iter().filter(|(_, cached)| by_load || !cached.is_loaded);
         all.min_by_key(|(_, cached)| (cached.is_loaded, cached.used)).map(|(hash, _)| *hash)
     }
 
-    /// A record of the database of users has changed. Returns whether it is that of a script.
+    /// Updates the cache from a changed record of the users database. Returns whether the record is a script's.
     pub(super) fn on_changed(&mut self, store: &Store, key: &[u8]) -> bool {
         let Some(Ok(hash)) = key.strip_prefix(PREFIX).map(Hash::try_from) else { return false };
         match store.get(Db::USERS, key).and_then(|record| record.value?.split_first()) {
@@ -138,7 +141,7 @@ impl Scripts {
         true
     }
 
-    /// Whether a client must wait for a later turn. It is queued then, and nobody passes it.
+    /// Returns whether a client must wait for a later turn, and if so queues it. No client overtakes a queued one.
     pub(super) fn defer(&mut self, link: LinkId, is_busy: bool) -> bool {
         let waits = is_busy || (self.has_waiting() && !self.is_resuming);
         if waits && !self.waiting.contains(&link) {
@@ -151,14 +154,15 @@ impl Scripts {
         !self.waiting.is_empty()
     }
 
-    /// The next client to go on, if any `may`. It passes the others until this is called again.
+    /// Returns the next client to resume, or `None` if `may` is false. That client may overtake the queue until this is
+    /// called again.
     pub(crate) fn poll_waiting(&mut self, may: bool) -> Option<LinkId> {
         let next = self.waiting.pop_front_if(|_| may);
         self.is_resuming = next.is_some();
         next
     }
 
-    /// A connection is closed.
+    /// Removes a closed connection from the queue.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.waiting.retain(|waiting| *waiting != link);
     }

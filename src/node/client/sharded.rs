@@ -1,4 +1,5 @@
-//! With several shards, the commands of databases 1 and 2 that would show only this node's copy.
+//! The commands of databases 1 and 2 that need special handling with several shards, because they would otherwise see
+//! only this node's replica.
 
 use std::sync::Arc;
 
@@ -19,7 +20,7 @@ const NOT_HERE: &str = "ERR this command shows the copy of one shard, and this n
     SHARDS lists the nodes of the others";
 
 impl Executor<'_> {
-    /// None with one shard, and for any other command.
+    /// Handles such a command across shards. Returns `None` if there is only one shard, and for any other command.
     #[inline(always)]
     pub(super) fn among_shards(
         &mut self,

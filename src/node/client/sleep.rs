@@ -10,11 +10,11 @@ use base::{
 };
 use data::acl::WRONG_PASSWORD;
 
-/// The reply.
+/// The reply to send after the delay.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) enum Delayed {
     Ok,
-    /// To AUTH, or to a request for a page.
+    /// The refusal of AUTH, or of the given HTTP request.
     WrongPassword(Option<Get>),
 }
 
@@ -33,12 +33,12 @@ impl Sleeps {
         self.open.iter().map(|(until, ..)| *until).min()
     }
 
-    /// A connection is closed.
+    /// Drops the delayed reply of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId) {
         self.open.retain(|(_, (at, _), _)| *at != link);
     }
 
-    /// Sends the replies that are due; all if the node `stops`.
+    /// Sends the replies that are due, or all of them if the node is stopping.
     pub(crate) fn run(&mut self, now: Now, stops: bool, table: &mut Connections) {
         if self.open.is_empty() {
             return;

@@ -16,22 +16,22 @@ use data::{
     command::{Spec, spec::Group},
 };
 
-/// Whom a reply is for: a client, and the place among its replies.
+/// Identifies where a reply goes: the client's link, and the position among its replies.
 pub(crate) type Caller = (LinkId, Ticket);
 
 /// The other end of an accepted link.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Client {
     pub(crate) connection: Connection,
-    /// It has sent nothing yet, and may still turn out to be a peer.
+    /// Whether the link has sent nothing yet, so that it may still turn out to be a peer's.
     pub(crate) fresh: bool,
-    /// What it has proved before its first byte.
+    /// The identity that the other side has proved before its first byte.
     pub(crate) proof: Option<Proof>,
-    /// It is in the list of clients whose replies wait for the disk.
+    /// Whether the client is in the list of those whose replies wait for the disk.
     pub(crate) waits: bool,
-    /// It is in the list of clients that need the next slice of a long reply.
+    /// Whether the client is in the list of those that need the next slice of a long reply.
     pub(crate) is_sliced: bool,
-    /// For WAIT.
+    /// The databases that the client has written to, for WAIT.
     pub(crate) wrote: Wrote,
     pub(crate) client_info: ClientInfo,
     /// Operations that are not answered yet.
@@ -39,8 +39,8 @@ pub(crate) struct Client {
 }
 
 impl Client {
-    /// Whether it uses only strong databases, and not this node's copy of them. Operators and their tools don't
-    /// count: their last request was about the node or the connection.
+    /// Whether the client uses only strong databases, and without READONLY. Operators and their tools don't count:
+    /// their last request was about the node or the connection.
     pub(crate) fn needs_leader(&self) -> bool {
         let Self { connection, wrote, .. } = self;
         let uses_data = |last: &Spec| !matches!(last.group, Group::Connection | Group::Server);
@@ -63,23 +63,23 @@ pub struct Connected {
 pub(crate) struct ClientInfo {
     pub(crate) addresses: Addresses,
     pub(crate) since: Instant,
-    /// When it last sent something.
+    /// When the client last sent something.
     pub(crate) heard: Instant,
     pub(crate) login: LoginFacts,
-    /// The node has checked whether it takes clients from there.
+    /// Whether the node has checked that it accepts clients from this address.
     pub(crate) is_let_in: bool,
 }
 
-/// How a connection came to be its user.
+/// When and how a connection logged in.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoginFacts {
-    /// When, in Unix milliseconds. None as long as the node's users may be outdated.
+    /// The time of the login, in Unix milliseconds. `None` as long as the node's users may be outdated.
     pub(crate) at_ms: Option<u64>,
-    /// None if it needed no password, or has a certificate.
+    /// The hash of the password that was given. `None` if the login needed no password, or used a certificate.
     pub(super) password: Option<PasswordHash>,
 }
 
-/// Statistics don't distinguish states.
+/// Hashes nothing: node states that differ only in statistics count as the same state.
 impl Hash for ClientInfo {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
@@ -90,18 +90,18 @@ impl ClientInfo {
     }
 }
 
-/// To which databases a connection has written.
+/// The databases that a connection has written to.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Wrote {
-    /// A strong one, whose writes are entries of the log.
+    /// A strong database, whose writes are entries of the Raft log.
     pub(super) strong: bool,
     /// Database 1, where a majority holds each acknowledged write.
     pub(super) majority: bool,
-    /// Database 2, where only this node holds it for certain.
+    /// Database 2, where only this node is certain to hold an acknowledged write.
     pub(super) alone: bool,
-    /// The others may have refused these writes, and no WAIT has told the client so.
+    /// Whether the peers may have refused the writes to database 2, and no WAIT has reported that to the client yet.
     pub(super) is_doubted: bool,
-    /// Some writes in databases 1 and 2 were relayed. Only one other node holds those for certain.
+    /// Whether some writes in databases 1 and 2 were relayed. Only one other node is certain to hold those.
     pub(super) is_relayed: bool,
 }
 

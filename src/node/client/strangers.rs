@@ -1,6 +1,7 @@
-//! Clients that have not logged in: how many there may be, and for how long.
+//! Limits how many clients may be connected without having logged in, and for how long.
 //!
-//! Only where a login is needed. A client with a password sends it at once, so the oldest goes first.
+//! This applies only where a login is needed. A client that has a password sends it at once, so the oldest connection
+//! is closed first.
 
 use std::collections::VecDeque;
 
@@ -11,9 +12,10 @@ use crate::{
 use base::time::{Instant, Millis, Now};
 use data::acl::Login;
 
-/// Enough for all clients of a large installation to connect at the same moment.
+/// Maximum number of clients that have not logged in. Enough for all clients of a large installation to connect at the
+/// same moment.
 const STRANGERS_MAX: usize = 1000;
-/// Enough for a person who types AUTH and a password.
+/// The time allowed for a login. Enough for a person to type AUTH and a password.
 const LOGIN_WITHIN: Millis = Millis(60_000);
 
 /// Connections that had to log in when they were opened, the oldest first. Some have done so since.
@@ -26,12 +28,12 @@ pub(crate) struct Strangers {
 struct Stranger {
     until: Instant,
     link: LinkId,
-    /// Links are used again, connections are not.
+    /// The connection's ID. Link ids are reused, but connection IDs are not.
     connection: u64,
 }
 
 impl Stranger {
-    /// Whether it still has not logged in.
+    /// Whether the connection is still open and has not logged in.
     fn is_one(&self, table: &Connections) -> bool {
         table.get(self.link).is_some_and(|Client { connection, .. }| {
             connection.id() == self.connection && *connection.login() == Login::Nobody
@@ -44,7 +46,8 @@ impl Strangers {
         self.queue.front().map(|first| first.until)
     }
 
-    /// A connection was opened. If it must log in, it has a limited time for that.
+    /// Starts the login timeout of a connection, if it must log in. Closes the oldest such connection if there are too
+    /// many.
     pub(crate) fn expect_login(&mut self, now: Now, link: LinkId, table: &mut Connections) {
         let Some(Client { connection, .. }) = table.get(link) else { return };
         if *connection.login() != Login::Nobody {
@@ -62,12 +65,12 @@ impl Strangers {
         }
     }
 
-    /// Gives all of them this much more time.
+    /// Extends all login timeouts by `span`.
     pub(crate) fn postpone(&mut self, span: Millis) {
         self.queue.iter_mut().for_each(|stranger| stranger.until = stranger.until + span);
     }
 
-    /// Closes clients that had time enough to log in.
+    /// Closes the clients whose login timeout has expired.
     pub(crate) fn close_late(&mut self, now: Now, table: &mut Connections) {
         while let Some(first) = self.queue.pop_front_if(|first| first.until <= now.mono) {
             if first.is_one(table) {

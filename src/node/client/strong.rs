@@ -1,4 +1,4 @@
-//! Between connections and the Raft engine: requests go in with their scripts, and replies come out and are counted.
+//! Connects clients to the Raft engine: submits requests with their scripts, and delivers and counts the replies.
 
 use std::{borrow::Cow, ops::Range, sync::Arc};
 
@@ -85,7 +85,8 @@ impl Executor<'_> {
         all.any(|called| called.is_about_messages || (called.needs_types && !has_types))
     }
 
-    /// The leader may not know a script yet, and does not know whether this node has room.
+    /// Submits a script, transaction or FLUSHALL. Attaches the text of scripts, which the leader may not know yet, and
+    /// whether this node is short of room, which the leader does not know.
     #[inline(never)]
     fn submit_with_scripts(&mut self, request: Submission<'_>) -> Result<(), String> {
         if request.after == After::FlushAll {
@@ -117,7 +118,8 @@ impl Executor<'_> {
             {
                 Some(Ok(Command::Eval(eval))) => eval,
                 Some(Ok(Command::Script(ScriptAsk::Load { text }))) => {
-                    // It is carried out after the transaction, which may use the script. It tells an error then.
+                    // SCRIPT LOAD runs after the transaction, which may already use the script. Any error is reported
+                    // then.
                     _ = self.learn(text, true);
                     continue;
                 }
@@ -126,7 +128,7 @@ impl Executor<'_> {
             match self.resolve(eval) {
                 Ok(script) => scripts.extend(script),
                 Err(error) if commands.is_none() => return Err(error),
-                // It fails in its place among the others.
+                // Inside a transaction, the command fails at its own position among the others.
                 Err(_) => {}
             }
         }
@@ -158,8 +160,8 @@ impl Executor<'_> {
     }
 }
 
-/// Gives a connection the replies of the next attempt that is over. Returns false if there is none. The reply to a
-/// FLUSHALL is not due yet: `flush` gets its place.
+/// Gives a connection the replies of the next finished attempt to run a batch. Returns false if there is none. The
+/// reply to a successful FLUSHALL is not due yet, so its link and ticket are stored in `flush` instead.
 #[inline]
 pub(crate) fn deliver(
     now: Now,
@@ -197,7 +199,7 @@ pub(crate) fn deliver(
     true
 }
 
-/// The errors for the requests of a batch up to `end`.
+/// Returns the error replies for the requests of a batch up to `end`.
 #[cold]
 fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> Replies {
     let mut replies = Replies::default();
@@ -213,7 +215,7 @@ fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> 
     replies
 }
 
-/// For INFO and the slow log. Requests in a row that are alike count together.
+/// Records the requests of a batch for INFO and the slow log. Consecutive similar requests are counted together.
 fn count(
     (observer, stats): (&mut Observer, &mut Stats),
     now: Now,
@@ -261,8 +263,8 @@ fn count(
     }
 }
 
-/// Counts requests among those of the strong level, the commands of those that are transactions, and the others if they
-/// need several slots.
+/// Counts requests in the load statistics of the strong databases. Also counts the commands inside transactions, and
+/// other requests that span several slots.
 fn count_commands(
     (observer, stats): (&mut Observer, &mut Stats),
     now: Now,
@@ -290,7 +292,7 @@ fn count_commands(
             observer.count(called, failed);
             operations += u32::from(!matches!(called.run, Run::Inside(_)));
         }
-        // They count in place of EXEC.
+        // The transaction's commands count in place of EXEC.
         times += operations.saturating_sub(1);
     }
     stats.load.on_begun(Db::STRONG, times);
@@ -311,7 +313,7 @@ fn is_error(batch: &Batch, replies: &Replies, at: usize) -> bool {
     error_of(batch, replies, at).is_some()
 }
 
-/// Writes replies into the places of their requests.
+/// Gives a connection the replies to a batch, each at the position of its request.
 fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &Replies) {
     match batch.after {
         After::Finish => {
@@ -350,7 +352,7 @@ fn give(connection: &mut Connection, limits: &Limits, batch: &Batch, replies: &R
     }
 }
 
-/// Gives replies that have nothing apart.
+/// Gives a connection a range of replies that have no parts outside the reply buffer.
 #[inline(always)]
 fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, range: Range<usize>) {
     let mut given = range.start;
@@ -369,14 +371,14 @@ fn give_range(connection: &mut Connection, batch: &Batch, replies: &Replies, ran
     connection.give(replies.bytes(given, range.end));
 }
 
-/// Whether a script has returned this error itself. It may have written, so its client must not repeat it.
+/// Whether a script has returned this error itself. The script may have written, so its client must not retry it.
 fn is_from_script(called: &Spec, error: &[u8]) -> bool {
     let outcomes = ["; not written", "; not read", "; nothing read"];
     called.runs_script()
         && !outcomes.iter().any(|end| error.trim_ascii_end().ends_with(end.as_bytes()))
 }
 
-/// Whether the reply to EXEC is a list.
+/// Whether a transaction ran, which is so if the reply to EXEC is a list.
 fn is_carried_out(reply: &[u8], batch: &Batch) -> bool {
     match batch.requests.context.style {
         Style::Plain => reply.ends_with(b"END\n"),
@@ -384,7 +386,7 @@ fn is_carried_out(reply: &[u8], batch: &Batch) -> bool {
     }
 }
 
-/// The connection remembers what the reply says of each key, and its client is told OK.
+/// Handles the reply to WATCH: the connection stores the state that it reports for each key, and the client gets OK.
 fn give_watch(connection: &mut Connection, limits: &Limits, batch: &Batch, mut reply: &[u8]) {
     let answer = tx::parse_reply(&mut reply).unwrap_or(Answer::Nil);
     let watched = |(key, said): (&[u8], &Answer<'_>)| {

@@ -1,5 +1,5 @@
-//! CLIENT UNBLOCK. Only the leader ends a wait, so the answer is held back until the other client has its reply. The
-//! next request then finds that client no longer waiting, as in Redis.
+//! CLIENT UNBLOCK. Only the leader can unblock a client, so the reply is held back until the blocked client has its own
+//! reply. The next request then finds that client unblocked, as in Redis.
 
 use crate::{
     LinkId,
@@ -7,7 +7,8 @@ use crate::{
     strong::Engine,
 };
 
-/// Who has ended the wait of which client. Each counts among its connection's open requests.
+/// CLIENT UNBLOCK requests in progress: the caller, and the link of the blocked client. Each counts among its
+/// connection's open requests.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Unblocks(Vec<(Caller, LinkId)>);
 
@@ -16,7 +17,7 @@ impl Unblocks {
         self.0.push((caller, waiting));
     }
 
-    /// Answers those whose wait is over.
+    /// Replies to the requests whose target client has been unblocked.
     #[inline]
     pub(crate) fn run(&mut self, strong: &Engine, table: &mut Connections) {
         for (caller, _) in self.0.extract_if(.., |(_, waiting)| !strong.is_ending_wait(*waiting)) {

@@ -1,17 +1,17 @@
-//! WAIT: how many other members hold, durably, what a connection has written.
+//! WAIT: counts how many other members durably hold what a connection has written.
 //!
-//! A majority holds each acknowledged write of the levels strong and quorum. It need not be the same majority for
-//! each write, and this node may be part of it, so `quorum - 1` other members hold each write for certain. The
-//! leader knows more of strong writes: a follower holds them if it has what was committed at the request.
-//! Writes to database 2 are in our stream to each peer. A peer holds them if it has acknowledged the stream
-//! up to the request, or if a later session has completed a repair pass.
+//! A majority holds each acknowledged write of the strong databases and of database 1. It need not be the same majority
+//! for each write, and this node may be part of it, so `quorum - 1` other members are certain to hold each write. The
+//! leader knows more about strong writes: a follower holds them if it has all that was committed when the request
+//! arrived. Writes to database 2 are in this node's stream to each peer. A peer holds them if it has acknowledged the
+//! stream up to the request, or if a later session has completed a repair pass.
 //!
-//! WAITAOF asks the same about disks, and about this node too. With `--fsync always` acknowledged writes are
-//! on disk, here and on other nodes with that option. This node may not hold what a majority has acknowledged.
-//! For database 1 it counts itself only if all members must acknowledge. For strong writes it does once its log has
-//! what was committed at the request, which a follower learns as for a read.
+//! WAITAOF asks the same about disks, and about this node too. With `--fsync always` acknowledged writes are on disk,
+//! here and on other nodes with that option. This node may not hold what a majority has acknowledged. For database 1 it
+//! counts itself only if all members must acknowledge. For strong writes it counts itself once its log has all that was
+//! committed when the request arrived, which a follower learns from a read index.
 //!
-//! Of a write that another shard has carried out, this node knows only that a majority of that shard holds it.
+//! For a write that another shard has run, this node knows only that a majority of that shard holds it.
 
 use crate::{
     LinkId,
@@ -43,13 +43,13 @@ pub(crate) struct Waits {
     replicating: Vec<Replicating>,
 }
 
-/// What a client asks for.
+/// The arguments of WAIT or WAITAOF, and the databases that the client has written to.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Wanted {
     pub(super) wrote: Wrote,
     /// Set for WAITAOF: whether the request waits for this node.
     pub(super) local: Option<bool>,
-    /// The number of other members.
+    /// The number of other members that should hold the writes.
     pub(super) replicas: u64,
     pub(super) timeout: Option<Millis>,
 }
@@ -61,25 +61,25 @@ struct Waiting {
     replicas: u64,
     until: Option<Instant>,
     wrote: Wrote,
-    /// In a leader: the strong writes are in the log up to here.
+    /// On a leader: the log index up to which a follower must match to hold the strong writes.
     entry: Option<Index>,
-    /// Of the writes that went to other shards.
+    /// How many members are certain to hold the writes that went to other shards.
     abroad: Option<Spread>,
     marks: Vec<Mark>,
 }
 
-/// An answer that waits for the log, and for a while for the peers that are connected.
+/// An answer that waits for this node's log, and for a limited time for the connected peers.
 #[derive(Clone, Debug, Hash)]
 struct Replicating {
     caller: Caller,
     answer: Answer<'static>,
     batch: Option<Batch>,
-    /// None once that time is over.
+    /// The deadline for the peers. `None` once they have the writes or the deadline has passed.
     until: Option<Instant>,
     marks: Vec<Mark>,
 }
 
-/// What WAITAOF wants of this node.
+/// The part of a WAITAOF that concerns this node's own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 struct Local {
     /// Whether the request waits for this node.
@@ -87,16 +87,16 @@ struct Local {
     holds: Holds,
 }
 
-/// When this node has all writes on its disk.
+/// What must happen before this node has all the client's writes on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Holds {
-    /// It can't tell.
+    /// The node can't tell whether it has the writes.
     Perhaps,
-    /// It has asked the leader what is committed.
+    /// The node has asked the leader what is committed, and waits for the answer.
     Asked(Question),
-    /// Its log must reach this entry first.
+    /// The node's log must first reach this entry.
     Entry(Index),
-    /// When this batch is durable.
+    /// This batch must be durable. `None` if there is nothing to wait for.
     Batch(Option<Batch>),
 }
 
@@ -114,7 +114,8 @@ impl Local {
         Self { needed, holds }
     }
 
-    /// Takes the steps that are possible now. `syncs` says that a batch is synced only on demand.
+    /// Advances `holds` as far as is possible now. `syncs` is true if batches are synced only on demand, so that a sync
+    /// must be forced.
     fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
         if let Holds::Asked(question) = self.holds {
             let answered = (strong.raft.readable() >= question).then(|| strong.raft.commit());
@@ -133,7 +134,7 @@ impl Local {
     }
 }
 
-/// The end of the stream to a peer when the request came.
+/// The end position of the stream to a peer when the request arrived.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Mark {
     peer: NodeId,
@@ -149,7 +150,7 @@ fn marks(peers: &Peers) -> Vec<Mark> {
 }
 
 impl Waiting {
-    /// Replies if the request is complete or late, and returns whether it has.
+    /// Replies if the request is complete or has timed out, and returns whether it has replied.
     fn maybe_reply(&mut self, copies: &mut Copies<'_>, table: &mut Connections) -> bool {
         if let Some(local) = &mut self.local {
             local.advance(copies.strong, &mut copies.replica.group_commit, !copies.synced);
@@ -174,7 +175,7 @@ impl Waiting {
         ends
     }
 
-    /// How many other members hold each write, and whether that can still rise.
+    /// Returns how many other members hold each write, and whether that number can still rise.
     fn count(&self, peers: &Peers, strong: &Engine, quorum: usize) -> (u64, bool) {
         let has = |mark: &&Mark| {
             let peer = peers.iter().find(|peer| peer.id == mark.peer);
@@ -186,7 +187,7 @@ impl Waiting {
         };
         let streams = if self.wrote.is_doubted { 0 } else { self.marks.iter().filter(has).count() };
         let (sure, wrote) = (quorum - 1, self.wrote);
-        // For each level: how many hold its writes, and how many can come to.
+        // For each consistency level: how many members hold its writes, and how many can at most.
         let followers =
             || strong.raft.followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
         let of_log = (followers().filter(|has| *has).count().max(sure), followers().count());
@@ -194,7 +195,7 @@ impl Waiting {
         let of_others = |spread: Spread| {
             usize::from(if spread.is_synced || self.local.is_none() { spread.others } else { 0 })
         };
-        // How a host syncs its disk is not known.
+        // It is unknown whether the node that ran a relayed write syncs its disk, so WAITAOF does not count that node.
         let of_hosts = if self.local.is_none() { (1, 1) } else { (0, 0) };
         let levels = [
             self.abroad.map(of_others).map(|count| (count, count)),
@@ -211,8 +212,8 @@ impl Waiting {
 }
 
 impl Waits {
-    /// WAIT and WAITAOF. With `--fsync everysec` an acknowledged write need not be on any disk. So for WAITAOF this
-    /// node syncs its log, and other nodes can't be counted.
+    /// Starts a WAIT or WAITAOF. With `--fsync everysec` an acknowledged write need not be on any disk. So for WAITAOF
+    /// this node syncs its log, and other nodes can't be counted.
     pub(crate) fn begin(
         &mut self,
         caller: Caller,
@@ -249,7 +250,7 @@ impl Waits {
         self.replicating.push(Replicating { caller, answer, batch, until, marks });
     }
 
-    /// Replies to requests that are complete or late.
+    /// Replies to requests that are complete or have timed out.
     #[inline]
     pub(crate) fn run(&mut self, copies: &mut Copies<'_>, table: &mut Connections) {
         if !self.replicating.is_empty() {
@@ -260,14 +261,15 @@ impl Waits {
         }
     }
 
-    /// This node is behind a horizon, so peers may acknowledge its older records without taking them.
+    /// Marks all clients' writes to database 2 as doubtful. Called when this node is behind a horizon, because peers
+    /// may then acknowledge its older records without storing them.
     pub(crate) fn doubt(&mut self, table: &mut Connections) {
         let doubt = |wrote: &mut Wrote| wrote.is_doubted = wrote.alone;
         table.change_all(|_, client| doubt(&mut client.wrote));
         self.open.iter_mut().for_each(|waiting| doubt(&mut waiting.wrote));
     }
 
-    /// Whether this client waits.
+    /// Whether this client is in WAIT or WAITAOF.
     pub(super) fn has(&self, link: LinkId) -> bool {
         self.open.iter().any(|waiting| waiting.caller.0 == link)
     }
@@ -281,7 +283,7 @@ impl Waits {
         self.open.iter().filter_map(|waiting| waiting.until).chain(replicating).min()
     }
 
-    /// A connection is closed.
+    /// Drops the requests of a closed connection.
     pub(super) fn forget(&mut self, link: LinkId) {
         self.open.retain(|waiting| waiting.caller.0 != link);
         self.replicating.retain(|waiting| waiting.caller.0 != link);

@@ -1,5 +1,5 @@
-//! Closes the clients that pass a limit on unread output: `client-output-buffer-limit` for one client, and
-//! `max-memory-clients` for all together. The log says which client that was.
+//! Closes the clients that exceed a limit on unread output: `client-output-buffer-limit` for one client, and
+//! `max-memory-clients` for all together. A warning in the log identifies the client.
 
 use super::{Connections, counting, unread::Output};
 use crate::{
@@ -11,7 +11,8 @@ use crate::{
 use base::{limits::OutputLimit, time::Instant};
 
 impl Connections {
-    /// The numbers 1 and 2 name other databases from now on. Closes the connections that are in one of the two.
+    /// Sets whether the numbers 1 and 2 name strong databases, and closes the connections whose selected database
+    /// changes meaning.
     pub(crate) fn renumber(&mut self, all_are_strong: bool) {
         let mut affected = Vec::new();
         self.change_all(|link, client| {
@@ -20,7 +21,7 @@ impl Connections {
         affected.into_iter().for_each(|link| self.close(link));
     }
 
-    /// Sends the lines of MONITOR.
+    /// Sends the pending MONITOR lines to their clients.
     #[inline]
     pub(crate) fn feed_monitors(&mut self, Admin { observer, stats }: &mut Admin) {
         observer.feed.take_lines(|link, lines| {
@@ -29,8 +30,8 @@ impl Connections {
         });
     }
 
-    /// A change that sends what the client has not asked for. A client that has left too much unread is closed
-    /// instead, so a single message may be larger than the limit.
+    /// Applies a change that pushes unrequested output to a client. A client that has left too much unread is closed
+    /// instead. That check comes first, so a single message may be larger than the limit.
     #[inline]
     pub(in crate::client) fn push(&mut self, link: LinkId, push: impl FnOnce(&mut Connection)) {
         self.close_above_limit(link, Output::Messages);
@@ -42,7 +43,7 @@ impl Connections {
         }
     }
 
-    /// The requests of a client wait, perhaps because it does not read its replies.
+    /// Enforces the limit on unread replies for a client whose requests wait, perhaps because it does not read.
     pub(super) fn limit_replies(&mut self, link: LinkId) {
         if self.limits.unread_replies != OutputLimit::NONE
             && self.get(link).is_some_and(|client| !client.connection.is_subscribed())
@@ -76,7 +77,7 @@ impl Connections {
         }
     }
 
-    /// The warning names the client by the fields of CLIENT LIST.
+    /// Closes a client, and logs a warning that identifies it by the fields of CLIENT LIST.
     #[cold]
     pub(super) fn close_with_warning(&mut self, link: LinkId, warning: &str) {
         let Some(Client { connection, client_info, .. }) = self.get(link) else { return };
@@ -92,7 +93,7 @@ impl Connections {
         self.close(link);
     }
 
-    /// Returns whether the client was above the hard limit.
+    /// Closes a client if it is above the hard limit, and returns whether it was.
     #[inline]
     fn close_above_limit(&mut self, link: LinkId, output: Output) -> bool {
         let Some(Client { connection, .. }) = self.table.get(link) else { return false };

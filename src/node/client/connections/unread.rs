@@ -1,4 +1,4 @@
-//! Which clients have left more output unread than `client-output-buffer-limit` allows.
+//! Finds the clients that have left more output unread than `client-output-buffer-limit` allows.
 
 use std::{collections::BTreeMap, mem};
 
@@ -8,19 +8,21 @@ use base::{
     time::{Instant, Millis},
 };
 
-/// Unread bytes at which a monitor is closed unless the class `normal` has a hard limit: some seconds of a busy node.
+/// Unread bytes at which a MONITOR client is closed unless the class `normal` has a hard limit. That is a few seconds
+/// of output under heavy load.
 const MONITOR_UNREAD_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Unread {
     /// The clients above a soft limit, and since when. The time is set at the end of the turn.
     above_soft_limit: BTreeMap<LinkId, (Output, Option<Instant>)>,
-    /// Clients that were closed in this turn for a limit of their own, and for the limit of all.
+    /// Number of clients closed in this turn for their own limit. `evicted` counts those closed for the limit on all
+    /// clients together.
     closed: u64,
     evicted: u64,
 }
 
-/// What a client does not read.
+/// The kind of output that a client leaves unread.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Output {
     Messages,
@@ -29,7 +31,8 @@ pub(super) enum Output {
 }
 
 impl Unread {
-    /// Returns whether the client is above the hard limit, and must be closed. One above the soft limit is only noted.
+    /// Returns whether the client is above the hard limit, and must be closed. A client above the soft limit is only
+    /// recorded.
     #[inline]
     pub(super) fn check(
         &mut self,
@@ -53,7 +56,7 @@ impl Unread {
         !self.above_soft_limit.is_empty()
     }
 
-    /// The clients that have been above a soft limit for too long, and must be closed.
+    /// Removes and returns the clients that have been above a soft limit for too long, and must be closed.
     pub(super) fn take_overdue<'c>(
         &mut self,
         now: Instant,
@@ -72,7 +75,7 @@ impl Unread {
         overdue
     }
 
-    /// A client is closed because the buffers of all are full.
+    /// Counts a client that is closed because the buffers of all clients together are full.
     pub(super) const fn on_evicted(&mut self) {
         self.evicted += 1;
     }

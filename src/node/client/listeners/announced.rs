@@ -1,8 +1,9 @@
 //! The subscriptions of a transaction in a cluster with several shards, until they take effect.
 //!
-//! The transaction has a place in one log only. So all shards count its names before it runs, and their messages are
-//! held here. At that place those are dropped which that log has brought, for they came before the transaction. Those
-//! of the other logs may have come later, so the client gets them.
+//! The transaction has a position in only one shard's log. So its channels and patterns are announced to all shards
+//! before it runs, and their messages are held here. When that log reaches the transaction, the held messages from that
+//! log are dropped, because they came before the transaction. Those from other logs may have come later, so the client
+//! gets them.
 
 use base::{
     probe::{Flaw, flawed},
@@ -13,7 +14,7 @@ use base::{
 use data::messages::Topic;
 use std::collections::BTreeSet;
 
-/// As much as a subscriber may leave unread.
+/// Maximum bytes of held messages: as much as a subscriber may leave unread.
 const SIZE_MAX: usize = 32 * 1024 * 1024;
 const ITEM_COST: usize = 64;
 
@@ -21,18 +22,18 @@ pub(super) type Names = BTreeSet<(Topic, Box<[u8]>)>;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Announced {
-    /// Those that the client does not have yet.
+    /// The announced channels and patterns that the client is not subscribed to yet.
     pub(super) names: Names,
-    /// From the beginning of the transaction to its first place.
+    /// Set from the start of the transaction until the log reaches its first subscription request.
     pub(super) held: Option<Held>,
 }
 
-/// All messages for the client, so that they keep their order.
+/// The held messages of a client. Those of its existing subscriptions are held too, so that all keep their order.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Held {
-    /// That of the transaction.
+    /// The slot of the transaction.
     pub(super) slot: Option<Slot>,
-    /// Once it has its reply: by when its place must come.
+    /// The deadline for the log to reach the transaction's position. Set once the transaction has its reply.
     pub(super) until: Option<Instant>,
     items: Vec<Item>,
     size: usize,
@@ -40,7 +41,7 @@ pub(super) struct Held {
 
 #[derive(Clone, Debug, Hash)]
 struct Item {
-    /// Its log and its channel, if it is for an announced name.
+    /// The shard that logged the message, and its channel, if the message is for an announced subscription.
     early: Option<(ShardId, Box<[u8]>)>,
     bytes: Box<[u8]>,
 }
@@ -58,14 +59,16 @@ impl Held {
         }
     }
 
-    /// A shard has released these slots. If one is that of the transaction, that will run later, and elsewhere.
+    /// Handles the release of `slots` by a shard. If they include the transaction's slot, the transaction will run
+    /// later and on another shard, so this shard's held messages came before it.
     pub(super) fn on_released(&mut self, shard: ShardId, slots: &Slots) {
         if self.slot.is_some_and(|slot| slots.contains(&slot.0)) && !flawed(Flaw::IgnoresRelease) {
             self.drop_earlier(shard);
         }
     }
 
-    /// What the client gets if the transaction has its place in this log, or none at all.
+    /// Returns the messages that the client gets. `place` is the shard whose log contains the transaction, or `None` if
+    /// no log does.
     pub(super) fn release(mut self, place: Option<ShardId>) -> Vec<u8> {
         match place.filter(|_| !flawed(Flaw::DropsHeldMessages)) {
             Some(shard) => self.drop_earlier(shard),
@@ -74,7 +77,8 @@ impl Held {
         Vec::from_iter(self.items.iter().map(|item| &*item.bytes)).concat()
     }
 
-    /// A channel whose slot has moved must not get a hole, so nothing is dropped behind a message that stays.
+    /// Drops the messages from `shard` for announced subscriptions. A channel whose slot has moved must not get a gap,
+    /// so a message stays if it follows one of its channel that stays.
     fn drop_earlier(&mut self, shard: ShardId) {
         let mut begun = BTreeSet::new();
         self.items.retain(|item| {

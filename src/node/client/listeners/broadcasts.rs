@@ -1,5 +1,5 @@
-//! The clients of the main port that track prefixes. With several shards each leader must know these before CLIENT
-//! TRACKING is answered, for any connection may then read a key, at any node.
+//! The clients of the main port that track prefixes (`CLIENT TRACKING BCAST`). With several shards, every leader must
+//! know the prefixes before CLIENT TRACKING is answered, because any connection may then read a key, on any node.
 
 use crate::{LinkId, client::state::Caller, conn::Ticket};
 use base::{
@@ -10,10 +10,11 @@ use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Broadcasts {
-    /// By client: the number of its last prefixes that were answered, or 0.
+    /// For each client, the sequence number of its last change of prefixes that was answered, or 0.
     answered: BTreeMap<LinkId, u64>,
     open: BTreeMap<LinkId, Open>,
-    /// When those are told next to drop all keys of whom a leader in reach does not know.
+    /// When to send the next invalidation of all keys to the clients whose prefixes a reachable leader has not
+    /// confirmed.
     warns_at: Option<Instant>,
 }
 
@@ -21,7 +22,7 @@ pub(super) struct Broadcasts {
 struct Open {
     ticket: Ticket,
     number: u64,
-    /// None until the other shards are asked.
+    /// The deadline for the leaders to confirm. `None` until the other shards are asked.
     until: Option<Instant>,
 }
 
@@ -30,7 +31,8 @@ impl Broadcasts {
         self.answered.contains_key(&link)
     }
 
-    /// A client has prefixes with this number. With a ticket it waits for its answer.
+    /// Records that a client has changed its prefixes, with this sequence number. With a ticket, the client's reply
+    /// waits for the leaders to confirm.
     pub(super) fn add(&mut self, link: LinkId, number: u64, ticket: Option<Ticket>) {
         let answered = self.answered.entry(link).or_default();
         match ticket {
@@ -39,13 +41,13 @@ impl Broadcasts {
         }
     }
 
-    /// Returns whether it had prefixes.
+    /// Removes a client, and returns whether it had prefixes.
     pub(super) fn forget(&mut self, link: LinkId) -> bool {
         self.open.remove(&link);
         self.answered.remove(&link).is_some()
     }
 
-    /// Those that rely on prefixes with a higher number.
+    /// Returns the clients that rely on prefixes with a sequence number above `number`.
     pub(super) fn after(&self, number: u64) -> impl Iterator<Item = LinkId> {
         self.answered.iter().filter(move |(_, own)| **own > number).map(|(link, _)| *link)
     }
@@ -55,13 +57,13 @@ impl Broadcasts {
         open.chain(self.warns_at).min()
     }
 
-    /// A node has been busy until now, so the time for the leaders to confirm begins again.
+    /// Restarts the time that leaders have to confirm, because a node has been busy until now.
     pub(super) fn postpone(&mut self) {
         self.open.values_mut().for_each(|open| open.until = None);
     }
 
-    /// `confirmed` gives the number by which all leaders in reach go. Returns those that are answered now, and those
-    /// that must drop all keys.
+    /// Returns the requests to answer now, and the clients that must drop all cached keys. `confirmed` returns the
+    /// sequence number that all reachable leaders have confirmed.
     pub(super) fn run(
         &mut self,
         (now, timing): (Instant, &Timing),

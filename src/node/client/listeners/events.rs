@@ -1,7 +1,7 @@
 //! Which keyspace events the cluster publishes.
 //!
-//! That is a record in the database of users, under a key that is no user's name. So it is logged, sent to all members
-//! and repaired as they are. Its value has the letters of `notify-keyspace-events`.
+//! The setting is a record in the users database, under a key that can't be a user name. So it is logged, sent to all
+//! members and repaired like a user. Its value holds the letters of `notify-keyspace-events`.
 
 use crate::client::accounts::Accounts;
 use base::record::Db;

@@ -1,17 +1,17 @@
-//! Clients that get something without asking, when entries of the log are committed.
+//! Pub/Sub subscribers and clients with CLIENT TRACKING, which get pushes when entries of the log are committed.
 //!
-//! Nothing is ever left out in silence. A node that skips entries, or has not followed the log for as long as a request
-//! may take, closes its subscribers, and tells the clients that cache keys to drop all of them.
+//! No push is ever lost silently. A node that skips entries, or has not followed the log for the length of the request
+//! timeout, closes its subscribers, and tells the clients that cache keys to drop all of them.
 //!
 //! | module | what it owns |
 //! |---|---|
 //! | `subscribers` | who has subscribed to what, and the requests that wait for the log to confirm that |
-//! | `queued` | the requests of a transaction that subscribe, until the log has come to them |
-//! | `announced` | the same with several shards: the messages that are held until then |
+//! | `queued` | the subscription requests of a transaction, until the log reaches them |
+//! | `announced` | with several shards, the messages that are held until then |
 //! | `trackers` | who may have cached which key |
-//! | `broadcasts` | who tracks the prefixes of all shards, and waits for these to know |
-//! | `remote` | the methods for what comes from other shards |
-//! | `push` | the forms of what they get |
+//! | `broadcasts` | clients that track prefixes on all shards, and wait for the shards to confirm them |
+//! | `remote` | the methods that handle messages and invalidations from other shards |
+//! | `push` | the encoding of pushes |
 //! | `events` | the record that says which keyspace events the cluster publishes |
 
 mod announced;
@@ -45,7 +45,8 @@ use data::{command::Subscribe, messages::Message};
 pub(crate) struct Listeners {
     pub(crate) subscribers: subscribers::Subscribers,
     pub(crate) trackers: Trackers,
-    /// When this node will have been cut off for too long. Once the clients are told, it is the end of time.
+    /// When this node will have been cut off from the log for too long. `Instant::FAR` once the clients have been
+    /// notified.
     gives_up_at: Option<Instant>,
 }
 
@@ -55,7 +56,7 @@ impl Listeners {
         self.subscribers.len() + self.trackers.len() > 0
     }
 
-    /// SUBSCRIBE and its kin.
+    /// Runs SUBSCRIBE, UNSUBSCRIBE or one of their variants.
     pub(super) fn subscribe(
         &mut self,
         (caller, until): (Caller, Instant),
@@ -68,7 +69,8 @@ impl Listeners {
         done
     }
 
-    /// A transaction may subscribe. Returns whether it must wait until the caller is answered.
+    /// Announces the subscriptions of a transaction to all shards, if necessary. Returns whether EXEC must wait until
+    /// `caller` is answered.
     pub(super) fn announce(
         &mut self,
         caller: (Caller, Instant),
@@ -81,7 +83,7 @@ impl Listeners {
         waits
     }
 
-    /// It begins. Returns its requests as the leader needs them.
+    /// Starts a transaction that may subscribe. Returns its requests in the form that the leader needs.
     pub(super) fn begin_transaction(
         &mut self,
         exec: (Address, u64, Ticket),
@@ -93,7 +95,7 @@ impl Listeners {
         told
     }
 
-    /// Returns the messages that were held up for it.
+    /// Ends a client's transaction. Returns the messages that were held back for it.
     pub(super) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) -> Vec<u8> {
         if self.subscribers.is_announced(link) {
             strong.on_late_subscriptions();
@@ -103,7 +105,7 @@ impl Listeners {
         held
     }
 
-    /// CLIENT TRACKING.
+    /// Runs CLIENT TRACKING.
     pub(super) fn track(
         &mut self,
         caller: Caller,
@@ -115,7 +117,7 @@ impl Listeners {
         self.on_changed(strong);
     }
 
-    /// A connection is gone, or is reset.
+    /// Drops the subscriptions and tracking of a connection that is closed or reset.
     pub(crate) fn forget(&mut self, link: LinkId, strong: &mut Engine) {
         if self.is_on() {
             self.subscribers.forget(link, &mut strong.subscriptions);
@@ -124,7 +126,7 @@ impl Listeners {
         }
     }
 
-    /// The rules of users have changed.
+    /// Closes the subscribers that changed ACL rules forbid to keep a subscription.
     pub(crate) fn close_forbidden(
         &mut self,
         now: Now,
@@ -135,7 +137,7 @@ impl Listeners {
         self.on_changed(strong);
     }
 
-    /// A node has been busy until now, so whatever waits for a log gets its full time again.
+    /// Restarts all timeouts that wait for a log, because a node has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
         let until = now + timing.request;
         self.gives_up_at = self.gives_up_at.map(|at| at.max(until));
@@ -149,7 +151,7 @@ impl Listeners {
         due.maybe(self.gives_up_at.filter(|at| *at < Instant::FAR));
     }
 
-    /// At the end of a turn, after its replies.
+    /// Delivers pushes and enforces deadlines. Runs at the end of a turn, after the turn's replies.
     pub(crate) fn run(
         &mut self,
         copies: &mut Copies<'_>,
@@ -189,7 +191,8 @@ impl Listeners {
         self.on_changed(copies.strong);
     }
 
-    /// While it listens to other shards, the messages of this node's log take their turn among those of other shards.
+    /// Delivers the messages, confirmations and invalidations of newly committed entries. While this node listens to
+    /// other shards, the messages of its own log are merged with theirs.
     fn hand_out(
         &mut self,
         copies: &mut Copies<'_>,
@@ -254,7 +257,7 @@ impl Listeners {
     }
 }
 
-/// By when the log must confirm a subscription. A node alone waits for its disk without a deadline.
+/// Returns the time by which the log must confirm a subscription. A sole voter waits for its disk without a deadline.
 pub(super) fn deadline(now: Now, strong: &Engine, timing: &Timing) -> Instant {
     if strong.raft.is_sole_voter() { Instant::FAR } else { now.mono + timing.request }
 }

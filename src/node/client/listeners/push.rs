@@ -1,4 +1,5 @@
-//! The forms of what a client gets without asking. In plain style each is one line of words.
+//! Encodes pushes: Pub/Sub messages, subscription confirmations and invalidations. In plain style each is one line of
+//! words.
 
 use base::{
     buffer::OutBuf,
@@ -6,10 +7,10 @@ use base::{
 };
 use data::messages::{Message, Topic};
 
-/// The channel on which a client in RESP2 gets the invalidations of another one.
+/// The channel on which a RESP2 client gets the invalidations that another client redirects to it.
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 
-/// Bytes for many clients, written once for each style that any of them has.
+/// A push for many clients, encoded once for each reply style that any of them uses.
 pub(super) struct Copied<F> {
     write: F,
     by_style: [OutBuf; 3],
@@ -39,7 +40,7 @@ pub(super) fn message(pattern: Option<&[u8]>, message: &Message<'_>, to: &mut Re
     }
 }
 
-/// The answer to SUBSCRIBE or one of its kin, for one name.
+/// Writes the reply to SUBSCRIBE, UNSUBSCRIBE or one of their variants, for one channel or pattern.
 pub(super) fn confirmation(
     command: &str,
     name: Option<&[u8]>,
@@ -62,7 +63,7 @@ pub(super) fn confirmation(
     to.integer(count as i64);
 }
 
-/// Of these keys, or of all.
+/// Writes an invalidation of `keys`, or of all keys if that is `None`.
 pub(super) fn invalidation(keys: Option<&[&[u8]]>, to: &mut ReplyWriter<'_>) {
     let kind: &[u8] = b"invalidate";
     match to.style() {
@@ -82,7 +83,7 @@ pub(super) fn invalidation(keys: Option<&[&[u8]]>, to: &mut ReplyWriter<'_>) {
     keys.iter().for_each(|key| to.bulk(key));
 }
 
-/// The connection that should get a client's invalidations is gone.
+/// Writes the push that tells a client that the connection to which it redirects invalidations is gone.
 pub(super) fn broken_redirect(id: u64, to: &mut ReplyWriter<'_>) {
     if to.style() == Style::Plain {
         return to.words(&[b"tracking-redir-broken", id.to_string().as_bytes()]);

@@ -1,25 +1,26 @@
-//! SUBSCRIBE and its kin in a transaction.
+//! SUBSCRIBE, UNSUBSCRIBE and their variants inside a transaction.
 //!
-//! The leader notes each in the log when the transaction comes to it, and it takes effect at that note. So a client
-//! that reads a key and subscribes gets exactly the messages that were published since that read. The leader hears of
-//! it only afterwards, and the reply to EXEC waits for that.
+//! The leader adds a note to the log when the transaction reaches such a request, and the request takes effect at that
+//! note. So a client that reads a key and subscribes gets exactly the messages that were published since that read. The
+//! leader receives the new subscriber counts only afterwards, and the reply to EXEC waits for that.
 
 use crate::conn::Ticket;
 use base::proto::{Stored, Style};
 use data::command::{Command, Subscribe};
 
-/// So many names of one request are counted by the later requests of its transaction.
+/// Maximum number of channels or patterns of one request that are sent to the leader, so that later requests of the
+/// transaction see the changed subscriber counts.
 const TOLD_MAX: usize = 4096;
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Queued {
-    /// How the notes name the transaction.
+    /// The name that identifies the transaction in the log's notes.
     pub(super) name: Vec<u8>,
-    /// That of EXEC.
+    /// The ticket of EXEC.
     pub(super) ticket: Ticket,
     pub(super) style: Style,
     requests: Stored,
-    /// So many have taken effect.
+    /// Number of `requests` that have taken effect.
     done: usize,
 }
 
@@ -28,8 +29,9 @@ impl Queued {
         Self { name, ticket, style, requests: Stored::default(), done: 0 }
     }
 
-    /// Keeps those requests of a transaction that subscribe, and returns all as the leader needs them. `change` gives
-    /// the names that each changes, in turn.
+    /// Keeps the subscription requests of a transaction, and returns all its requests in the form that the leader
+    /// needs. `change` is called for each subscription request in order, and returns the names whose subscription it
+    /// changes.
     pub(super) fn keep(
         &mut self,
         all: &Stored,
@@ -54,7 +56,7 @@ impl Queued {
         self.done == self.requests.len()
     }
 
-    /// The next one, which takes effect now.
+    /// Returns the next request, which takes effect now.
     pub(super) fn pop(&mut self) -> Option<Subscribe<'_>> {
         let args = (!self.is_done()).then(|| self.requests.get(self.done))?;
         self.done += 1;

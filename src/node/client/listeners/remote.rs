@@ -1,7 +1,8 @@
-//! What differs for listening clients in a cluster with several shards.
+//! Pub/Sub and client tracking in a cluster with several shards.
 //!
-//! A shard that is down publishes nothing, so it costs no subscriber a message. Only those that can expect nothing from
-//! the other shards are closed, for another node may serve them better. All are closed if this node alone is cut off.
+//! A shard that is down publishes nothing, so no subscriber misses a message because of it. Only subscribers that can
+//! expect nothing from the remaining shards are closed, because another node may serve them better. All subscribers are
+//! closed if only this node is cut off from the shard.
 
 use super::{
     subscribers::Subscribers,
@@ -22,7 +23,7 @@ use base::{
 use data::messages::{Listening, Message, Topic, Topics};
 use std::collections::BTreeSet;
 
-/// Channels that begin so get their messages from the shards of keys.
+/// Prefix of the channels for keyspace events. Their messages come from the shard of the key, not of the channel.
 const EVENTS: &[u8] = b"__key";
 
 impl Subscribers {
@@ -51,8 +52,8 @@ impl Subscribers {
         }
     }
 
-    /// Delivers and confirms all that need not wait for another shard. A transaction that subscribes must be confirmed
-    /// by `until`.
+    /// Delivers all messages and confirms all subscriptions that need not wait for another shard. A transaction that
+    /// subscribes must be confirmed by `until`.
     pub(super) fn hand_out_merged(
         &mut self,
         (now, until): (Now, Instant),
@@ -104,7 +105,8 @@ impl Subscribers {
 }
 
 impl Trackers {
-    /// Hands out what the leaders of other shards have told, and what follows if they can't.
+    /// Delivers the invalidations from the leaders of other shards. Clients that may have missed some are told to drop
+    /// all keys.
     pub(super) fn watch_shards(
         &mut self,
         time: (Instant, &Timing),
@@ -126,7 +128,8 @@ impl Trackers {
     }
 }
 
-/// Takes what this node's own log has for subscribers. Returns false for any other item.
+/// Passes an item of this node's own log to the merge of all shards' messages, if the item is for subscribers. Returns
+/// whether it was consumed.
 pub(super) fn merge_own(item: Item<'_>, feeds: &mut Feeds) -> bool {
     let Feeds { merge, me, .. } = feeds;
     match item {
@@ -141,7 +144,7 @@ pub(super) fn merge_own(item: Item<'_>, feeds: &mut Feeds) -> bool {
     true
 }
 
-/// The shard without which a client with these subscriptions can't stay.
+/// Returns the unreachable shard because of which a client with these subscriptions must be closed, if any.
 fn missed_shard(names: &Topics<()>, outage: &Outage, owners: &Owners) -> Option<ShardId> {
     let lost_owner = |(topic, name, ()): (Topic, &[u8], &())| {
         let owner = owners.of(Slot::of(name, owners.slots()).0).shard;

@@ -1,13 +1,14 @@
-//! CLIENT TRACKING: who may have cached which key. As in Redis, keys of all databases share their names.
+//! CLIENT TRACKING: which client may have cached which key. As in Redis, keys are tracked by name, whatever their
+//! database.
 //!
-//! A client is told once that a key has changed, and then not before it has read the key again. While it has open
-//! requests, one of them may yet bring the old value, or read the key anew. So it is told behind their replies, and the
-//! key stays tracked.
+//! A client gets one invalidation when a key changes, and no other until it has read the key again. While the client
+//! has open requests, one of them may still return the old value, or read the key again. So the invalidation is sent
+//! after their replies, and the key stays tracked.
 //!
 //! A follower may learn of a commit only because a read asks for it. The reply then has the new value, so a client that
-//! had not read the key before is not told.
+//! had not read the key before gets no invalidation.
 //!
-//! The keys of other shards are in the same table. Their leaders tell this node when they change.
+//! The keys of other shards are in the same table. Their leaders notify this node when they change.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,12 +35,13 @@ use data::{
     store::strong::{Change, StrongDb},
 };
 
-/// Bytes of tracked keys, with so many more for each client of each. Beyond that some are invalidated.
+/// Maximum bytes of tracked keys, counting `ITEM_COST` more for each reader of each key. Beyond that some keys are
+/// invalidated.
 const SIZE_MAX: usize = 256 * 1024 * 1024;
 const ITEM_COST: usize = 64;
-/// Each change is compared with each prefix.
+/// Maximum number of prefixes. Each change is compared with every prefix.
 const PREFIXES_MAX: usize = 4096;
-/// Other shards are told so many bytes of a prefix. They tell of more keys then.
+/// A prefix is cut to this many bytes for other shards, which then report changes of more keys.
 const TOLD_PREFIX_SIZE_MAX: usize = 256;
 const NO_TARGET: &str = "ERR The client ID you want redirect to does not exist";
 const OTHER_BROADCAST: &str = "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and \
@@ -53,7 +55,7 @@ type Name = Box<[u8]>;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Trackers {
     clients: BTreeMap<LinkId, Tracker>,
-    /// Who has read each key. Those that no longer track stay until it changes.
+    /// The clients that have read each key. A client that has stopped tracking stays listed until the key changes.
     keys: BTreeMap<Name, SmallVec<[Reader; 1]>>,
     items: usize,
     size: usize,
@@ -61,12 +63,13 @@ pub(crate) struct Trackers {
     /// The keys that have changed in this turn, by client and prefix.
     changed: BTreeMap<(LinkId, Name), BTreeSet<Name>>,
     last_number: u64,
-    /// How many are not to be told of their own changes.
+    /// Number of clients with NOLOOP, which get no invalidations for their own changes.
     loopless: usize,
-    /// Those that have not come to the cluster port, and so expect to hear of the keys of all slots.
+    /// The tracking clients that are not on the cluster port, and so expect invalidations for the keys of all slots.
     of_all_slots: BTreeSet<LinkId>,
     pub(super) broadcasts: Broadcasts,
-    /// It rises when the prefixes of those change, when the first of them comes, and when the last one goes.
+    /// A sequence number that rises when a client in `of_all_slots` changes its prefixes, and when that set gets its
+    /// first client or loses its last one.
     number: u64,
     served: Served,
 }
@@ -87,9 +90,9 @@ impl Way {
 
 #[derive(Clone, Copy, Debug, Hash)]
 struct Tracker {
-    /// It tells this one from earlier ones on the same link.
+    /// Distinguishes this tracker from earlier ones on the same link.
     number: u64,
-    /// The link and the ID of the connection that gets its invalidations.
+    /// The link and the ID of the connection to which the client's invalidations are redirected.
     target: Option<(LinkId, u64)>,
     no_loop: bool,
 }
@@ -97,16 +100,17 @@ struct Tracker {
 #[derive(Clone, Copy, Debug, Hash)]
 struct Reader {
     link: LinkId,
-    /// That of its [`Tracker`].
+    /// The `number` of the client's [`Tracker`].
     number: u64,
-    /// It has no value of the key from before this moment, if that is known.
+    /// The client has cached no value of the key from before this moment. `None` if unknown.
     since: Option<Moment>,
 }
 
-/// Why the readers of a key are told.
+/// Why a key is invalidated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cause {
-    /// Only a change in this node's own log has a version.
+    /// The key has changed. `spared` is its author if that client has NOLOOP. Only a change in this node's own log has
+    /// a version.
     Change {
         spared: Option<LinkId>,
         version: Option<Version>,
@@ -124,13 +128,13 @@ impl From<Track<'_>> for Tracking {
     }
 }
 
-/// Requests.
+/// Requests of tracking clients.
 impl Trackers {
     pub(crate) fn len(&self) -> usize {
         self.clients.len()
     }
 
-    /// Of keys, of their readers, and of prefixes.
+    /// Returns the numbers of tracked keys, of their readers, and of prefixes.
     pub(crate) fn counts(&self) -> (usize, usize, usize) {
         (self.keys.len(), self.items, self.prefixes.len())
     }
@@ -165,7 +169,7 @@ impl Trackers {
         answer(caller, table);
     }
 
-    /// A client reads a key, not before that moment if there is one.
+    /// Records that a client reads a key. If `since` is given, the read happens no earlier than that moment.
     pub(crate) fn track(&mut self, link: LinkId, key: &[u8], since: Option<Moment>) {
         let Some(tracker) = self.clients.get(&link) else { return };
         let reader = Reader { link, number: tracker.number, since };
@@ -191,7 +195,7 @@ impl Trackers {
         }
     }
 
-    /// Returns the options that the connection has from now on.
+    /// Turns tracking on for a client. Returns the options that the connection has from now on.
     fn turn_on(
         &mut self,
         link: LinkId,
@@ -227,7 +231,7 @@ impl Trackers {
 
 /// Invalidations.
 impl Trackers {
-    /// `author` is the client of this node that has made it.
+    /// Invalidates the keys that a committed change affects. `author` is the client of this node that made the change.
     #[inline]
     pub(super) fn on_change(
         &mut self,
@@ -240,18 +244,20 @@ impl Trackers {
             return;
         }
         let Some(key) = change.key() else { return self.invalidate_all(strong, table) };
-        // A request also deletes keys that it finds to be over, and its client can't know of that.
+        // A request also deletes keys that it finds expired, which its client can't know. So NOLOOP does not apply to
+        // deletions.
         let author = author.filter(|_| !matches!(change, Change::Delete { .. }));
         self.on_key(key, (author, change.version()), strong, table);
     }
 
-    /// Entries of this node's log were skipped.
+    /// Invalidates all keys, because entries of this node's log were skipped.
     pub(super) fn on_gap(&mut self, strong: &Engine, table: &mut Connections) {
         self.served = Served::default();
         self.invalidate_all(strong, table);
     }
 
-    /// Without a version the key is at another shard.
+    /// Invalidates a changed key for its readers and for clients with a matching prefix. `version` is `None` if the key
+    /// is on another shard.
     fn on_key(
         &mut self,
         (db, key): (StrongDb, &[u8]),
@@ -282,7 +288,7 @@ impl Trackers {
         }
     }
 
-    /// Tells the clients with prefixes, and keeps the table within its limits.
+    /// Sends this turn's invalidations to the clients with prefixes, and keeps the table of keys within its limits.
     pub(super) fn end_turn(&mut self, keys_max: usize, strong: &Engine, table: &mut Connections) {
         for ((link, _), keys) in std::mem::take(&mut self.changed) {
             self.tell(
@@ -299,7 +305,8 @@ impl Trackers {
         }
     }
 
-    /// After a change the key stays tracked for those who have open requests, or are not told.
+    /// Sends an invalidation to the readers of a key. After a change, the key stays tracked for readers that have open
+    /// requests or get no invalidation.
     fn invalidate(&mut self, key: &[u8], cause: Cause, strong: &Engine, table: &mut Connections) {
         let (spared, change) = match cause {
             Cause::Change { spared, version } => (spared, version),
@@ -325,7 +332,7 @@ impl Trackers {
         }
     }
 
-    /// Of these keys, or of all.
+    /// Sends a client an invalidation of `keys`, or of all keys if that is `None`.
     pub(super) fn tell(
         &self,
         link: LinkId,
@@ -347,7 +354,7 @@ impl Trackers {
             if style == Style::Resp && !connection.is_subscribed() {
                 return;
             }
-            // A request that waits for a key would hold it up for any time.
+            // A blocked request could delay the invalidation indefinitely, so it is also sent at once.
             if strong.may_wait(to) || flawed(Flaw::InvalidatesEarly) {
                 connection.push_message(copied.in_style(style));
             }
@@ -358,13 +365,13 @@ impl Trackers {
     }
 }
 
-/// Other shards.
+/// Tracking of keys on other shards.
 impl Trackers {
     pub(crate) const fn number(&self) -> u64 {
         self.number
     }
 
-    /// Whether any client expects to hear of the keys of all slots.
+    /// Whether any client expects invalidations for the keys of all slots.
     pub(crate) fn has_all_slots(&self) -> bool {
         !self.of_all_slots.is_empty()
     }
@@ -376,7 +383,7 @@ impl Trackers {
         Some(Way { has_all_slots, no_loop, name: (link.0, number) })
     }
 
-    /// None if that client tracks no more.
+    /// Returns the link of the client that `reader` identifies, or `None` if that client has stopped tracking.
     pub(super) fn link_of(&self, reader: messages::Reader) -> Option<LinkId> {
         let link = LinkId(reader.link());
         self.clients.get(&link).is_some_and(|of| reader.has_number(of.number)).then_some(link)
@@ -390,7 +397,7 @@ impl Trackers {
         self.keys.get(key).is_some_and(|all| all.binary_search_by_key(&link, |of| of.link).is_ok())
     }
 
-    /// Without those that begin with another one.
+    /// Returns the prefixes to send to other shards, leaving out any that starts with another one.
     pub(crate) fn prefixes_of_all_slots(&self) -> Vec<&[u8]> {
         let is_wanted = |links: &BTreeSet<LinkId>| links.iter().any(|of| self.broadcasts.has(*of));
         let wanted = self.prefixes.iter().filter(|(_, links)| is_wanted(links));
@@ -421,7 +428,7 @@ impl Trackers {
     }
 }
 
-/// CLIENT TRACKING has succeeded.
+/// Replies OK to CLIENT TRACKING, and records whether the client's pushes are in plain style.
 pub(super) fn answer(caller @ (link, _): Caller, table: &mut Connections) {
     let mut is_plain = false;
     table.reply(caller, |reply| {
@@ -440,7 +447,8 @@ fn on_broken_redirect(connection: &mut Connection, id: u64) {
     }
 }
 
-/// The prefixes that a client has with these options.
+/// Returns the prefixes that a client has after `options` are added to its earlier ones, or an error if the modes
+/// conflict or prefixes overlap.
 fn joined(before: Option<&Tracking>, options: &Tracking) -> Result<Vec<Box<[u8]>>, String> {
     let modes = [before.map_or(options.mode, |before| before.mode), options.mode];
     if modes[0] != modes[1] && modes.contains(&TrackingMode::Broadcast) {

@@ -20,8 +20,9 @@ use base::{
 use data::{command::Command, messages::Topic};
 
 impl Subscribers {
-    /// Has all shards count the new names of a transaction, unless they do. Returns whether EXEC must wait until the
-    /// caller gets an empty reply. By then it also has the earlier messages of the names that it will leave.
+    /// Makes all shards count the new subscriptions of a transaction, unless they already do. Returns whether EXEC must
+    /// wait until `caller` gets an empty reply. By then the client also has the earlier messages of the names that it
+    /// will unsubscribe from.
     pub(in crate::client) fn announce(
         &mut self,
         (caller @ (link, _), until): (Caller, Instant),
@@ -52,7 +53,7 @@ impl Subscribers {
         self.announced.contains_key(&link)
     }
 
-    /// The transaction of a client is for this slot.
+    /// Records the slot of a client's transaction.
     pub(in crate::client) fn set_slot(&mut self, link: LinkId, slot: Option<Slot>) {
         let held = self.announced.get_mut(&link).and_then(|of| of.held.as_mut());
         held.into_iter().for_each(|held| held.slot = slot);
@@ -63,7 +64,8 @@ impl Subscribers {
         all.for_each(|held| held.on_released(shard, &released.slots()));
     }
 
-    /// Closes those for whom too much is held, and those whose place has not come for long after their reply.
+    /// Closes clients with too many held messages, and clients whose transaction has not appeared in a log long after
+    /// its reply.
     pub(in crate::client::listeners) fn watch_places(
         &mut self,
         (now, until): (Now, Instant),
@@ -82,7 +84,8 @@ impl Subscribers {
         lost.into_iter().for_each(|link| self.close(now, (link, GAP), counts, table));
     }
 
-    /// The transaction begins. Returns false if it was not announced.
+    /// Starts to hold a client's messages as its transaction begins. Returns false if the transaction was not
+    /// announced.
     pub(super) fn begin_holding(&mut self, link: LinkId) -> bool {
         let Some(mut own) = self.announced.remove(&link) else { return false };
         own.names.iter().for_each(|(topic, name)| self.set_receiver(link, (*topic, name), true));
@@ -91,7 +94,8 @@ impl Subscribers {
         true
     }
 
-    /// It has come to its first place, in the log of this shard, or will have none. Returns what the client gets.
+    /// Stops holding a client's messages, and returns those that it gets. `place` is the shard whose log has reached
+    /// the transaction's first subscription request, or `None` if no log will.
     pub(super) fn end_holding(&mut self, link: LinkId, place: Option<ShardId>) -> Vec<u8> {
         let Some(mut own) = self.announced.remove(&link) else { return Vec::new() };
         let held = own.held.take();
@@ -102,7 +106,8 @@ impl Subscribers {
         held.map(|held| held.release(place)).unwrap_or_default()
     }
 
-    /// Its names count by themselves now, or never will. Returns what the client gets.
+    /// Withdraws a client's announced subscriptions, because they have become real ones or never will. Returns the held
+    /// messages that the client gets.
     pub(super) fn withdraw(&mut self, link: LinkId, counts: &mut Subscriptions) -> Vec<u8> {
         let held = self.end_holding(link, None);
         let names = self.announced.remove(&link).into_iter().flat_map(|own| own.names);
@@ -110,7 +115,8 @@ impl Subscribers {
         held
     }
 
-    /// None if the requests neither subscribe nor unsubscribe.
+    /// Returns the channels and patterns that `requests` newly subscribe to, or `None` if they neither subscribe nor
+    /// unsubscribe.
     fn new_names(&self, link: LinkId, requests: &Stored) -> Option<Names> {
         let (client, mut all) = (self.clients.get(&link), None);
         for args in requests.iter() {

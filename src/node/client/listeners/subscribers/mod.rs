@@ -1,8 +1,8 @@
-//! Who has subscribed to what.
+//! Which client has subscribed to which channels and patterns.
 //!
-//! A request changes the counts of this node at once, and takes effect where the log notes that the leader has heard
-//! them. It is answered there. The next one of its connection need not wait for that: Celery subscribes to a result and
-//! sends the task on another connection at once, so no later request of this node may come first in the log.
+//! A request changes this node's subscriber counts at once. It takes effect, and is answered, where the log notes that
+//! the leader has received those counts. The connection's next request need not wait for that: Celery subscribes to a
+//! result and at once sends the task on another connection, so no later request of this node may come first in the log.
 
 mod announcing;
 
@@ -31,10 +31,10 @@ use data::{
     messages::{Fit, Message, Place, Topic, Topics},
 };
 
-/// What the subscriptions of one client may take: 500,000 short names.
+/// Maximum bytes for the subscriptions of one client: about 500,000 short names.
 const CLIENT_SIZE_MAX: usize = 48 * 1024 * 1024;
 const NAME_COST: usize = 64;
-/// The same for all clients together.
+/// Maximum bytes for the subscriptions of all clients together.
 const SIZE_MAX: usize = 512 * 1024 * 1024;
 /// Up to this size a client's subscriptions are copied, to find out what its transaction will change.
 const COPIED_SIZE_MAX: usize = 1024 * 1024;
@@ -47,11 +47,11 @@ const FORBIDDEN: &str = "NOPERM the user may no longer have a subscription";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Subscribers {
-    /// What each has asked for, confirmed or not.
+    /// The subscriptions that each client has requested, confirmed or not.
     clients: BTreeMap<LinkId, Subscriber>,
-    /// Who gets the messages.
+    /// The clients that get the messages of each channel and pattern.
     receivers: Topics<BTreeSet<LinkId>>,
-    /// By the number that the log will note.
+    /// Unconfirmed requests, by the sequence number that the log will note.
     open: BTreeMap<u64, Open>,
     /// With several shards: what the transactions that are under way will subscribe to.
     announced: BTreeMap<LinkId, Announced>,
@@ -64,9 +64,9 @@ pub(crate) struct Subscribers {
 struct Subscriber {
     names: Topics<()>,
     size: usize,
-    /// The numbers of its open requests.
+    /// The sequence numbers of the client's unconfirmed requests.
     open: VecDeque<u64>,
-    /// One of its requests has taken effect.
+    /// Whether any of the client's requests has taken effect.
     has_begun: bool,
     queued: Option<Box<Queued>>,
 }
@@ -77,15 +77,15 @@ struct Open {
     until: Instant,
     topic: Topic,
     is_on: bool,
-    /// Those that change anything.
+    /// The channels or patterns whose subscription the request changes.
     names: Vec<Box<[u8]>>,
     reply: OutBuf,
-    /// It was part of a transaction, and has taken effect already.
+    /// Whether the request was part of a transaction, and so has taken effect already.
     was_queued: bool,
 }
 
 impl Subscriber {
-    /// Writes the answer to a request, and returns the names that change anything.
+    /// Applies a request and writes its reply. Returns the names whose subscription has changed.
     fn change(&mut self, wish: Subscribe<'_>, reply: &mut ReplyWriter<'_>) -> Vec<Box<[u8]>> {
         let Subscribe { topic, is_on, names } = wish;
         let mut names: Vec<Box<[u8]>> = names.iter().map(Box::from).collect();
@@ -106,14 +106,14 @@ impl Subscriber {
         names
     }
 
-    /// Shard channels are counted apart.
+    /// Returns the subscription count that a confirmation reports. Shard channels are counted separately.
     fn count(&self, topic: Topic) -> usize {
         let [channels, patterns, shards] = Topic::ALL.map(|topic| self.names.of(topic).len());
         if topic == Topic::Shard { shards } else { channels + patterns }
     }
 }
 
-/// Requests.
+/// Subscription requests.
 impl Subscribers {
     pub(crate) fn len(&self) -> usize {
         self.clients.len()
@@ -125,12 +125,12 @@ impl Subscribers {
         places.chain(first).min().filter(|at| *at < Instant::FAR)
     }
 
-    /// The number of the first request that is not confirmed.
+    /// Returns the sequence number of the first unconfirmed request.
     pub(super) fn first_open(&self) -> Option<u64> {
         self.open.keys().next().copied()
     }
 
-    /// The subscriptions of a client by topic, with those that are not confirmed yet.
+    /// Returns a client's numbers of channels, patterns and shard channels, including unconfirmed ones.
     pub(crate) fn counts_of(&self, link: LinkId) -> [usize; 3] {
         Topic::ALL.map(|topic| self.clients.get(&link).map_or(0, |of| of.names.of(topic).len()))
     }
@@ -159,7 +159,7 @@ impl Subscribers {
         Done::Later(size)
     }
 
-    /// Returns the requests of a transaction as the leader needs them.
+    /// Starts a transaction that may subscribe. Returns its requests in the form that the leader needs.
     pub(super) fn begin_transaction(
         &mut self,
         (address, incarnation, ticket): (Address, u64, Ticket),
@@ -185,14 +185,14 @@ impl Subscribers {
             copy.as_mut().map(change).unwrap_or_default()
         });
         if !queued.is_done() {
-            // A gap in the log may hide its notes.
+            // The client counts as begun, because a gap in the log may hide the transaction's notes.
             let client = self.clients.entry(address.link).or_default();
             (client.queued, client.has_begun) = (Some(queued), true);
         }
         told
     }
 
-    /// The log of a shard has come to the next request of this transaction.
+    /// Applies the next subscription request of the transaction `name`, because the log of `shard` has reached it.
     pub(super) fn carry_out(
         &mut self,
         (link, name): (LinkId, &[u8]),
@@ -235,7 +235,7 @@ impl Subscribers {
         self.clients.entry(link).or_default().queued = Some(queued);
     }
 
-    /// It has its reply, whether it was carried out or not. Returns the messages that were held up for it.
+    /// Ends a transaction that has its reply, whether it ran or not. Returns the messages that were held back for it.
     pub(super) fn end_transaction(&mut self, link: LinkId, counts: &mut Subscriptions) -> Vec<u8> {
         let held = self.withdraw(link, counts);
         self.clients.entry(link).and_modify(|client| client.queued = None);
@@ -243,7 +243,7 @@ impl Subscribers {
         held
     }
 
-    /// The log has noted the requests up to this number.
+    /// Confirms the requests up to the sequence number that the log has noted.
     pub(super) fn confirm(&mut self, number: u64, table: &mut Connections) {
         while let Some(first) = self.open.first_entry().filter(|first| *first.key() <= number) {
             let open = first.remove();
@@ -256,7 +256,7 @@ impl Subscribers {
                     true
                 });
             } else if open.reply.is_empty() {
-                // It was announced, and EXEC goes on.
+                // The request is the announcement of a transaction, and the empty reply lets EXEC go on.
                 table.reply(open.caller, |_| {});
             } else {
                 table.reply(open.caller, |reply| reply.one_written(open.reply.pending()));
@@ -264,14 +264,16 @@ impl Subscribers {
         }
     }
 
-    /// No subscription, and no transaction that waits for its place in a log, is given up before this time.
+    /// Extends to at least `until` the deadlines of unconfirmed subscriptions, and of transactions that wait to appear
+    /// in a log.
     pub(super) fn put_off(&mut self, until: Instant) {
         self.open.values_mut().for_each(|open| open.until = open.until.max(until));
         let held = self.announced.values_mut().filter_map(|of| of.held.as_mut());
         held.for_each(|held| held.until = held.until.map(|at| at.max(until)));
     }
 
-    /// Nobody knows whether the leader counts these clients, so they must begin anew.
+    /// Closes the clients whose requests were not confirmed in time. It is unknown whether the leader counts them, so
+    /// they must subscribe again.
     pub(super) fn end_overdue(
         &mut self,
         now: Now,
@@ -315,7 +317,7 @@ impl Subscribers {
         counts.admit(wish.topic, new.iter().copied())
     }
 
-    /// Writes the answer to a request, and returns the names that change anything.
+    /// Applies a request, updates `counts` and writes the reply. Returns the names whose subscription has changed.
     fn change(
         &mut self,
         link: LinkId,
@@ -361,9 +363,9 @@ impl Subscribers {
     }
 }
 
-/// Messages, and the end of subscribers that would miss some.
+/// Delivery of messages, and closing of subscribers that would miss some.
 impl Subscribers {
-    /// The messages are from the log of `shard`, and this node is in the shard `me`.
+    /// Delivers messages from the log of `shard` to the subscribers. `me` is this node's shard.
     ///
     /// Clients of the cluster port get only the keyspace events of this node's shard. They subscribe at every master,
     /// because in Redis Cluster an event stays at its node.
@@ -375,7 +377,8 @@ impl Subscribers {
         counts: &mut Subscriptions,
         table: &mut Connections,
     ) {
-        // A client with a pattern gets each message in turn by its channel and by the pattern.
+        // Messages are grouped only without patterns: a client must get each message by its channel and by its pattern
+        // before it gets the next one.
         let is_alike =
             |a: &Message<'_>, b: &Message<'_>| (a.topic, a.channel) == (b.topic, b.channel);
         let has_patterns = !self.receivers.of(Topic::Pattern).is_empty();
@@ -415,7 +418,7 @@ impl Subscribers {
         }
     }
 
-    /// Those that wait for their first confirmation have missed nothing yet.
+    /// Closes all subscribers, except those that wait for their first confirmation, which have missed nothing yet.
     pub(super) fn close_all(
         &mut self,
         now: Now,
@@ -433,8 +436,8 @@ impl Subscribers {
         links.into_iter().for_each(|link| self.close(now, (link, GAP), counts, table));
     }
 
-    /// For a gap while messages are merged. Those that wait for their first confirmation go too: they could get what
-    /// has waited in the merge since before the gap.
+    /// Closes all subscribers after a gap while the messages of several shards are merged. That includes those that
+    /// wait for their first confirmation: they could get messages that have waited in the merge since before the gap.
     pub(super) fn close_all_merged(
         &mut self,
         now: Now,
@@ -447,7 +450,8 @@ impl Subscribers {
         }
     }
 
-    /// Closes those for whose subscriptions there is a reason: of all clients, or of those with an open request.
+    /// Closes the clients for whose subscriptions `reason` returns an error. Checks all clients if `looks_at_all` is
+    /// true, and otherwise only those with an unconfirmed request.
     pub(super) fn close_those(
         &mut self,
         now: Now,
@@ -466,7 +470,7 @@ impl Subscribers {
         }
     }
 
-    /// The rules of users have changed.
+    /// Closes the subscribers that changed ACL rules forbid to keep a subscription.
     pub(super) fn close_forbidden(
         &mut self,
         now: Now,
@@ -484,8 +488,8 @@ impl Subscribers {
         links.into_iter().for_each(|link| self.close(now, (link, FORBIDDEN), counts, table));
     }
 
-    /// Libraries take an error that answers nothing for a bug, and a closed connection for a reason to subscribe again.
-    /// So only an open request and a person are told why.
+    /// Closes a subscriber. Client libraries treat an unsolicited error as a bug, and a closed connection as a reason
+    /// to subscribe again. So `why` is sent only as the reply to an open request, or to a person who reads plain text.
     fn close(
         &mut self,
         now: Now,
