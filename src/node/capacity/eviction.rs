@@ -83,7 +83,7 @@ pub(crate) struct Cache<'a> {
     pub(crate) peers: &'a Peers,
     /// Number of members that make a majority.
     pub(crate) quorum: usize,
-    /// Whether the log currently accepts no writes.
+    /// Whether the log currently accepts no writes, because its backlog is full or the disk has stalled.
     pub(crate) is_held_up: bool,
     /// Whether this node can currently delete keys of the strong databases.
     pub(crate) takes_strong: bool,

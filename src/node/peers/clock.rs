@@ -1,13 +1,13 @@
-//! Whether this node's wall clock is right, and which time the node uses (`docs/protocol.md#clocks`).
+//! Decides whether this node's wall clock is right, and which time the node uses (`docs/protocol.md#clocks`).
 //!
-//! Members tell what their wall clocks show with each heartbeat. Every clock is kept as its offset
-//! from this node's monotonic clock, which never jumps. So a jump of the own wall clock is noticed in
-//! the same turn, before anything depends on it.
+//! Members report their wall clocks with each heartbeat. Every clock is stored as its offset from this node's monotonic
+//! clock, which never jumps. So a jump of the local wall clock is noticed in the same turn, before anything depends on
+//! it.
 //!
-//! A clock is right if a majority agrees with it. A node whose clock is wrong uses the majority's time,
-//! or the last one that it knows. If that lasts, it leads nothing in database 0 and writes nothing in
-//! the others. If no majority agrees on a time, the clock that has jumped is wrong. Of clocks that were
-//! never confirmed it is the one that is ahead, since a value that expires too early is lost.
+//! A clock is right if a majority agrees with it. A node whose clock is wrong uses the majority's time, or the last
+//! majority time that it knows. If that lasts, it avoids leading the strong databases and refuses writes in databases 1
+//! and 2. If no majority agrees on a time, the clock that has jumped is wrong. Among clocks that were never confirmed,
+//! the one that is ahead is wrong, since a value that expires too early is lost.
 
 use std::hash::{Hash, Hasher};
 
@@ -19,15 +19,15 @@ use base::{
 };
 use data::command::op::Answer;
 
-/// After a jump of more milliseconds the time to use is decided anew at once.
+/// If the local wall clock jumps by more than this many milliseconds, the time to use is decided again at once.
 const JUMP: u64 = 1000;
-/// Later than any clock in use. Versions must not overflow.
+/// Cap on wall clock readings, so that versions don't overflow. It is later than any real clock.
 const WALL_MAX: u64 = (1 << 47) - 1;
 
 /// By how many milliseconds a wall clock is ahead of this node's monotonic one.
 type Offset = i64;
 
-/// The bounds of a member's clock: when it was read is known only up to the round-trip time.
+/// The bounds of a member's clock offset. When that clock was read is known only to within the round-trip time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Seen {
     least: Offset,
@@ -35,7 +35,7 @@ struct Seen {
 }
 
 impl Seen {
-    /// By how much at least it is ahead of `offset`, or behind if negative.
+    /// Returns by how much at least this clock is ahead of `offset`; negative if it is behind.
     const fn away_from(self, offset: Offset) -> Offset {
         if self.least > offset {
             self.least - offset
@@ -47,27 +47,27 @@ impl Seen {
     }
 }
 
-/// This node's wall clock among those of the others.
+/// This node's wall clock, compared with those of the other members.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     quorum: usize,
-    /// Two clocks agree if they are not further apart, in milliseconds.
+    /// Two clocks agree if they are at most this many milliseconds apart.
     apart_max: u64,
-    /// How long the own clock may differ before it counts as wrong. If all clocks are set at once, a node
-    /// hears of the others a little later.
+    /// How long the local clock may disagree before it counts as wrong. If all clocks are set at once, a node learns of
+    /// the others a little later.
     patience: Millis,
     own: Offset,
-    /// The last time on which a majority agreed.
+    /// Offset of the last time on which a majority agreed.
     known: Option<Offset>,
-    /// The time to use, if it is not that of the own clock.
+    /// Offset of the time to use, if that is not the local clock's.
     instead: Option<Offset>,
-    /// By member.
+    /// The clocks of the other members, indexed by `NodeId::bit`.
     others: Vec<Option<Seen>>,
     doubted_since: Option<Instant>,
     wrong: bool,
 }
 
-/// For the explorer, which runs without clocks that differ, the offsets tell no two states apart.
+/// The exhaustive search runs without clock skew, so the offsets are left out of the state's hash.
 impl Hash for Clock {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.wrong.hash(state);
@@ -89,13 +89,13 @@ impl Clock {
         }
     }
 
-    /// The members have changed.
+    /// Updates the size of a majority after a membership change.
     pub(crate) fn set_quorum(&mut self, quorum: usize) {
         self.quorum = quorum;
         self.others.resize(MEMBERS_MAX, None);
     }
 
-    /// The time to use in a turn, from what the clocks of this machine show.
+    /// Returns the time to use in a turn, given the readings of this machine's clocks.
     #[inline]
     pub(crate) fn read(&mut self, shown: Now) -> Now {
         let own = beyond(shown.wall_ms, shown.mono);
@@ -110,18 +110,19 @@ impl Clock {
         }
     }
 
-    /// What the own wall clock shows, right or wrong.
+    /// Returns the reading of the local wall clock, whether it is right or wrong.
     pub(crate) fn shown_ms(&self, now: Instant) -> u64 {
         at(self.own, now)
     }
 
-    /// What a member's wall clock showed at some time since `asked_ms` by the monotonic clock.
+    /// Records a member's wall clock reading, which was taken at some time since `asked_ms` on this node's monotonic
+    /// clock.
     pub(crate) fn on_told(&mut self, now: Instant, from: NodeId, asked_ms: u64, wall_ms: u64) {
         let Some(held) = self.others.get_mut(from.bit()) else { return };
         let wall_ms = wall_ms.min(WALL_MAX) as Offset;
         let most = wall_ms - asked_ms.min(millis(now)) as Offset;
         let told = Seen { least: wall_ms - millis(now) as Offset, most };
-        // After a longer round trip the bounds are wider, and worth less unless the clock was set.
+        // A longer round trip gives wider bounds, which are ignored unless they show that the clock was set.
         let vague = |held: &Seen| {
             let apart = told.least > held.most || told.most < held.least;
             !apart && told.most - told.least > held.most - held.least
@@ -132,49 +133,49 @@ impl Clock {
         self.decide(now);
     }
 
-    /// A member can't be reached, and its clock may have been set since.
+    /// Forgets the clock of an unreachable member, because it may have been set since.
     pub(crate) fn forget(&mut self, now: Instant, member: NodeId) {
         if self.others.get_mut(member.bit()).and_then(Option::take).is_some() {
             self.decide(now);
         }
     }
 
-    /// Returns whether the own clock is wrong, if that has changed since the last call.
+    /// Returns whether the local clock is wrong, if that has changed since the last call.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<bool> {
         let wrong = self.doubted_since.is_some_and(|since| since + self.patience <= now);
         (std::mem::replace(&mut self.wrong, wrong) != wrong).then_some(wrong)
     }
 
-    /// Whether the own clock is wrong, and has been for some time.
+    /// Whether the local clock is wrong, and has been for some time.
     pub(crate) const fn is_wrong(&self) -> bool {
         self.wrong
     }
 
-    /// By how many milliseconds the own clock is ahead of the time that is used.
+    /// Returns by how many milliseconds the local clock is ahead of the time that is used.
     pub(crate) fn ahead_ms(&self) -> i64 {
         self.instead.map_or(0, |offset| self.own - offset)
     }
 
-    /// By how many milliseconds at least a member's clock is ahead of the own one, or behind if negative.
+    /// Returns by how many milliseconds at least a member's clock is ahead of the local one; negative if it is behind.
     pub(crate) fn offset_ms(&self, member: NodeId) -> Option<i64> {
         Some((*self.others.get(member.bit())?)?.away_from(self.own))
     }
 
-    /// How far the own clock is off, as text.
+    /// Describes how far the local clock is off.
     pub(crate) fn error(&self) -> String {
         let ahead_ms = self.ahead_ms();
         let way = if ahead_ms < 0 { "behind" } else { "ahead of" };
         format!("{} s {way} the clocks of other members", ahead_ms.unsigned_abs() / 1000)
     }
 
-    /// The error for writes in databases 1 and 2 while the own clock is wrong.
+    /// Returns the error for writes in databases 1 and 2 while the local clock is wrong.
     pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
         let refusal = || format!("ERR the clock of this node is {}; nothing written", self.error());
         self.wrong.then(|| Answer::Error(refusal().into()))
     }
 
-    /// The slowest clock that is right. What has expired by it has expired everywhere. Nothing while the
-    /// own clock is in doubt, or was never confirmed.
+    /// Returns the time of the slowest clock that is right. What has expired by that time has expired everywhere.
+    /// Returns `None` while the local clock is in doubt, or was never confirmed.
     pub(crate) fn slowest_ms(&self, now: Instant) -> Option<u64> {
         if self.doubted_since.is_some() || (self.quorum > 1 && self.known.is_none()) {
             return None;
@@ -189,12 +190,12 @@ impl Clock {
         seen.away_from(offset).unsigned_abs() <= self.apart_max
     }
 
-    /// Decides which time to use, and whose clocks are wrong.
+    /// Decides which time to use, and whether the local clock is in doubt.
     fn decide(&mut self, now: Instant) {
         let heard = self.others.iter().copied().flatten();
         let heard: Vec<Seen> = heard.filter(|_| !planted(Mutant::ClockTrusted)).collect();
         let agree = |offset| heard.iter().filter(|seen| self.agree(**seen, offset)).count();
-        // The known time is exact, and what the others told is as old as its way was long.
+        // Prefer the known time: it is exact, while the others' readings are late by their time in transit.
         let mut times = self.known.into_iter().chain(heard.iter().map(|seen| seen.least));
         let moved = self.known.filter(|known| known.abs_diff(self.own) > self.apart_max);
         let (instead, doubted) = if agree(self.own) + 1 >= self.quorum {
@@ -222,13 +223,13 @@ const fn beyond(wall_ms: u64, mono: Instant) -> Offset {
     wall_ms as Offset - millis(mono) as Offset
 }
 
-/// What a clock with this offset shows.
+/// Returns the reading of a clock with this offset.
 const fn at(offset: Offset, mono: Instant) -> u64 {
     let wall_ms = offset.saturating_add(millis(mono) as Offset);
     if wall_ms < 0 { 0 } else { wall_ms as u64 }
 }
 
-/// The monotonic clock in whole milliseconds.
+/// Returns the monotonic clock in whole milliseconds.
 pub(crate) const fn millis(mono: Instant) -> u64 {
     mono.as_micros() / 1000
 }
@@ -241,7 +242,8 @@ mod tests {
     const EPOCH: i64 = 1_000_000_000;
     const PATIENCE: Millis = Millis(500);
 
-    /// A clock among others, each told every 100 ms and off by so much.
+    /// A `Clock` that receives the other members' readings every 100 ms. `off` is each member's clock error in
+    /// milliseconds, or `None` if it is unreachable.
     struct World {
         clock: Clock,
         mono: Instant,
@@ -259,7 +261,7 @@ mod tests {
             Some((EPOCH + self.off[member]? + millis(self.mono) as i64) as u64)
         }
 
-        /// By how much the time that the node uses is off.
+        /// Returns the error, in milliseconds, of the time that the node uses.
         fn read(&mut self) -> i64 {
             let shown = Now { mono: self.mono, wall_ms: self.shown(0).expect("ours") };
             let now = self.clock.read(shown);
@@ -267,7 +269,7 @@ mod tests {
             now.wall_ms as i64 - EPOCH - millis(self.mono) as i64
         }
 
-        /// After a second: how far the time that the node uses is off, and whether its clock is wrong.
+        /// Runs for a second. Returns the error of the time that the node uses, and whether its clock is wrong.
         fn later(&mut self) -> (i64, bool) {
             for _ in 0..10 {
                 let asked_ms = millis(self.mono);
@@ -314,7 +316,7 @@ mod tests {
             world.later();
             world.off = vec![Some(by); 3];
             assert_eq!(world.later(), (by, false));
-            // One after the other.
+            // Set the clocks back one after the other.
             world.off[1] = Some(0);
             assert_eq!(world.later(), (by, false));
             let is_apart = |member| {

@@ -1,16 +1,17 @@
-//! Finds out that two processes run as one member, as after a machine was cloned.
+//! Detects that two processes run as one member, as after a machine was cloned.
 //!
-//! A hello with a new incarnation or address may also be a restart or a move. It is a second process if
-//! another incarnation, at the member's address, answers a question that was asked after that hello.
+//! A hello with a new incarnation or address may also be a restart or a move. It comes from a second process if another
+//! incarnation, at the member's address, answers a request that was sent after that hello.
 
-/// The processes that have said hello as one member.
+/// The processes that have sent a hello as one member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Callers {
-    /// The incarnation of the last one, and when it first said hello, by this node's clock.
+    /// The incarnation of the last such process, and when its first hello arrived, in milliseconds of this node's
+    /// clock.
     last: (u64, u64),
-    /// An incarnation that has run beside the one at the member's address; 0 if none.
+    /// An incarnation that has run at the same time as the one at the member's address; 0 if none.
     duplicate: u64,
-    /// The last attempt to reach the member at its address has failed.
+    /// Whether the last attempt to reach the member at its address has failed.
     is_address_vacant: bool,
 }
 
@@ -21,19 +22,19 @@ impl Callers {
         }
     }
 
-    /// This node has dialed the member's address, and was not welcomed there.
+    /// Records that this node has dialed the member's address, and received no welcome.
     pub(crate) const fn on_no_answer(&mut self) {
         self.is_address_vacant = true;
     }
 
     /// Whether the member may have moved. A link that has just closed does not show that: the process at its other end
-    /// may still run, and would then form a second majority beside its clone.
+    /// may still be running, and would then form a second majority beside its clone.
     pub(crate) const fn is_address_vacant(&self) -> bool {
         self.is_address_vacant
     }
 
-    /// The process at the member's address has answered. Returns the incarnation of another one, if
-    /// that shows it to be a duplicate for the first time.
+    /// Records that the process at the member's address has answered. If that proves for the first time that another
+    /// process is a duplicate, returns the duplicate's incarnation.
     pub(crate) const fn on_answer(&mut self, asked_ms: u64, incarnation: u64) -> Option<u64> {
         self.is_address_vacant = false;
         let (caller, since_ms) = self.last;

@@ -1,15 +1,15 @@
-//! Forming the cluster, once, before anybody votes (`docs/protocol.md#formation`).
+//! Formation: bootstraps the cluster, once, before any member votes (`docs/protocol.md#formation`).
 //!
-//! A node that has lost its data looks like one that never had any, and two of them could make up a
-//! majority that has forgotten acknowledged writes. So nobody votes before all members were connected
-//! and new. The log then keeps the id of each member's data directory, and a member with another
-//! directory has lost its data and must recover.
+//! A node that has lost its data looks like one that never had any, and two of them could make up a majority that has
+//! forgotten acknowledged writes. So no member votes until all members have been connected with new data directories.
+//! The log then keeps the id of each member's data directory, and a member with another directory has lost its data and
+//! must recover.
 //!
-//! Only the first member decides this. It can't decide twice, even if it loses its data, for then all
-//! other members would have to be new again.
+//! Only the first member decides that the cluster has formed. It can't decide twice, even if it loses its data, because
+//! all other members would then have to be new again.
 //!
-//! Data from a backup may be on a minority of the disks, where a majority could miss it. If any member
-//! has such data, the cluster forms by a merge of all disks, as in a disaster recovery start.
+//! Data from a backup may be on a minority of the disks, where a majority could miss it. If any member has such data,
+//! the cluster forms by a merge of all disks, as in a disaster recovery start.
 
 use crate::wire;
 use base::{
@@ -19,35 +19,36 @@ use base::{
 };
 use log::{Batch, Loss};
 
-/// What this node knows about the forming of its cluster.
+/// What this node knows about the formation (bootstrap) of its cluster.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Formation {
     me: NodeId,
-    /// How many founders there are; none once the members have changed.
+    /// Number of founding members; `None` once the membership has changed.
     founders: Option<usize>,
     /// The id of this node's data directory.
     directory_id: u64,
-    /// What this node may have lost. The end of the log can't have had the forming, which is synced at
+    /// What this node may have lost. A lost tail of the log can't have contained the formation, which is synced at
     /// once.
     loss: Loss,
-    /// This node has data of databases 0 or 1 from before the forming.
+    /// Whether this node has data of databases 0 or 1 from before the formation.
     restored: bool,
     stage: Stage,
     /// The ids of all members' data directories, once the cluster has formed.
     directory_ids: Vec<u8>,
-    /// The log has them, or is about to.
+    /// Whether the log contains `directory_ids`, or is about to.
     kept: bool,
-    /// This incarnation has formed the cluster, so no member has an old table.
+    /// Whether this incarnation has formed the cluster from empty directories, so that no member has an old (pre-Raft)
+    /// table.
     has_formed_empty: bool,
-    /// The members that the log last named as missing.
+    /// The members that were last named as missing in a log message.
     missing: Vec<NodeId>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Stage {
-    /// The cluster has formed, and this node's log says so.
+    /// The cluster has formed, and this node's log records that.
     Formed,
-    /// The same, once this batch is durable.
+    /// The cluster has formed, and this node's log will record that once this batch is durable.
     Logging(Batch),
     /// The cluster has formed, and this node has lost data since.
     Lost,
@@ -71,21 +72,21 @@ impl Formation {
         }
     }
 
-    /// What peers are told: the id of this node's data directory if the cluster may be formed with it,
-    /// else 0.
+    /// Returns the directory id to send to peers: that of this node's data directory if the cluster may be formed with
+    /// it, else 0.
     pub(crate) fn directory_id_told(&self) -> u64 {
         if self.is_new() { self.directory_id } else { 0 }
     }
 
-    /// Whether the cluster may be formed with this node's data. If there are other members, it may not
-    /// with damaged data, for the cluster may have formed before, nor with data that the others lack.
+    /// Whether the cluster may be formed with this node's data. If there are other members, damaged data don't qualify,
+    /// because the cluster may have formed before. Neither do restored data, which the others lack.
     fn is_new(&self) -> bool {
         let forgets = self.loss == Loss::More;
         let restored = self.restored && !planted(Mutant::RestoredCountsAsNew);
         self.stage == Stage::New && (self.founders == Some(1) || !(forgets || restored))
     }
 
-    /// This node has data from before the forming, which others may lack.
+    /// Records that this node has data from before the formation, which others may lack.
     pub(crate) const fn set_restored(&mut self) {
         self.restored = true;
     }
@@ -94,7 +95,7 @@ impl Formation {
         self.restored
     }
 
-    /// What a start has found: the id of the data directory, and what may be lost.
+    /// Records what was found at startup: the id of the data directory, and what may have been lost.
     pub(crate) fn set_directory_id(&mut self, directory_id: u64, loss: Loss) {
         (self.directory_id, self.loss) = (directory_id, loss);
         let ours = wire::directory_ids(&self.directory_ids).nth(self.me.index()).flatten();
@@ -103,25 +104,25 @@ impl Formation {
         }
     }
 
-    /// Replays the forming from the log.
+    /// Replays the formation from the log.
     pub(crate) fn recover(&mut self, directory_ids: &[u8]) {
         self.keep(directory_ids.to_vec(), Stage::Formed);
     }
 
-    /// Returns what the log is to have.
+    /// Stores the directory ids and the stage. Returns the ids, which must be logged.
     fn keep(&mut self, directory_ids: Vec<u8>, stage: Stage) -> &[u8] {
         (self.directory_ids, self.stage, self.kept) = (directory_ids, stage, true);
         &self.directory_ids
     }
 
-    /// What a checkpoint must have of the forming. A node that has lost data keeps it, too, or it would
+    /// Returns the directory ids that a checkpoint must contain. A node that has lost data keeps them too, or it would
     /// seem new after its next start.
     pub(crate) fn kept(&self) -> Option<&[u8]> {
         self.kept.then_some(&self.directory_ids)
     }
 
-    /// Whether the log should name these members as missing: the cluster has not formed, and they are
-    /// others than last time.
+    /// Returns whether a log message should name these members as missing: the cluster has not formed, and the list
+    /// differs from last time.
     pub(crate) fn waits_for(&mut self, missing: &[NodeId]) -> bool {
         let news = self.stage == Stage::New
             && self.founders.is_some()
@@ -147,27 +148,27 @@ impl Formation {
         self.has_formed_empty
     }
 
-    /// Whether it is sure that this data directory has never been part of the cluster.
+    /// Whether this data directory has certainly never been part of the cluster.
     pub(crate) fn has_never_voted(&self) -> bool {
         !self.kept && self.loss != Loss::More
     }
 
-    /// A cluster whose members have changed never forms again.
+    /// Records a membership change, after which the cluster never forms again.
     pub(crate) const fn on_members_changed(&mut self) {
         self.founders = None;
     }
 
-    /// Whether the cluster has formed with this node's data, if only the log has yet to confirm that.
+    /// Whether the cluster has formed with this node's data, even if that is not durable in the log yet.
     pub(crate) const fn is_part(&self) -> bool {
         matches!(self.stage, Stage::Formed | Stage::Logging(_))
     }
 
-    /// The ids of all members' data directories as this node last learned them; empty if it never has.
+    /// Returns the ids of all members' data directories as this node last learned them; empty if it never has.
     pub(crate) fn last_known(&self) -> &[u8] {
         &self.directory_ids
     }
 
-    /// The ids of data directories that this cluster has had.
+    /// Returns the ids of data directories that this cluster is known to have had.
     pub(crate) fn known_ids(&self) -> impl Iterator<Item = u64> {
         wire::directory_ids(&self.directory_ids).flatten().filter(|id| *id != 0)
     }
@@ -177,13 +178,13 @@ impl Formation {
         self.stage == Stage::Lost
     }
 
-    /// The ids of all members' data directories, once the log has them.
+    /// Returns the ids of all members' data directories, once they are durable in the log.
     pub(crate) fn directory_ids(&self) -> Option<&[u8]> {
         self.is_formed().then_some(&self.directory_ids)
     }
 
-    /// In the first member: forms the cluster if all members are connected and new. `directory_ids` are
-    /// those of the others in order, with `None` for a member that is not. Returns what is to be logged.
+    /// On the first member, forms the cluster if all members are connected and new. `directory_ids` are those of the
+    /// other members in order, with `None` for a member that is not connected or not new. Returns the ids to log.
     pub(crate) fn decide(
         &mut self,
         directory_ids: impl Iterator<Item = Option<u64>>,
@@ -205,14 +206,14 @@ impl Formation {
         Some(self.keep(all, Stage::Logging(batch)))
     }
 
-    /// A member says with which data directories the cluster has formed. Returns what is to be logged, if
-    /// that is new and this node's directory is one of them.
+    /// Handles a member's report of the data directories with which the cluster has formed. Returns the ids to log, if
+    /// the report is new and this node's directory is one of them.
     pub(crate) fn learn(&mut self, directory_ids: &[u8], batch: Batch) -> Option<&[u8]> {
         if self.stage != Stage::New {
             return None;
         }
         let ours = wire::directory_ids(directory_ids).nth(self.me.index()).flatten();
-        // What this node has lost may include votes and writes since the forming.
+        // What this node has lost may include votes and writes since the formation.
         let gone = self.loss != Loss::None || ours != Some(self.directory_id);
         if gone && !planted(Mutant::VotesAtOnce) {
             (self.directory_ids, self.stage) = (directory_ids.to_vec(), Stage::Lost);
@@ -221,14 +222,14 @@ impl Formation {
         Some(self.keep(directory_ids.to_vec(), Stage::Logging(batch)))
     }
 
-    /// This node has recovered, and belongs to the cluster with its present data directory. Returns what
-    /// is to be logged.
+    /// Records that this node has recovered, and belongs to the cluster with its current data directory. Returns the
+    /// ids to log.
     pub(crate) fn rejoin(&mut self, batch: Batch) -> &[u8] {
         let directory_ids = self.with_ours(&self.directory_ids, self.directory_id);
         self.keep(directory_ids, Stage::Logging(batch))
     }
 
-    /// The ids of the others' data directories, with ` ours` for this node.
+    /// Returns `directory_ids` with this node's entry replaced by `ours`.
     fn with_ours(&self, directory_ids: &[u8], ours: u64) -> Vec<u8> {
         let mut ids: Vec<u64> = wire::directory_ids(directory_ids).flatten().collect();
         ids.resize(ids.len().max(self.me.index() + 1), 0);
@@ -241,19 +242,19 @@ impl Formation {
         self.directory_id
     }
 
-    /// Whether this node may take part in a disaster recovery start: it does not vote.
+    /// Whether this node may take part in a disaster recovery start, which requires that it does not vote.
     pub(crate) fn may_start_disaster(&self) -> bool {
         matches!(self.stage, Stage::Lost | Stage::New)
     }
 
-    /// This node has merged the data of all members in a disaster recovery start. If it restarts before
-    /// that is complete, it counts as one that has lost data. Returns what is to be logged.
+    /// Records that this node has merged the data of all members in a disaster recovery start. If it restarts before
+    /// that start is complete, it counts as a node that has lost data. Returns the ids to log.
     pub(crate) fn renounce(&mut self, directory_ids: &[u8]) -> &[u8] {
         let renounced = self.with_ours(directory_ids, 0);
         self.keep(renounced, Stage::Lost)
     }
 
-    /// This node turns out to have lost data. Returns what is to be logged, if the cluster has formed.
+    /// Records that this node has turned out to have lost data. Returns the ids to log, if the cluster has formed.
     pub(crate) fn lose(&mut self) -> Option<&[u8]> {
         self.loss = Loss::More;
         if !self.is_part() {
@@ -263,12 +264,12 @@ impl Formation {
         Some(self.keep(renounced, Stage::Lost))
     }
 
-    /// The cluster forms again, with the merged data. Returns what is to be logged.
+    /// Forms the cluster again, with the merged data. Returns the ids to log.
     pub(crate) fn start_disaster(&mut self, directory_ids: &[u8], batch: Batch) -> &[u8] {
         self.keep(directory_ids.to_vec(), Stage::Logging(batch))
     }
 
-    /// The log has everything up to a batch. Returns whether that completes the forming.
+    /// Called when the log is durable up to a batch. Returns whether that completes the formation.
     pub(crate) fn on_durable(&mut self, durable: Batch) -> bool {
         let complete = matches!(self.stage, Stage::Logging(batch) if batch <= durable);
         if complete {
@@ -373,7 +374,7 @@ mod tests {
             lossy.is_lost() && lossy.kept() == Some(&directory_ids[..]),
             "it goes on being no new one"
         );
-        // An empty node does not keep what it was told: its next incarnation has no data either.
+        // An empty node does not log the ids that it has learned: its next incarnation has no data either.
         let mut wiped = node(1);
         wiped.set_directory_id(500, Loss::None);
         assert_eq!(wiped.learn(&directory_ids, Batch(1)), None);

@@ -1,25 +1,25 @@
-//! Why this node closes a link to a peer, in the words of the log.
+//! The reasons why this node closes a link to a peer, and their text in log messages.
 
 use std::fmt;
 
 use crate::{peers::repair::Unexpected, replica::Refused, wire::FrameError};
 
-/// An error of a handler of frames.
+/// An error returned by a frame handler, which closes the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hangup {
     /// The stream did not continue at the next position.
     Gap { cursor: u64, pos: u64 },
-    /// Its map is of another cluster.
+    /// The peer's configuration or identity belongs to another cluster.
     Foreign,
-    /// The bytes are no frame.
+    /// The bytes are not a valid frame.
     Malformed(FrameError),
-    /// Its cluster has formed without this node's restored directory.
+    /// The peer's cluster has formed without this node's restored directory.
     NotRestored,
     /// A record or flush is invalid.
     Refused(Refused),
-    /// Why a message about the strong databases is refused.
+    /// A message about the strong databases is refused, for this reason.
     Strong(&'static str),
-    /// The frame may not come now, or its content is malformed.
+    /// The frame is not allowed at this point, or its content is malformed.
     Unexpected,
 }
 

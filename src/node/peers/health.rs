@@ -1,12 +1,12 @@
-//! What members tell each other about their ability to store writes.
+//! What members report to each other about their ability to store writes.
 //!
-//! A member reports each change before its next answer to a heartbeat. One that has answered a heartbeat without a
+//! A member reports each change before its next answer to a heartbeat. A member that has answered a heartbeat without a
 //! report is healthy and reaches all others. Releases before protocol 19 never report.
 
 use crate::wire::Frame;
 use base::members::Votes;
 
-/// The numbers are those of the peer protocol.
+/// A member's ability to store writes. The discriminants are part of the peer protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) enum Condition {
     #[default]
@@ -24,10 +24,10 @@ pub(crate) struct Health {
     pub(crate) unreached: Votes,
 }
 
-/// What a peer and this node have reported to each other on the present links.
+/// What a peer and this node have reported to each other on the current links.
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct HealthReports {
-    /// None until the peer has answered a heartbeat.
+    /// The peer's last report; `None` until it has answered a heartbeat.
     pub(crate) received: Option<Health>,
     pub(crate) sent: Health,
 }

@@ -1,5 +1,5 @@
-//! The hello of a node that has dialed. One that doesn't fit is refused with a reason that names both nodes,
-//! for both log it.
+//! Handles the hello of a node that has dialed this one. An unacceptable hello is refused with a reason that names both
+//! nodes, because both log it.
 
 use crate::{
     LinkId,
@@ -15,21 +15,21 @@ use crate::{
 use base::probe::{Flaw, flawed};
 use base::{members::MemberAddress, record::NodeId};
 
-/// A node that has said hello on a link.
+/// A node that has sent a hello on a link.
 pub(crate) struct Caller<'a> {
     link: LinkId,
     hello: &'a Hello<'a>,
     pub(crate) greeting: Greeting,
-    /// Its address, fit for the log.
+    /// The caller's address, escaped for log messages.
     name: String,
 }
 
 /// The earlier links with a caller, which are to be closed.
 #[derive(Default)]
 pub(crate) struct Outdated {
-    /// The one that it had dialed.
+    /// The link that the caller had dialed before.
     pub(crate) inbound: Option<LinkId>,
-    /// This node's own link, if that leads to an earlier incarnation, which never answers.
+    /// The link dialed by this node, if it leads to an earlier incarnation of the caller, which will never answer.
     pub(crate) dialed: Option<LinkId>,
 }
 
@@ -43,7 +43,7 @@ impl<'a> Caller<'a> {
         Ok(Self { link, hello, greeting, name })
     }
 
-    /// Refuses the caller if it can't be of this cluster. Returns whether it did.
+    /// Refuses the caller if it can't belong to this cluster. Returns whether it was refused.
     pub(crate) fn refuse_stranger(
         &self,
         ctx: &mut Exchange<'_>,
@@ -63,15 +63,15 @@ impl<'a> Caller<'a> {
         reason.map(|reason| self.refuse(ctx, 0, &reason)).is_some()
     }
 
-    /// Refuses a caller of this cluster if it is not the member that it claims to be, or if this node is
-    /// not the one that it wants. Returns whether it did.
+    /// Refuses a caller from this cluster if it is not the member that it claims to be, or if it meant to reach another
+    /// member. Returns whether it was refused.
     pub(crate) fn refuse_member(&self, ctx: &mut Exchange<'_>, is_member: bool) -> bool {
         let objection = self.objection(ctx, is_member);
         objection.map(|(incarnation, reason)| self.refuse(ctx, incarnation, &reason)).is_some()
     }
 
-    /// Where the caller is, if it wanted to reach another member. This node has taken over that one's
-    /// address, so the caller may not find it.
+    /// Returns the caller's address if it meant to reach another member. This node has taken over that member's
+    /// address, so the caller may be unable to find the member.
     pub(crate) fn misled_at(&self, ctx: &Exchange<'_>) -> Option<&MemberAddress> {
         let Hello { from, to, incarnation, .. } = *self.hello;
         let is_duplicate =
@@ -80,14 +80,14 @@ impl<'a> Caller<'a> {
         address.filter(|_| to != ctx.members.me() && !self.is_new(ctx) && !is_duplicate())
     }
 
-    /// The caller is accepted, and its stream comes on this link from now on.
+    /// Accepts the caller, whose stream arrives on this link from now on. Returns the earlier links to close.
     pub(crate) fn admit(&self, ctx: &mut Exchange<'_>, voting: &Voting) -> Outdated {
         let Hello { from, incarnation, directory_id, formed, .. } = *self.hello;
         let Some(peer) = ctx.peers.get_mut(from) else { return Outdated::default() };
         peer.epoch = self.greeting.map.as_ref().map_or(1, |map| map.epoch);
         peer.forget_acks();
-        // For a node that recovers, only what a voting peer shows counts. So it has to show all again if
-        // it votes since this link opened.
+        // A recovering node counts only the repair passes of voting peers. So a peer that has started to vote since its
+        // previous hello must send everything again.
         let anew = formed && !peer.voted && !voting.recovery.votes();
         peer.on_formed(directory_id, formed);
         (peer.voted, peer.waits) = (formed, None);
@@ -102,7 +102,7 @@ impl<'a> Caller<'a> {
         Outdated { inbound, dialed }
     }
 
-    /// Tells the caller where to resume its stream.
+    /// Sends the welcome, which tells the caller where to resume its stream.
     pub(crate) fn welcome(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
         let from = self.hello.from;
         let Some(peer) = ctx.peers.get(from) else { return };
@@ -121,13 +121,13 @@ impl<'a> Caller<'a> {
         voting.maybe_choose_identity(ctx);
     }
 
-    /// `incarnation` is one that the caller must outlive, or 0.
+    /// Sends a refusal. `incarnation` is a number that the caller's incarnation must exceed, or 0.
     fn refuse(&self, ctx: &mut Exchange<'_>, incarnation: u64, reason: &str) {
         tracing::warn!("refused a node: {reason}");
         ctx.links.say_last(self.link, &Frame::Refuse { incarnation, reason: reason.as_bytes() });
     }
 
-    /// Why the caller can't be of this cluster, if so.
+    /// Returns why the caller can't belong to this cluster, or `None` if it can.
     fn mismatch(
         &self,
         ctx: &mut Exchange<'_>,
@@ -160,7 +160,7 @@ impl<'a> Caller<'a> {
         }
         let theirs = greeting.provenance.describe(ctx.now.wall_ms);
         if hello.cluster != ctx.members.cluster_id() || hello.slots != ctx.setup.slots {
-            // Nodes that have yet to form a cluster may only have got different lists.
+            // Nodes that have not formed a cluster yet may just have been given different member lists.
             if hello.formed && greeting.names.contains(&own) {
                 self.on_claimed(ctx, voting, membership, None);
             }
@@ -192,7 +192,7 @@ impl<'a> Caller<'a> {
         ))
     }
 
-    /// The caller's cluster takes this node for one of its members.
+    /// Records that the caller's cluster considers this node one of its members.
     fn on_claimed(
         &self,
         ctx: &mut Exchange<'_>,
@@ -207,7 +207,8 @@ impl<'a> Caller<'a> {
         membership.on_standing_changed(ctx, voting);
     }
 
-    /// Why a node of this cluster is refused, if it is, after the incarnation that it must outlive.
+    /// Returns why a node of this cluster is refused, if it is: the number that its incarnation must exceed (or 0), and
+    /// the reason.
     fn objection(&self, ctx: &mut Exchange<'_>, is_member: bool) -> Option<(u64, String)> {
         let Self { hello, greeting, name: caller, .. } = self;
         let (me, own, from) = (ctx.members.me(), ctx.members.own().name.clone(), hello.from);
@@ -237,7 +238,8 @@ impl<'a> Caller<'a> {
         if is_elsewhere || theirs >= seen {
             peer.callers.on_hello(clock::millis(ctx.now.mono), theirs);
         }
-        // A link that was being dialed when the map brought an earlier address leads to the caller itself.
+        // A link that was being dialed when the configuration brought back an earlier address leads to the caller
+        // itself.
         let is_other = peer.peer_incarnation != theirs;
         let is_vacant = peer.callers.is_address_vacant() || flawed(Flaw::TakesCloneForMove);
         if is_elsewhere && (is_new || (is_other && (peer.live || !is_vacant))) {
@@ -247,9 +249,10 @@ impl<'a> Caller<'a> {
             .then(|| (seen, format!("{caller} is of incarnation {theirs}, {own} has seen {seen}")))
     }
 
-    /// Whether the caller has a new directory, and is not where its member is. A member that has lost its
-    /// disk is listed where it is, and so is one that has not moved. Only a directory can move. One that
-    /// has not recovered yet counts as new, but its own map shows the move.
+    /// Whether the caller has a new directory, and is not at the address of the member that it claims to be. A member
+    /// that has lost its disk is listed at its actual address, and so is one that has not moved. Only an existing
+    /// directory can move. A directory that has not recovered yet counts as new, but its own configuration shows the
+    /// move.
     fn is_new(&self, ctx: &Exchange<'_>) -> bool {
         let has_moved = !self.greeting.names.contains(&self.name);
         self.hello.directory_id != 0 && !has_moved && self.name != ctx.members.name(self.hello.from)

@@ -2,24 +2,24 @@
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct PeerHorizon {
-    /// What it has told on this node's present link to it: its horizon, and whether it is behind.
+    /// What the peer has reported on this node's current link to it: its horizon, and whether it is behind.
     told: (u64, bool),
-    /// The latter on the last link that was welcomed.
+    /// Whether the peer was behind, as reported on the last link that was welcomed.
     is_behind: bool,
-    /// This node has gone on without it since that link.
+    /// Whether this node has raised a horizon without the peer since that link.
     is_left_out: bool,
-    /// This node has refused records of the peer for a horizon that it then gave up, and no repair pass of the peer
-    /// has begun since.
+    /// Whether this node has refused records of the peer because of a horizon that it then gave up, and the peer has
+    /// started no repair pass since.
     pub(super) owes_pass: bool,
 }
 
 impl PeerHorizon {
-    /// 0 without a link, and while the peer is behind.
+    /// Returns the peer's horizon; 0 if there is no link, or while the peer is behind.
     pub(crate) const fn hlc(&self) -> u64 {
         self.told.0
     }
 
-    /// A peer that is behind acknowledges old records without taking them.
+    /// Whether the peer is behind the horizon. Such a peer acknowledges old records without storing them.
     pub(crate) const fn is_behind(&self) -> bool {
         self.is_behind
     }
@@ -28,7 +28,7 @@ impl PeerHorizon {
         (self.told, self.is_behind) = ((hlc, is_behind), is_behind);
     }
 
-    /// A peer that has told nothing before its welcome has no horizon.
+    /// Handles the peer's welcome. A peer that has reported no horizon before its welcome has none.
     pub(super) const fn on_welcome(&mut self) {
         (self.is_behind, self.is_left_out) = (self.told.1, false);
     }
@@ -37,7 +37,8 @@ impl PeerHorizon {
         self.told = (0, false);
     }
 
-    /// This node raises a horizon without the peer. Returns whether that is the first since it left.
+    /// Records that this node raises a horizon without the peer. Returns whether this is the first time since the peer
+    /// left.
     pub(crate) const fn leave_out(&mut self) -> bool {
         !std::mem::replace(&mut self.is_left_out, true)
     }

@@ -1,7 +1,6 @@
-//! What a peer says on the link that it dialed: its stream, heartbeats and repair.
+//! Handles what a peer sends on the link that it dialed: its stream, heartbeats and repair.
 //!
-//! The stream is applied
-//! strictly in order: a frame at another position than the next closes the link. One acknowledgement
+//! The stream is applied strictly in order: a frame at any position but the next closes the link. One acknowledgement
 //! covers all frames that arrived together.
 
 use crate::{
@@ -26,8 +25,8 @@ use data::store::Store;
 use log::Entry;
 
 impl Peers {
-    /// The frame at `pos` must be the next one of the stream. None comes twice, for a session resumes
-    /// where this node has applied it.
+    /// Checks that the frame at `pos` is the next one of the stream. No frame arrives twice, because a session resumes
+    /// at the position that this node has applied.
     pub(crate) fn in_order(&self, from: NodeId, pos: u64) -> Result<(), Hangup> {
         let cursor = self.get(from).ok_or(Hangup::Unexpected)?.cursor.pos;
         if pos == cursor { Ok(()) } else { Err(Hangup::Gap { cursor, pos }) }
@@ -39,13 +38,15 @@ impl Peers {
         }
     }
 
-    /// Up to where a peer's stream is applied, if it has begun on a link with this side.
+    /// Returns the peer and the position up to which its stream is applied, if `side` is an accepted link on which the
+    /// stream has started.
     pub(crate) fn applied(&self, side: Side) -> Option<(NodeId, u64)> {
         let Side::Accepted { from: Some(from), begun: true } = side else { return None };
         Some((from, self.get(from)?.cursor.pos))
     }
 
-    /// A record that contests a round must not be acknowledged, so the session of its stream ends.
+    /// Ends the session of a peer's stream. Used when a record contests a horizon round, because that record must not
+    /// be acknowledged.
     pub(crate) fn end_inbound_session(&mut self, from: NodeId) {
         if let Some(Peer { cursor, .. }) = self.get_mut(from) {
             (cursor.generation, cursor.pos) = (cursor.generation.saturating_add(1), 0);
@@ -74,7 +75,7 @@ impl Peers {
         }
     }
 
-    /// A peer does not vote, for a reason by its number.
+    /// Records that a peer does not vote. `why` is the numeric code of the reason.
     pub(crate) fn on_waiting(&mut self, from: NodeId, why: u8) -> Result<(), Hangup> {
         let why = NotVoting::of(why).ok_or(Hangup::Unexpected)?;
         if let Some(peer) = self.get_mut(from) {
@@ -83,7 +84,7 @@ impl Peers {
         Ok(())
     }
 
-    /// Notes the end of a peer's log. `incarnation` gives the peer's incarnation on this link.
+    /// Records the last frame of a peer's log. `incarnation` returns the peer's incarnation on this link.
     pub(crate) fn on_logged(
         &mut self,
         from: NodeId,
@@ -95,7 +96,7 @@ impl Peers {
         }
     }
 
-    /// Whether this node takes what the present repair pass of a peer shows of a database.
+    /// Whether this node accepts the records of a database from the peer's current repair pass.
     fn takes(&self, from: NodeId, db: Db) -> bool {
         db != Db::STRONG
             || self.get(from).is_some_and(|peer| peer.old_table == OldTableShown::Partly)
@@ -125,7 +126,7 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Repair: the last flush that a peer knows of.
+    /// Repair: merges the last flush that a peer knows of.
     pub(crate) fn on_flushed_at(&mut self, db: Db, flushed: Version) -> Result<(), Hangup> {
         if db != Db::STRONG {
             self.replica.merge_flush(self.now, db, flushed)?;
@@ -133,7 +134,7 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Repair: which digests differ from those of this node.
+    /// Repair: returns a bitmap of the peer's digests that differ from this node's.
     pub(crate) fn differing(
         &self,
         from: NodeId,
@@ -160,7 +161,7 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Repair: handles a record if it is of the peer's old table, and returns whether it is.
+    /// Repair: handles a record if it belongs to the peer's old (pre-Raft) table, and returns whether it does.
     pub(crate) fn on_old_record(&mut self, from: NodeId, record: &[u8]) -> bool {
         let Ok(old @ Record { db: Db::STRONG, .. }) = Record::decode(record) else { return false };
         if self.peers.takes(from, Db::STRONG) {
@@ -169,17 +170,17 @@ impl Exchange<'_> {
         true
     }
 
-    /// A learner without data asks for the record of a key: see [`crate::relays`].
+    /// Answers a learner without data that asks for the record of a key: see [`crate::relays`].
     pub(crate) fn on_relay(&mut self, from: NodeId, id: u64, key: &[u8]) {
         let answer = self.replica.store.encoded(Db::EVENTUAL, key).unwrap_or_default();
-        // Not only for this key, or answers would overtake each other.
+        // Wait for all writes, not only those of this key, or answers would overtake each other.
         let wait = self.replica.group_commit.wait_for_all();
         if let Some(peer) = self.peers.get_mut(from) {
             peer.answer_when_durable(wait, &Frame::Answer { id, answer });
         }
     }
 
-    /// A peer of this node's cluster names its identity. An error if this node has another one.
+    /// Handles the cluster identity that a peer has sent. Returns an error if this node has a different one.
     pub(crate) fn on_cluster(&mut self, identity: u64) -> Result<(), Hangup> {
         let identity = ClusterIdentity::from_bits(identity).ok_or(Hangup::Unexpected)?;
         match self.peers.standing.identity(self.members.map()) {
@@ -190,7 +191,8 @@ impl Exchange<'_> {
         Ok(())
     }
 
-    /// Peers hear of it when it is synced, and before anything that this node copies under it.
+    /// Adopts and logs a cluster identity. Peers receive it once it is synced, and before any data that this node
+    /// copies under it.
     pub(crate) fn adopt_identity(&mut self, identity: ClusterIdentity) {
         tracing::info!("this node is of cluster {identity}");
         self.peers.standing.set_identity(identity);
@@ -199,7 +201,7 @@ impl Exchange<'_> {
     }
 }
 
-/// Prefetches the keys of the first frames. Returns the size of these frames.
+/// Prefetches the keys of the first frames. Returns the size of these frames in bytes.
 pub(crate) fn prefetch(store: &Store, frames: &[u8], limit: usize) -> usize {
     let mut size = 0;
     let frames = std::iter::from_fn(|| {

@@ -1,12 +1,12 @@
-//! How members find out that a directory is older than its node's data were (`docs/protocol.md#recovery`).
+//! How members detect that a node's directory has been rolled back to older data (`docs/protocol.md#recovery`).
 //!
-//! A log that was cut between two frames looks complete, and so does a snapshot of the disk. So before a
-//! node acknowledges or answers anything to a peer, it tells it the last durable frame of its log. The
-//! peer repeats that in its welcome, and after each start the node hears all other members before it
-//! votes. If its [`log::History`] falls short of what one of them says, it has lost data and recovers.
+//! A log that was truncated between two frames looks complete, and so does a snapshot of the disk. So before a node
+//! acknowledges or answers anything to a peer, it sends the number of the last durable frame of its log. The peer
+//! repeats that in its welcome, and after each start the node hears from all other members before it votes. If its
+//! [`log::History`] falls short of what one of them remembers, it has lost data and recovers.
 //!
-//! Peers log what they were told within a second, and when they stop. A leader may have answered a
-//! client just before it failed, without having told any peer about the last frames.
+//! Peers log these positions within a second, and when they stop. A leader may have answered a client just before it
+//! failed, without having reported the last frames to any peer.
 
 use crate::{replica::group_commit::GroupCommit, wire::Frame};
 use base::{
@@ -19,24 +19,25 @@ use std::{
     hash::{Hash, Hasher},
 };
 
-/// How often a log that grows gets the positions of the peers.
+/// How often the peers' positions are written to this node's log while that log grows.
 const NOTE_EVERY: Millis = Millis(1000);
 
-/// What this node has told a peer about its log.
+/// What this node has reported to a peer about its own log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Logs {
-    /// The last frame of this node's log that the peer was told, on the link dialed by this node and on
-    /// the one dialed by the peer.
+    /// The last frame of this node's log that was reported to the peer on the link dialed by this node. `said` is the
+    /// same for the link dialed by the peer.
     pub(crate) asked: Seq,
     pub(crate) said: Seq,
-    /// The peer has said what it knew before this incarnation.
+    /// Whether the peer's welcome has arrived, with what it remembers of this node's earlier incarnations.
     welcomed: bool,
-    /// The same, or no connection to it could be made.
+    /// Whether the peer's welcome has arrived, or an attempt to connect to the peer has failed.
     pub(crate) heard: bool,
 }
 
 impl Logs {
-    /// Writes the last frame of this node's log to `out`, unless `told` shows that the link had it.
+    /// Writes the number of the last frame of this node's log to `out`, unless `told` shows that it was already sent on
+    /// this link.
     fn tell(welcomed: bool, told: &mut Seq, position: Seq, out: &mut Vec<u8>) {
         if position > *told && welcomed {
             *told = position;
@@ -44,43 +45,43 @@ impl Logs {
         }
     }
 
-    /// The peer has said what it knew before this incarnation.
+    /// Records that the peer has reported what it remembers of this node's earlier incarnations.
     pub(crate) const fn on_welcome(&mut self) {
         (self.welcomed, self.heard) = (true, true);
     }
 
-    /// To be called before questions are written to the link.
+    /// Reports the log position on the link dialed by this node. Call this before writing requests to that link.
     pub(crate) fn tell_asked(&mut self, position: Seq, out: &mut Vec<u8>) {
         Self::tell(self.welcomed, &mut self.asked, position, out);
     }
 
-    /// To be called before answers are written to the link.
+    /// Reports the log position on the link dialed by the peer. Call this before writing answers to that link.
     pub(crate) fn tell_said(&mut self, position: Seq, out: &mut Vec<u8>) {
         Self::tell(self.welcomed, &mut self.said, position, out);
     }
 }
 
-/// How far the logs of the peers were, as they have told.
+/// The log positions that the peers have reported.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerLogs {
-    /// By member: its incarnation, and the last frame.
+    /// For each member: its incarnation, and the last frame of its log.
     told: BTreeMap<NodeId, (u64, u64)>,
-    /// Some of that is not in this node's log.
+    /// Whether `told` has changes that are not in this node's log yet.
     has_news: bool,
-    /// The size of this node's log at the last look, in bytes.
+    /// The size of this node's log at the last check, in bytes.
     size: u64,
-    /// When to log the news. Set while the log grows by other entries: if these notes counted too,
-    /// idle members would answer each other's for ever.
+    /// When to log the changes. Set while the log grows by other entries: if these entries counted too, idle members
+    /// would keep logging each other's positions forever.
     due_at: Option<Instant>,
 }
 
-/// The explorer keeps no logs.
+/// Left out of the state's hash, because the exhaustive search keeps no logs.
 impl Hash for PeerLogs {
     fn hash<H: Hasher>(&self, _state: &mut H) {}
 }
 
 impl PeerLogs {
-    /// The last incarnation in which a member has told how far its log was, and the frame.
+    /// Returns the last incarnation in which a member has reported its log position, and that position.
     pub(crate) fn of(&self, member: NodeId) -> (u64, u64) {
         self.told.get(&member).copied().unwrap_or_default()
     }
@@ -108,7 +109,7 @@ impl PeerLogs {
         }
     }
 
-    /// Logs how far the logs of the peers are, if that is due or this node `stops`.
+    /// Logs the peers' log positions, if that is due or this node is stopping (`stops`).
     #[inline]
     pub(crate) fn note(&mut self, now: Now, group_commit: &mut GroupCommit, stops: bool) {
         let size = group_commit.logged() + group_commit.gathered() as u64;
@@ -118,7 +119,7 @@ impl PeerLogs {
         }
     }
 
-    /// The entries that the log should get now, which has `size` bytes. Empty if none.
+    /// Returns the entries to append to the log now, which may be none. `size` is the size of the log in bytes.
     #[inline]
     fn poll_entries(&mut self, now: Instant, size: u64) -> Vec<u8> {
         let has_grown = size != self.size;
@@ -154,7 +155,7 @@ mod tests {
         let (mut logs, mut size, mut notes) = (PeerLogs::default(), 0, Vec::new());
         for ms in (0..9000).step_by(100) {
             size += if ms < 1500 { 50 } else { 0 };
-            // The peer's log goes on growing, as it would by notes of its own.
+            // The peer's log keeps growing, as it would by logging positions itself.
             logs.on_told(NodeId(1), 7, ms + 1);
             let entries = logs.poll_entries(at(ms), size);
             size += entries.len() as u64;

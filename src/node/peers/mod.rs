@@ -1,8 +1,8 @@
-//! The other members: links, sessions, streams and repair of each (`docs/protocol.md#sessions`).
+//! The other members: the links, sessions, streams and repair of each (`docs/protocol.md#sessions`).
 //!
-//! Two members have two links, one dialed by each, with the dialer's stream. A session is one unbroken
-//! stream over any number of links. It ends when either side restarts or the outbox overflows. Its
-//! generation rises with each session of an incarnation.
+//! Two members have two links, one dialed by each. A link carries the stream of its dialer. A session is one unbroken
+//! stream over any number of links. It ends when either side restarts or the outbox overflows. Each new session of an
+//! incarnation has a higher generation number.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -73,73 +73,74 @@ impl Hash for LastTold {
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
     dialing: Dialing,
-    /// Failed attempts to connect since its last heartbeat.
+    /// Number of failed attempts to connect since the peer last answered.
     attempts: u32,
     pub(crate) outbox: Outbox,
-    /// The session of this node's stream to it: the peer's incarnation, and the generation.
+    /// The peer's incarnation. Together with `generation` it identifies the session of this node's stream to the peer.
     pub(crate) peer_incarnation: u64,
     pub(crate) generation: u64,
     pub(crate) repair: Repair,
-    /// The last session in which a repair pass has shown it everything.
+    /// Generation of the last session in which a repair pass to the peer was completed.
     repaired: u64,
-    /// The same, with everything that this node has got from others in this incarnation.
+    /// Like `repaired`, but the pass also covered everything that this node has received from others in this
+    /// incarnation.
     caught_up: u64,
-    /// On the present link to it.
+    /// The last watermark frame sent on the current link to the peer.
     watermark_told: LastTold,
     ping_at: Instant,
     pub(crate) repair_at: Instant,
-    /// The link that it has dialed, after its hello.
+    /// The link that the peer has dialed, once its hello is accepted.
     pub(crate) inbound: Option<LinkId>,
-    /// Up to where its stream is applied.
+    /// The position up to which the peer's stream is applied.
     pub(crate) cursor: Cursor,
-    /// The id of its data directory, if the cluster may be formed with it, and whether it votes.
+    /// The id of the peer's data directory, if the cluster may be formed with it. `formed` is whether the peer votes.
     pub(crate) directory_id: Option<u64>,
     pub(crate) formed: bool,
-    /// Why it does not vote, if it has said so on its present link.
+    /// Why the peer does not vote, if it has reported that on its current link.
     pub(crate) waits: Option<NotVoting>,
-    /// Frames for the link dialed by this node, and for the one dialed by the peer.
+    /// Frames to send on the link dialed by this node. `says` holds those for the link dialed by the peer.
     pub(crate) asks: Vec<u8>,
     pub(crate) says: Vec<u8>,
-    /// Answers that may leave once a batch is durable.
+    /// Encoded answers, each to be sent once its batch is durable.
     owed: VecDeque<(Batch, Vec<u8>)>,
-    /// The link dialed by this node is live.
+    /// Whether the link dialed by this node is open, and the peer has answered its hello.
     pub(crate) live: bool,
-    /// When the last bytes had come on it, at the last heartbeat.
+    /// When bytes last arrived on the link dialed by this node, as of the last heartbeat.
     pub(crate) heard: Instant,
-    /// It votes.
+    /// Whether the peer votes.
     pub(crate) votes: bool,
-    /// It ran a release before Raft when it was last heard.
+    /// Whether the peer ran a release before Raft when it was last heard from.
     pub(crate) is_outdated: bool,
     /// Whether the numbers 1 and 2 named strong databases at the peer when it welcomed this node.
     pub(crate) all_are_strong: bool,
-    /// Whether that value was still provisional.
+    /// Whether the peer's value of `all_are_strong` was still provisional.
     pub(crate) is_undecided: bool,
     pub(crate) old_table: OldTableShown,
     /// Acknowledgements that wait for a batch to be durable, one for each such batch.
     acks: VecDeque<(Option<Batch>, Cursor)>,
-    /// It voted when it said hello on its present link.
+    /// Whether the peer was a voting member when it sent the hello on its current link.
     pub(crate) voted: bool,
-    /// A repair pass has shown this node everything that it had, in this node's incarnation.
+    /// Whether the peer has completed a repair pass to this node during this node's incarnation.
     pub(crate) has_full_pass: bool,
     pub(crate) logs: Logs,
     callers: Callers,
     pub(crate) users: UsersTold,
     pub(crate) health: HealthReports,
     pub(crate) horizon: PeerHorizon,
-    /// The map lets it lead.
+    /// Whether the configuration allows the peer to lead.
     is_candidate: bool,
-    /// Of the last map that it has sent on its own link.
+    /// Epoch of the last configuration that the peer has sent on the link that it dialed.
     pub(crate) epoch: u32,
-    /// Under this node's map, on the present link.
+    /// The peer's progress report under this node's configuration, received on the current link.
     pub(crate) report: Option<Report>,
 }
 
-/// How far a member is with a change of the members.
+/// A member's progress in a membership change.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Report {
-    /// It has done its part of M7.
+    /// Whether the member has done its part of M7: its repair passes are complete.
     pub(crate) shown: bool,
-    /// Of its data.
+    /// Size of the member's data.
     pub(crate) bytes: u64,
 }
 
@@ -147,9 +148,9 @@ pub(crate) struct Report {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum OldTableShown {
     No,
-    /// It has asked for a repair pass.
+    /// This node has asked for a repair pass.
     Asked,
-    /// It merges what the present repair pass shows.
+    /// This node is merging the records of the current repair pass.
     Partly,
     Whole,
 }
@@ -157,7 +158,7 @@ pub(crate) enum OldTableShown {
 /// The state of the link dialed by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Dialing {
-    /// To be dialed at this time.
+    /// The peer is to be dialed at this time.
     Waiting { until: Instant },
     /// The driver is connecting, and gives up at this time.
     Connecting { until: Instant },
@@ -165,7 +166,7 @@ pub(crate) enum Dialing {
     Connected { link: LinkId },
 }
 
-/// The next position to be applied of a peer's stream.
+/// The next position of a peer's stream to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Cursor {
     pub(crate) incarnation: u64,
@@ -217,7 +218,7 @@ impl Peer {
         }
     }
 
-    /// The link dialed by this node.
+    /// Returns the link dialed by this node, if it is connected.
     pub(crate) const fn link(&self) -> Option<LinkId> {
         match self.dialing {
             Dialing::Connected { link } => Some(link),
@@ -225,8 +226,7 @@ impl Peer {
         }
     }
 
-    /// Begins a session with the peer's new incarnation: an empty stream, and a repair pass for
-    /// everything before.
+    /// Starts a session with the peer's new incarnation: an empty stream, and a repair pass for everything before.
     fn begin_session(&mut self, peer_incarnation: u64) {
         self.peer_incarnation = peer_incarnation;
         self.generation += 1;
@@ -234,7 +234,7 @@ impl Peer {
         self.repair.need();
     }
 
-    /// An answer to a comparison of a repair pass. Returns true when the pass is complete.
+    /// Handles the answer to a comparison of a repair pass. Returns true when the pass is complete.
     fn on_differ(
         &mut self,
         repair_pass: RepairPass<'_>,
@@ -248,31 +248,32 @@ impl Peer {
         Ok(complete)
     }
 
-    /// This node has got records from others that the peer may lack: another repair pass is due.
+    /// Schedules another repair pass at once, because this node has received records from others that the peer may
+    /// lack.
     pub(crate) fn show_anew(&mut self, now: Now) {
         self.caught_up = 0;
         self.repair.need_anew();
         self.repair_at = now.mono;
     }
 
-    /// Whether it has everything from before the present session, and every version that earlier
-    /// incarnations of this node have assigned.
+    /// Whether the peer has everything from before the current session, and every version that earlier incarnations of
+    /// this node have assigned.
     pub(crate) const fn is_caught_up(&self) -> bool {
         self.generation > 0 && self.caught_up == self.generation && self.takes_all()
     }
 
-    /// Whether it has everything from before the present session.
+    /// Whether the peer has everything from before the current session.
     pub(crate) const fn is_whole(&self) -> bool {
         self.generation > 0 && self.repaired == self.generation && self.takes_all()
     }
 
-    /// Whether it is sent all writes, and refuses none.
+    /// Whether the peer is sent all writes, and refuses none.
     const fn takes_all(&self) -> bool {
         !self.outbox.is_behind() && !self.horizon.is_behind()
     }
 
-    /// The link dialed by this node is gone or could not be opened. The next attempt waits longer after
-    /// each failure, with jitter, so that restarting nodes don't dial in step.
+    /// Schedules the next attempt after the link dialed by this node has closed or could not be opened. The delay grows
+    /// with each failure, and has jitter so that restarting nodes don't dial in step.
     pub(crate) fn on_link_lost(&mut self, now: Now, timing: &Timing, rng: &mut Rng) {
         let longest = timing.redial_max.0;
         let pause = timing.redial_min.0.checked_shl(self.attempts).unwrap_or(longest).min(longest);
@@ -282,7 +283,7 @@ impl Peer {
         self.on_link_gone();
     }
 
-    /// The link dialed by this node is gone, and with it all questions.
+    /// Resets the state of the link dialed by this node, and drops the requests that were queued for it.
     fn on_link_gone(&mut self) {
         self.repair.on_close();
         (self.live, self.votes, self.report) = (false, false, None);
@@ -299,14 +300,15 @@ impl Peer {
         self.asks.clear();
     }
 
-    /// The peer is alive, so it is dialed at once.
+    /// Skips the delay before the next dial, because the peer is known to be alive.
     pub(crate) fn on_sign_of_life(&mut self, now: Now) {
         if let Dialing::Waiting { until } = &mut self.dialing {
             *until = (*until).min(now.mono);
         }
     }
 
-    /// Acknowledges what is applied of its stream so far, once a batch is durable.
+    /// Queues an acknowledgement of what is applied of the peer's stream so far, to be sent once the batch `wait` is
+    /// durable.
     fn owe_ack(&mut self, wait: Option<Batch>) {
         match self.acks.back_mut() {
             Some((batch, cursor)) if *batch == wait => *cursor = self.cursor,
@@ -314,7 +316,7 @@ impl Peer {
         }
     }
 
-    /// The last acknowledgement that may leave.
+    /// Removes the acknowledgements that may be sent now, and returns the last of them.
     fn take_ack(&mut self, is_durable: impl Fn(Batch) -> bool) -> Option<Cursor> {
         let mut last = None;
         while let Some((wait, cursor)) = self.acks.front()
@@ -326,7 +328,7 @@ impl Peer {
         last
     }
 
-    /// The peer has dialed another link, or restarted: drops answers for the earlier link.
+    /// Drops the answers for the peer's earlier link, after the peer has dialed a new one or restarted.
     pub(crate) fn forget_acks(&mut self) {
         self.acks.clear();
         self.owed.clear();
@@ -337,7 +339,7 @@ impl Peer {
         self.health.sent = health::Health::default();
     }
 
-    /// Sends a question on the link dialed by this node, if that is live.
+    /// Sends a request on the link dialed by this node, if that link is live.
     pub(crate) fn ask(&mut self, question: &Frame<'_>) {
         if self.live {
             question.encode(&mut self.asks);
@@ -374,17 +376,18 @@ impl Peer {
         }
     }
 
-    /// Whether it votes and can be asked.
+    /// Whether the peer votes and is reachable.
     pub(crate) const fn votes_in_reach(&self) -> bool {
         self.live && self.votes
     }
 
-    /// It says whether it votes. `directory_id` is 0 if the cluster may not be formed with its data.
+    /// Records whether the peer votes (`formed`). `directory_id` is 0 if the cluster may not be formed with its data.
     pub(crate) fn on_formed(&mut self, directory_id: u64, formed: bool) {
         (self.directory_id, self.formed) = ((directory_id != 0).then_some(directory_id), formed);
     }
 
-    /// It begins a repair pass, of which this node `takes_old_table` or not.
+    /// Records that the peer has started a repair pass. `takes_old_table` is whether this node merges the old table
+    /// from that pass.
     pub(crate) fn on_pass_begun(&mut self, takes_old_table: bool) {
         self.horizon.owes_pass = false;
         if self.old_table != OldTableShown::Whole {
@@ -393,7 +396,7 @@ impl Peer {
         }
     }
 
-    /// Its repair pass is over: it has shown this node all that it held.
+    /// Records that the peer's repair pass is complete: it has offered this node everything that it held.
     pub(crate) fn on_full_pass(&mut self) {
         self.has_full_pass = !self.horizon.owes_pass;
         if self.old_table == OldTableShown::Partly {
@@ -401,27 +404,29 @@ impl Peer {
         }
     }
 
-    /// This node has refused some of what the peer has shown, and needs it after all.
+    /// Disregards the peer's earlier repair passes and asks for a new one, because this node has refused records that
+    /// it needs after all.
     pub(crate) fn void_passes(&mut self) {
         (self.has_full_pass, self.horizon.owes_pass) = (false, true);
         self.ask_for_owed_pass();
     }
 
-    /// A question is lost with its link, so this one is asked on each until the pass begins.
+    /// Asks the peer for the repair pass that it owes, if any. A request is lost with its link, so this is repeated on
+    /// each link until the pass starts.
     pub(crate) fn ask_for_owed_pass(&mut self) {
         if self.horizon.owes_pass {
             self.ask(&Frame::ShowAll);
         }
     }
 
-    /// Its stream begins anew, and what it has shown counts no more.
+    /// Records that the peer has restarted: its stream starts again, and its earlier repair passes don't count.
     pub(crate) const fn on_restarted(&mut self, incarnation: u64) {
         (self.has_full_pass, self.old_table) = (false, OldTableShown::No);
         self.cursor = Cursor { incarnation, generation: 0, pos: 0 };
     }
 
-    /// The process at its address has answered. If another one has said hello as this member, returns the
-    /// link of that one. It is to be closed, and its process is told why when it dials again.
+    /// Records that the process at the peer's address has answered. If another process has sent a hello as this member,
+    /// returns that process's link. The link must be closed, and the process is told why when it dials again.
     pub(crate) fn on_answered_at_address(
         &mut self,
         asked_ms: u64,
@@ -431,7 +436,7 @@ impl Peer {
         self.inbound.filter(|_| duplicate == Some(self.cursor.incarnation))
     }
 
-    /// It answers on the link dialed by this node.
+    /// Resets the dial backoff, because the peer answers on the link dialed by this node.
     pub(crate) const fn reset_attempts(&mut self) {
         self.attempts = 0;
     }
@@ -440,19 +445,20 @@ impl Peer {
 /// All other members, in the order of their ids.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peers {
-    /// No member is known to run a release that has only strings.
+    /// Whether no member is known to run a release that supports only strings.
     pub(crate) all_know_types: bool,
-    /// The same for messages, and for the notice that a leader holds up all requests.
+    /// Whether no member is known to lack Pub/Sub, and the notice that a leader holds up all requests.
     pub(crate) all_are_upgraded: bool,
-    /// The same for [`crate::wire::PROTOCOL_WITH_LISTENING`].
+    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_LISTENING`].
     pub(crate) all_are_newest: bool,
-    /// The same for [`crate::wire::PROTOCOL_WITH_SHARDS`].
+    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_SHARDS`].
     pub(crate) all_know_shards: bool,
-    /// The same for [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
+    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
     pub(crate) all_have_keepalive: bool,
-    /// The log has had pieces or large values, which a member without that protocol can't take.
+    /// Whether the log has contained pieces or large values, which a member without `PROTOCOL_WITH_KEEPALIVE` can't
+    /// read.
     pub(crate) need_keepalive: bool,
-    /// Until then some peer counts as busy, by its last [`crate::Busy`] frame.
+    /// Until when some peer counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
     all: Vec<Peer>,
     me: NodeId,
@@ -460,9 +466,9 @@ pub(crate) struct Peers {
     pub(crate) ids: Ids,
     pub(crate) quorums: Quorums,
     pub(crate) service: Service,
-    /// This node is empty, and peers that may be running don't answer.
+    /// Whether writes are refused because this node is empty, and peers that may be running don't answer.
     pub(crate) refuses_writes: bool,
-    /// Peers are told that the cluster has shards.
+    /// Whether this node tells its peers that the cluster has shards.
     pub(crate) has_shards: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
@@ -473,7 +479,7 @@ pub(crate) struct Peers {
 impl Peers {
     pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, now: Now) -> Self {
         let all = members.peers().map(|id| Peer::new(id, limits, now)).collect();
-        // By then each member has heard of clocks that were set.
+        // Long enough for each member to learn that the other clocks were set too.
         let patience = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
         let clock = Clock::new(members.len(), timing.skew_max, patience, now);
         let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
@@ -500,7 +506,7 @@ impl Peers {
         }
     }
 
-    /// There is a new map, under which every peer is to be shown everything (M7, M10).
+    /// Applies a new configuration, under which every peer needs a new repair pass (M7, M10).
     pub(crate) fn set_members(&mut self, members: &Members, limits: &Limits, now: Now) {
         let mut before: BTreeMap<NodeId, Peer> =
             self.all.drain(..).map(|peer| (peer.id, peer)).collect();
@@ -527,7 +533,7 @@ impl Peers {
         self.all.iter_mut().find(|peer| peer.id == id)
     }
 
-    /// This node, and the peers that vote and can be asked.
+    /// Returns this node, and the peers that vote and are reachable.
     pub(crate) fn voting(&self) -> Votes {
         self.all
             .iter()
@@ -537,17 +543,18 @@ impl Peers {
             .collect()
     }
 
-    /// Whether a quorum is in reach, if this node votes.
+    /// Whether a quorum is reachable, assuming that this node votes.
     pub(crate) fn have_quorum(&self) -> bool {
         self.quorums.is_met(self.voting())
     }
 
-    /// See [`Quorums::tally`]. `votes` is whether this node does.
+    /// Returns the numbers of reachable voters, of all voters and of voters needed: see [`Quorums::tally`]. `votes` is
+    /// whether this node votes.
     pub(crate) fn tally(&self, votes: bool) -> (usize, usize, usize) {
         self.quorums.tally(self.voting().without((!votes).then_some(self.me).into_iter().collect()))
     }
 
-    /// The error for writes that this node would make alone, if it makes none.
+    /// Returns the error for writes that this node would make on its own, if it currently refuses them.
     pub(crate) fn refusal(&self) -> Option<Answer<'static>> {
         let unmet = self.refuses_writes.then_some(NO_PEER_MET);
         self.clock
@@ -555,7 +562,7 @@ impl Peers {
             .or_else(|| Some(Answer::Error(self.service.refusal().or(unmet)?.into())))
     }
 
-    /// Asks a member that votes for the keys of the [relayed](crate::relays) operations.
+    /// Asks a voting member for the keys of the [relayed](crate::relays) operations.
     pub(crate) fn send_relays(&mut self, rng: &mut Rng) {
         let is_fit = |peer: &&Peer| peer.is_candidate && peer.votes_in_reach();
         let fit = self.iter().filter(is_fit).map(|peer| peer.id);
@@ -572,12 +579,12 @@ impl Peers {
         self.get_mut(to).into_iter().for_each(|peer| peer.asks.append(&mut frames));
     }
 
-    /// Each peer, with the incarnation and the link from which its stream comes.
+    /// Returns each peer's id, with the incarnation and the link from which its stream comes.
     pub(crate) fn sessions(&self) -> Vec<(NodeId, u64, Option<LinkId>)> {
         self.all.iter().map(|peer| (peer.id, peer.cursor.incarnation, peer.inbound)).collect()
     }
 
-    /// The peers that can be asked.
+    /// Returns the peers to which this node has a live link.
     pub(crate) fn in_reach(&self) -> Votes {
         self.all.iter().filter(|peer| peer.live).map(|peer| peer.id).collect()
     }
@@ -590,7 +597,7 @@ impl Peers {
         self.all.iter_mut()
     }
 
-    /// The links with all peers, in both directions.
+    /// Returns the links with all peers, in both directions.
     pub(crate) fn links(&self) -> impl Iterator<Item = LinkId> {
         self.iter().flat_map(|peer| [peer.inbound, peer.link()]).flatten()
     }

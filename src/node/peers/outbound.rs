@@ -1,5 +1,5 @@
-//! The link that this node dials to a peer: hello, what the peer answers, and how the stream and the
-//! records of repair get into the link's output.
+//! The link that this node dials to a peer: the hello, the peer's answers, and how the stream and the records of repair
+//! get into the link's output.
 
 use crate::{
     LinkId,
@@ -26,13 +26,13 @@ use base::{
 use data::store::Store;
 use log::Seq;
 
-/// How often frames of stream and repair may be moved into one link's output in a turn, so that a peer
-/// that has much to catch up on does not hold up the others.
+/// Maximum number of times per turn that stream and repair frames are moved into one link's output, so that a peer that
+/// has much to catch up on does not hold up the others.
 const REFILLS_PER_TURN: u8 = 4;
 
 impl Peers {
-    /// The peer has everything before `pos`, durably. Returns whether that counts in database 1. The incarnation is
-    /// this node's.
+    /// Handles an acknowledgement that the peer has durably stored everything before `pos`. Returns whether that counts
+    /// as a vote in database 1. `incarnation` is this node's.
     pub(crate) fn on_ack(
         &mut self,
         to: NodeId,
@@ -54,8 +54,8 @@ impl Peers {
         Ok(peer.votes)
     }
 
-    /// Moves questions and answers into their links, after the `position` of this node's log, and notes links
-    /// whose stream has grown. Returns the peers whose outbox has overflowed, with the link to close.
+    /// Moves queued requests and answers into their links, preceded by the `position` of this node's log, and marks
+    /// links dirty whose stream has grown. Returns the peers whose outbox has overflowed, each with the link to close.
     pub(crate) fn send_frames(
         &mut self,
         links: &mut Links,
@@ -90,7 +90,7 @@ impl Peers {
         behind
     }
 
-    /// Moves frames of stream and repair into a link's output once that is empty.
+    /// Moves stream and repair frames into a link's output once that is empty.
     pub(crate) fn refill(
         &mut self,
         links: &mut Links,
@@ -118,7 +118,8 @@ impl Peers {
 }
 
 impl Exchange<'_> {
-    /// A link that this node dialed is open: it says hello. Returns an earlier link that this one replaces.
+    /// Sends the hello on a link that this node has just dialed. Returns the earlier link that this one replaces, if
+    /// any.
     pub(crate) fn say_hello(&mut self, link: LinkId, hello: Hello<'_>) -> Option<LinkId> {
         let peer = self.peers.get_mut(hello.to)?;
         let stale = peer.link().filter(|stale| *stale != link);
@@ -131,7 +132,8 @@ impl Exchange<'_> {
         stale
     }
 
-    /// Resumes the session that the peer remembers, or begins a new one. Returns where it is resumed.
+    /// Resumes the session that the peer remembers, or starts a new one. Returns the position at which it is resumed,
+    /// or `None` for a new session.
     pub(crate) fn begin_stream(
         &mut self,
         link: LinkId,
@@ -156,7 +158,7 @@ impl Exchange<'_> {
         Ok(resumed)
     }
 
-    /// Begins a repair pass towards a peer, on this node's live link to it.
+    /// Starts a repair pass to a peer, on this node's live link to it.
     pub(crate) fn start_repair(&mut self, id: NodeId, link: LinkId) {
         let jitter = Millis(self.rng.below(self.setup.timing.repair.0 / 4 + 1));
         self.tell_watermark(id, link, true);
@@ -167,8 +169,8 @@ impl Exchange<'_> {
         self.links.mark_dirty(link);
     }
 
-    /// Repair: which digests differ at a peer. Returns whether the pass is complete. The link may have more
-    /// output then, which the caller notes.
+    /// Repair: handles a peer's answer of which digests differ. Returns whether the pass is complete. The link may have
+    /// more output afterwards, so the caller must mark it dirty.
     pub(crate) fn on_differ(
         &mut self,
         link: LinkId,
@@ -185,7 +187,8 @@ impl Exchange<'_> {
         Ok(is_complete)
     }
 
-    /// Repair: which records a peer wants. Returns those whose keys it has deleted.
+    /// Repair: handles a peer's answer of which records it wants. Returns the offered entries whose keys it has
+    /// deleted.
     pub(crate) fn on_want(
         &mut self,
         link: LinkId,
@@ -199,7 +202,8 @@ impl Exchange<'_> {
         Ok(dead)
     }
 
-    /// Sends a peer watermark and marks if they have changed, or if a repair pass begins.
+    /// Sends a peer the GC watermark, and how far this node has applied each member's stream. Does so only if these
+    /// have changed, or if a repair pass starts (`begins`).
     pub(crate) fn tell_watermark(&mut self, id: NodeId, link: LinkId, begins: bool) {
         let (Some(peer), Some(open)) = (self.peers.get_mut(id), self.links.peer_mut(link)) else {
             return;
@@ -213,7 +217,7 @@ impl Exchange<'_> {
         let (hlc, incarnations) = self.replica.watermark_told();
         let mut row = Vec::with_capacity(incarnations.len() * 2);
         let watermarks = &self.replica.watermarks;
-        // A node that is behind lacks deletions, so nothing may rest on what it has.
+        // A node that is behind the horizon lacks deletions, so other nodes must not rely on what it has applied.
         let is_behind = self.replica.horizon.is_behind();
         for mark in watermarks.row().iter().filter(|_| !is_behind) {
             wire::push_mark(&mut row, mark.incarnation, mark.hlc);
@@ -231,14 +235,14 @@ impl Exchange<'_> {
         }
     }
 
-    /// Tells this node's horizon on a link that opens, if it knows of any.
+    /// Sends this node's horizon on a new link, if it knows of any horizon.
     pub(crate) fn greet_with_horizon(&mut self, link: LinkId) {
         if self.replica.horizon.known() > 0 {
             self.tell_horizon(link);
         }
     }
 
-    /// A node that is behind is no source.
+    /// Sends this node's horizon. A node that is behind sends 0, because no other node may catch up from it.
     pub(crate) fn tell_horizon(&mut self, link: LinkId) {
         let (horizon, (watermark, incarnations)) =
             (&self.replica.horizon, self.replica.watermark_told());
@@ -253,7 +257,7 @@ impl Exchange<'_> {
         self.peers.links().for_each(|link| self.links.say(link, frame));
     }
 
-    /// A peer, and what its repair pass works with.
+    /// Returns a peer, and the context for its repair pass.
     fn repair_pass(&mut self, to: NodeId, link: LinkId) -> Option<(&mut Peer, RepairPass<'_>)> {
         let open = self.links.peer_mut(link)?;
         Some((self.peers.get_mut(to)?, repair_pass(&self.replica.store, &self.setup.limits, open)))

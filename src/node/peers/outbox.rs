@@ -24,19 +24,19 @@ pub(crate) struct Outbox {
 }
 
 impl Outbox {
-    /// Before its first session a peer is behind, so that nothing is kept for one that was never
-    /// connected.
+    /// Creates an outbox. Before its first session a peer counts as behind, so that nothing is kept for a peer that was
+    /// never connected.
     pub(crate) const fn new(size_max: usize) -> Self {
         Self { frames: OutBuf::new(), acked: 0, sent: 0, behind: true, size_max }
     }
 
-    /// Appends an encoded record. Returns the position behind it, unless the peer is behind.
+    /// Appends an encoded record. Returns the position after it, or `None` if the peer is behind.
     pub(crate) fn push_record(&mut self, record: &[u8]) -> Option<u64> {
         self.push(STREAM_OVERHEAD + record.len(), |pos| Frame::Record { pos, record })
     }
 
-    /// Appends the frame of this size that `frame` makes for its position. Returns the position behind
-    /// it, unless the peer is behind.
+    /// Appends the frame of `size` bytes that `frame` builds from its position. Returns the position after it, or
+    /// `None` if the peer is behind.
     pub(crate) fn push<'f>(
         &mut self,
         size: usize,
@@ -49,7 +49,7 @@ impl Outbox {
         Some(self.end())
     }
 
-    /// Appends a flush. Returns the position behind it, unless the peer is behind.
+    /// Appends a flush. Returns the position after it, or `None` if the peer is behind.
     pub(crate) fn push_flush(&mut self, db: Db, version: Version) -> Option<u64> {
         self.push(FLUSH_SIZE, |pos| Frame::Flush { pos, db, version })
     }
@@ -64,7 +64,7 @@ impl Outbox {
         &unsent[..size]
     }
 
-    /// The peer has everything before `pos`. Returns false if that is impossible.
+    /// Drops the frames before `pos`, which the peer has acknowledged. Returns false if `pos` is invalid.
     #[must_use]
     pub(crate) fn on_ack(&mut self, pos: u64) -> bool {
         if pos > self.sent || !self.is_between_frames(pos) {
@@ -75,8 +75,8 @@ impl Outbox {
         true
     }
 
-    /// The session resumes on a new link, and the peer has applied everything before `pos`, though
-    /// perhaps not durably. Returns false if that is impossible.
+    /// Resumes the session on a new link. The peer has applied everything before `pos`, though perhaps not durably.
+    /// Returns false if the session can't be resumed there.
     #[must_use]
     pub(crate) fn resume(&mut self, pos: u64) -> bool {
         if self.behind || !self.is_between_frames(pos) {
@@ -91,13 +91,13 @@ impl Outbox {
         true
     }
 
-    /// Begins a new session, empty and at position 0.
+    /// Starts a new session, empty and at position 0.
     pub(crate) fn reset(&mut self) {
         self.frames = OutBuf::new();
         (self.acked, self.sent, self.behind) = (0, 0, false);
     }
 
-    /// Drops all frames, and takes no more until the next session.
+    /// Drops all frames, and accepts no more until the next session.
     pub(crate) fn give_up(&mut self) {
         self.reset();
         self.behind = true;
@@ -114,12 +114,13 @@ impl Outbox {
         self.acked
     }
 
-    /// Bytes that are not acknowledged.
+    /// Returns the number of unacknowledged bytes.
     pub(crate) const fn len(&self) -> usize {
         self.frames.len()
     }
 
-    /// Frames that are not acknowledged. They are counted now, so that writes need not.
+    /// Returns the number of unacknowledged frames. They are counted on demand, so that writes need not maintain a
+    /// counter.
     pub(crate) fn frames(&self) -> usize {
         let (mut rest, mut count) = (self.frames.pending(), 0);
         while !rest.is_empty() {
@@ -133,7 +134,7 @@ impl Outbox {
         pos <= self.end() && whole_frames(self.frames.pending(), size as usize) as u64 == size
     }
 
-    /// The position behind the last frame.
+    /// Returns the position after the last frame.
     pub(crate) const fn end(&self) -> u64 {
         self.acked + self.frames.len() as u64
     }
@@ -146,8 +147,8 @@ impl Outbox {
     }
 }
 
-/// The size of the frames at the start of `frames` that together have `least` bytes or more, or of
-/// all of them.
+/// Returns the size of the shortest prefix of whole frames that has at least `least` bytes, or of all frames if they
+/// are shorter.
 fn whole_frames(frames: &[u8], least: usize) -> usize {
     if frames.len() <= least {
         return frames.len();

@@ -22,8 +22,8 @@ struct Reach {
 }
 
 impl Reach {
-    /// Whether it is in reach, if that is to be logged now. A loss is logged only after some
-    /// time, for a node that starts takes a moment to reach the others.
+    /// Returns whether the member or majority is reachable, if that should be logged now. A loss is logged only after
+    /// the timeout `patience`, because a starting node takes a moment to reach the others.
     fn on_look(&mut self, now: Instant, reached: bool, patience: Millis) -> Option<bool> {
         if reached {
             self.lost_since = None;
@@ -37,7 +37,8 @@ impl Reach {
 }
 
 impl ReachLog {
-    /// Only for a node that votes. One that does not logs something else.
+    /// Logs changes in which members are reachable. Only for a node that votes; a node that does not logs other
+    /// messages.
     pub(crate) fn look(
         &mut self,
         now: Instant,

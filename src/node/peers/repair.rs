@@ -1,13 +1,13 @@
-//! Repair of databases 1 and 2, and of users: a repair pass gives a peer what it lacks of this node's records.
+//! Repair of databases 1 and 2, and of users: a repair pass sends a peer the records of this node that it lacks.
 //!
-//! It compares digests of spans of slots, then of single slots where a span differs, offers keys and
-//! versions of differing slots in pages, and copies the records that the peer wants. It asks one
-//! question at a time, and the answering side keeps no state, so buffers are bounded. This is the push
-//! variant of anti-entropy (Demers et al., "Epidemic algorithms for replicated database maintenance").
+//! A pass compares digests of spans of slots, then of single slots where a span differs. It offers the keys and
+//! versions of differing slots in pages, and copies the records that the peer wants. It sends one request at a time,
+//! and the answering side keeps no state, so buffers are bounded. This is the push variant of anti-entropy (Demers et
+//! al., "Epidemic algorithms for replicated database maintenance").
 //!
-//! Merging is idempotent, so a pass may overlap with writes and other passes: what it misses was
-//! written after it began, and is in the stream. If the link breaks, the pass starts again. It is
-//! complete when the peer has answered a last, empty comparison, and so has read everything before.
+//! Merging is idempotent, so a pass may overlap with writes and other passes: what it misses was written after it
+//! started, and is in the stream. If the link breaks, the pass starts again. It is complete when the peer has answered
+//! a last, empty comparison, and so has read everything before.
 
 use std::collections::VecDeque;
 
@@ -23,11 +23,12 @@ use base::{
 };
 use data::store::{PageCursor, Store};
 
-/// Users are first, because a node's clients wait for them. Of database 0 only the old table is shown.
+/// The databases in the order of a pass. Users are first, because a node's clients wait for them. Of database 0 only
+/// the old (pre-Raft) table is repaired.
 const REPAIRED: [Db; 4] = [Db::USERS, Db::STRONG, Db::QUORUM, Db::EVENTUAL];
 
-/// The position in [`REPAIRED`] of the first database from `at` on that is shown. Most clusters have no users, and
-/// no old table.
+/// Returns the position in [`REPAIRED`] of the first database from `at` on that the pass must compare. The users and
+/// the old table are skipped if they are empty, as in most clusters.
 fn first_shown(store: &Store, at: usize) -> usize {
     let is_empty = |db: &&Db| match **db {
         Db::USERS => store.live(Db::USERS) + store.tombstones(Db::USERS) == 0,
@@ -37,10 +38,10 @@ fn first_shown(store: &Store, at: usize) -> usize {
     at + REPAIRED.iter().skip(at).take_while(is_empty).count()
 }
 
-/// Repair of one peer.
+/// The state of repair towards one peer.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Repair {
-    /// The peer may lack something that the stream does not have: the next link begins with a pass.
+    /// Whether the peer may lack something that is not in the stream. If so, the next link starts with a pass.
     needed: bool,
     stage: Stage,
     /// Position in [`REPAIRED`].
@@ -49,9 +50,9 @@ pub(crate) struct Repair {
     spans: VecDeque<u32>,
     /// Slots of the span that differ.
     slots: VecDeque<u32>,
-    /// Records copied in this incarnation.
+    /// Number of records copied in this incarnation.
     copied: u64,
-    /// The present pass began too early to show everything, so another must follow.
+    /// Whether the current pass started too early to cover everything, so that another must follow.
     stale: bool,
 }
 
@@ -63,7 +64,7 @@ pub(crate) struct Dead {
     pub(crate) version: Version,
 }
 
-/// What the present pass waits for or does next.
+/// What the current pass waits for or does next.
 #[derive(Clone, Debug, Default, Hash)]
 enum Stage {
     #[default]
@@ -80,16 +81,16 @@ enum Stage {
     Ending,
 }
 
-/// An answer to a question that was not asked.
+/// Error for an answer to a request that was not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Unexpected;
 
-/// What a pass works with.
+/// The context that a repair pass needs: the store, the limits and the output.
 pub(crate) struct RepairPass<'a> {
     pub(crate) store: &'a Store,
-    /// Slots in a span.
+    /// Number of slots in a span.
     pub(crate) span: u32,
-    /// Bytes of an offer.
+    /// Target size of an offer in bytes.
     pub(crate) offer_size: usize,
     /// The link's output.
     pub(crate) out: &'a mut Vec<u8>,
@@ -100,12 +101,12 @@ impl Repair {
         self.needed = true;
     }
 
-    /// A pass is needed that begins now or later.
+    /// Requests a pass that starts now or later. A pass that is already in progress does not count.
     pub(crate) fn need_anew(&mut self) {
         (self.needed, self.stale) = (true, !self.is_idle());
     }
 
-    /// Whether the peer may lack something that the stream does not have.
+    /// Whether the peer may lack something that is not in the stream.
     pub(crate) const fn is_needed(&self) -> bool {
         self.needed
     }
@@ -123,7 +124,7 @@ impl Repair {
         self.copied
     }
 
-    /// The link is gone, and the pass with it.
+    /// Aborts the current pass, because its link has closed.
     pub(crate) fn on_close(&mut self) {
         if !self.is_idle() {
             reached(Hook::RepairPassCut);
@@ -131,14 +132,14 @@ impl Repair {
         (self.stage, self.stale) = (Stage::Idle, false);
     }
 
-    /// Begins a pass. None may be in progress.
+    /// Starts a pass. No other pass may be in progress.
     pub(crate) fn start(&mut self, mut repair_pass: RepairPass<'_>) {
         (self.needed, self.stale) = (true, false);
         self.db = first_shown(repair_pass.store, 0);
         self.compare_spans(&mut repair_pass);
     }
 
-    /// The answer to a comparison. Returns true when the pass is complete and no other must follow.
+    /// Handles the answer to a comparison. Returns true when the pass is complete and no other must follow.
     pub(crate) fn on_differ(
         &mut self,
         mut repair_pass: RepairPass<'_>,
@@ -174,7 +175,7 @@ impl Repair {
         Ok(false)
     }
 
-    /// The answer to an offer. Returns the entries that the peer knows to be deleted.
+    /// Handles the answer to an offer. Returns the entries that the peer knows to be deleted.
     pub(crate) fn on_want(
         &mut self,
         mut repair_pass: RepairPass<'_>,
@@ -261,8 +262,8 @@ impl Repair {
         }
     }
 
-    /// Offers the next page of a slot, filled up from the following ones: a round trip for each slot would take
-    /// minutes between zones. Returns false if the span has nothing more.
+    /// Offers the next page of a slot, filled up from the following slots: a round trip for each slot would take
+    /// minutes between zones. Returns false if the span has nothing more to offer.
     fn offer(
         &mut self,
         repair_pass: &mut RepairPass<'_>,
@@ -300,7 +301,8 @@ fn compare(repair_pass: &mut RepairPass<'_>, db: Db, first: u32, end: u32, span:
     Frame::Compare { db, flushed, first, span, digests: &digests }.encode(repair_pass.out);
 }
 
-/// Answers a comparison: which digests differ from this node's. Nothing if the question is invalid.
+/// Answers a comparison with a bitmap of the digests that differ from this node's. Returns `None` if the request is
+/// invalid.
 pub(crate) fn differing(
     store: &Store,
     db: Db,
@@ -325,15 +327,15 @@ pub(crate) fn differing(
     Some(bits)
 }
 
-/// The answer to an offer, a bit for each entry.
+/// The answer to an offer: two bitmaps with a bit for each entry.
 #[derive(Debug, Default)]
 pub(crate) struct Wanted {
-    /// Entries that this node lacks, and entries whose keys were deleted.
+    /// The entries that this node lacks. `dead` marks the entries whose keys were deleted.
     pub(crate) bits: Vec<u8>,
     pub(crate) dead: Vec<u8>,
 }
 
-/// Answers an offer. Nothing if it is invalid.
+/// Answers an offer. Returns `None` if the offer is invalid.
 pub(crate) fn wanted(replica: &Replica, from: NodeId, db: Db, entries: &[u8]) -> Option<Wanted> {
     let mut answer = Wanted::default();
     for (index, entry) in wire::offers(entries).enumerate() {
@@ -379,7 +381,7 @@ mod tests {
         let mut repair = Repair::default();
         let mut out = Vec::new();
         repair.start(repair_pass(&store, &mut out));
-        // The only span differs, and the only slot of it.
+        // The only span differs, and then its only slot.
         for _ in 0..2 {
             assert_eq!(
                 repair.on_differ(repair_pass(&store, &mut out), Db::QUORUM, &[1]),
@@ -392,7 +394,7 @@ mod tests {
     #[test]
     fn the_first_copy_goes_out_at_once_and_the_others_as_there_is_room() {
         let (store, mut repair) = offered();
-        // Something else is still on its way out.
+        // The output still holds other unsent bytes.
         let mut out = vec![0; 100];
         assert_eq!(repair.on_want(repair_pass(&store, &mut out), &[0b1011], &[]), Ok(Vec::new()));
         assert_eq!(repair.copied(), 1);
@@ -401,7 +403,7 @@ mod tests {
         let mut out = Vec::new();
         repair.fill(repair_pass(&store, &mut out), 100);
         assert_eq!((repair.copied(), repair.is_copying()), (3, false));
-        // The next database, then the last question.
+        // Answer the comparison of the next database, then the last, empty comparison.
         assert_eq!(repair.on_differ(repair_pass(&store, &mut out), Db::EVENTUAL, &[]), Ok(false));
         assert_eq!(repair.on_differ(repair_pass(&store, &mut out), Db::EVENTUAL, &[]), Ok(true));
         assert!(!repair.is_needed());

@@ -1,12 +1,12 @@
 //! Keeps a restored directory apart from a cluster that has formed without it.
 //!
-//! A restore makes a new cluster. If a node still has its old directory, its newer records would replace
-//! those of the backup, directly or by way of an empty node that has copied them. So until the new cluster
-//! has formed, a restored node has no link to a node that knows of another formation, and names these nodes.
-//! A disaster recovery start needs all members, so it can't merge the two either.
+//! A restore makes a new cluster. If a node still has its old directory, its newer records would replace those of the
+//! backup, directly or by way of an empty node that has copied them. So until the new cluster has formed, a restored
+//! node refuses links with nodes that know of another formation, and reports their names. A disaster recovery start
+//! needs all members, so it can't merge the two either.
 //!
-//! If a majority still votes, the cluster runs, and the backup has only replaced one lost disk. Then the
-//! node recovers like an empty one.
+//! If a majority still votes, the cluster is running, and the backup has only replaced one lost disk. Then the node
+//! recovers like an empty one.
 
 use crate::{
     links::Side,
@@ -20,13 +20,13 @@ use base::{
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {
-    /// This node has a backup, and knows of no cluster that has formed with it.
+    /// Whether this node was restored from a backup, and knows of no cluster that has formed with it.
     is_on: bool,
     /// The id of the restored directory.
     directory_id: u64,
-    /// The members that had the data of a formed cluster when they were last heard.
+    /// The members that had the data of a formed cluster when they were last heard from.
     refused: Votes,
-    /// Those that voted in it.
+    /// The members that were voting in that cluster.
     voting: Votes,
 }
 
@@ -35,17 +35,17 @@ impl BackupGuard {
         self.is_on
     }
 
-    /// A start has found a restored directory, and no trace of a formation.
+    /// Turns the guard on. Called when startup finds a restored directory with no trace of a formation.
     pub(crate) const fn begin(&mut self, directory_id: u64) {
         (self.is_on, self.directory_id) = (true, directory_id);
     }
 
-    /// The cluster has formed with this node's directory.
+    /// Turns the guard off, as when the cluster has formed with this node's directory.
     pub(crate) fn lift(&mut self) {
         *self = Self::default();
     }
 
-    /// Which members keep the restored cluster from forming, and what to do.
+    /// Returns a message that names the members that keep the restored cluster from forming, and says what to do.
     pub(crate) fn advice(&self, members: &Members) -> Option<String> {
         let refused = members.peers().filter(|id| self.refused.contains(*id));
         let names = refused.map(|id| members.name(id)).collect::<Vec<_>>().join(", ");
@@ -59,7 +59,7 @@ impl BackupGuard {
         })
     }
 
-    /// Why a restored node refuses a member's hello, if it does.
+    /// Returns why this restored node refuses a member's hello, or `None` if it accepts it.
     pub(crate) fn objection(
         &mut self,
         members: &Members,
@@ -67,7 +67,7 @@ impl BackupGuard {
         hello: &Hello<'_>,
         greeting: &Greeting,
     ) -> Option<String> {
-        // The cluster before may have had other founders, and so other ids.
+        // The earlier cluster may have had other founders, and so other node ids.
         let has_our_ids = hello.cluster == members.cluster_id();
         let is_caller = |id: &NodeId| {
             if has_our_ids { *id == hello.from } else { members.name(*id) == caller }
@@ -86,7 +86,7 @@ impl BackupGuard {
             );
             self.lift();
         } else if self.is_among(members.me(), theirs.directory_ids.iter().copied()) {
-            // This node has restarted in the last moment of the formation.
+            // This node restarted just as the formation was completing.
             self.lift();
         } else if theirs.identity.is_some()
             || !theirs.directory_ids.is_empty()
@@ -97,14 +97,14 @@ impl BackupGuard {
             self.refused.retract(from);
             return None;
         } else {
-            // An earlier release tells its formation only after the hello.
+            // An earlier release reports its formation only after the hello.
             return None;
         }
         self.advice(members)
     }
 
-    /// Ends a link on which a restored node would learn of another formation. The next hello of that
-    /// peer gets the reason.
+    /// Returns an error, which closes the link, if this frame would make a restored node learn of another formation.
+    /// The peer is told the reason at its next hello.
     pub(crate) fn admit(
         &mut self,
         me: NodeId,

@@ -1,4 +1,4 @@
-//! What a node does for clients while it joins or leaves, or is displaced.
+//! Which requests a node serves while it joins or leaves the cluster, or is fenced.
 
 use data::command::{Spec, spec::Scope};
 
@@ -14,16 +14,16 @@ const JOINING: &str =
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Service {
     Full,
-    /// It is a learner without data, and asks others for the keys that it serves.
+    /// The node is a learner without data, and asks other members for the keys that it serves.
     Relayed,
-    /// It leaves, and would take new writes with it (M7).
+    /// The node is leaving, and new writes would be lost with it (M7).
     None,
-    /// It may not be the member that clients take it for: see [`super::standing`].
+    /// The node is fenced, because it may not be the member that clients expect: see [`super::standing`].
     Displaced,
 }
 
 impl Service {
-    /// The error for a command that this node does not take now.
+    /// Returns an error if this node does not accept the command now.
     #[cold]
     pub(crate) fn admit(self, called: &Spec) -> Result<(), &'static str> {
         let needs_copy = called.scope() != Scope::Named && called.name != "monitor";
@@ -34,7 +34,7 @@ impl Service {
         }
     }
 
-    /// The error for all that reads or writes data, if there is one.
+    /// Returns the error for all commands that read or write data, if they are refused.
     pub(crate) const fn refusal(self) -> Option<&'static str> {
         match self {
             Self::Full | Self::Relayed => None,

@@ -1,8 +1,9 @@
-//! Whether this node is who it thinks it is (`docs/protocol.md#identity`).
+//! Whether this node really is the member that it believes to be (`docs/protocol.md#identity`).
 //!
-//! A node is *displaced*, and serves no data, in two cases. Another cluster has a member at its address,
-//! and no quorum of its own cluster confirms it: then its directory may be the wrong one. Or it is a copy
-//! of a member that runs elsewhere. The first ends when such a quorum turns up, the second never.
+//! A node is fenced (*displaced* in the code), and serves no data, in two cases:
+//! - Another cluster has a member at its address, and no quorum of its own cluster confirms it, so its directory may be
+//!   the wrong one. This ends when such a quorum appears.
+//! - It is a clone of a member that runs elsewhere. This never ends.
 
 use crate::{peers::formation::Formation, wire};
 use base::{
@@ -14,13 +15,14 @@ use log::Entry;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Standing {
-    /// As the log has it. After the first change of the members the map decides.
+    /// The cluster's identity as recorded in the log. After the first membership change, the configuration decides
+    /// instead.
     identity: Option<ClusterIdentity>,
-    /// The peers that were of this node's cluster when they were last met.
+    /// The peers that belonged to this node's cluster at their last handshake.
     confirmed: Votes,
-    /// How another cluster claims this node's address, and what to do.
+    /// If another cluster claims this node's address: a message that explains this and says what to do.
     claim: Option<String>,
-    /// Why this node is a copy, and what to do.
+    /// If this node is a clone of a member: a message that explains this and says what to do.
     copy: Option<String>,
 }
 
@@ -29,7 +31,7 @@ impl Standing {
         self.identity = Some(identity);
     }
 
-    /// All durable state, for a checkpoint.
+    /// Writes all durable state to `out`, for a checkpoint.
     pub(crate) fn log(&self, out: &mut Vec<u8>) {
         self.identity.into_iter().for_each(|identity| Entry::Cluster { identity }.encode(out));
     }
@@ -38,12 +40,13 @@ impl Standing {
         if map.is_first() { self.identity } else { ClusterIdentity::from_bits(map.formed) }
     }
 
-    /// Whether this node keeps away from all members.
+    /// Whether this node is a clone of a member, and so stays disconnected from all members.
     pub(crate) const fn is_copy(&self) -> bool {
         self.copy.is_some()
     }
 
-    /// Why this node serves no data, and what to do. `is_enough` says whether these peers outweigh a claim.
+    /// If this node is fenced, returns why, and what to do. `is_enough` returns whether the given confirmed peers
+    /// outweigh another cluster's claim.
     pub(crate) fn displacement(&self, is_enough: impl FnOnce(Votes) -> bool) -> Option<&str> {
         self.copy
             .as_deref()
@@ -55,13 +58,14 @@ impl Standing {
         Provenance { identity: self.identity(map), directory_ids }
     }
 
-    /// A peer has turned out to be of this node's cluster. Returns whether that is new.
+    /// Records that a peer belongs to this node's cluster. Returns whether that was not known before.
     pub(crate) fn on_confirmed(&mut self, peer: NodeId) -> bool {
         self.confirmed.add(peer)
     }
 
-    /// A node of another cluster takes this one for one of its members. If that cluster has the same
-    /// founders, the node is at the place of `peer`. `own` describes this node's cluster, if that has formed.
+    /// Records that a node of another cluster considers this node one of its members. If that cluster has the same
+    /// founders, `peer` is the member whose place the claimant has. `own` describes this node's cluster, if that has
+    /// formed.
     pub(crate) fn on_claimed(
         &mut self,
         peer: Option<NodeId>,
@@ -83,7 +87,7 @@ impl Standing {
         ));
     }
 
-    /// This node is a copy of a member, and keeps away from the cluster for good.
+    /// Fences this node permanently, because it is a clone of a member.
     pub(crate) fn stand_aside(&mut self, members: &Members, evidence: &str) {
         reached(Hook::CopyStoodAside);
         let (id, own) = (members.me().0, members.address(members.me()));

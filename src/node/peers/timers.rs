@@ -15,16 +15,16 @@ use base::{
 };
 use log::Seq;
 
-/// What the timers of a peer leave to the node.
+/// What the node has to do after the timers of a peer have run.
 pub(crate) enum Due {
     Nothing,
-    /// The driver is to connect.
+    /// The driver must connect to the peer.
     Dial,
-    /// It has not connected in time.
+    /// The driver has not connected in time.
     GaveUp,
-    /// This link is to be closed.
+    /// This link has been silent for too long, and must be closed.
     Silent(LinkId),
-    /// The link is live. The peer `is_pinged` now, and a repair pass is due if `repairs`.
+    /// The link is live. `is_pinged` is whether a ping was just sent, and `repairs` whether a repair pass is due.
     Talk {
         link: LinkId,
         is_pinged: bool,
@@ -33,8 +33,8 @@ pub(crate) enum Due {
 }
 
 impl Peers {
-    /// Peers that are due by this time are pinged together with those that are due now. So an idle node
-    /// wakes up once per heartbeat, however many peers it has.
+    /// Returns the time up to which upcoming pings are sent early, together with those that are due now. So an idle
+    /// node wakes up once per heartbeat, however many peers it has.
     pub(crate) fn pings_until(&self, now: Instant, timing: &Timing) -> Instant {
         let is_due = self.iter().any(|peer| peer.ping_at <= now);
         now + Millis(if is_due { timing.heartbeat.0 / 2 } else { 0 })
@@ -63,7 +63,8 @@ impl Peers {
         }
     }
 
-    /// A node leads nothing while its clock is wrong.
+    /// Updates whether this node's clock counts as wrong, and logs each change. A node avoids leading while its clock
+    /// is wrong.
     pub(crate) fn check_clock(&mut self, now: Now) {
         let Some(wrong) = self.clock.poll(now.mono) else { return };
         if wrong {
@@ -80,8 +81,8 @@ impl Peers {
 }
 
 impl Exchange<'_> {
-    /// Does what is due for a peer. It is pinged if that is due by `pings`, after the `position` of this
-    /// node's log. A node that `is_apart` dials nobody.
+    /// Runs the timers of a peer. If a ping is due by the time `pings`, it is sent, preceded by the `position` of this
+    /// node's log. If `is_apart` is set, the node stays disconnected and does not dial.
     pub(crate) fn run_timers(
         &mut self,
         id: NodeId,
@@ -131,7 +132,7 @@ impl Exchange<'_> {
         Due::Talk { link, is_pinged, repairs: peer.repair.is_idle() && peer.repair_at <= now.mono }
     }
 
-    /// The driver could not connect to a peer.
+    /// Handles the driver's failure to connect to a peer.
     pub(crate) fn on_dial_failed(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(id)
             && matches!(peer.dialing, Dialing::Connecting { .. })
@@ -141,7 +142,7 @@ impl Exchange<'_> {
         }
     }
 
-    /// A peer could not be connected: what its clock showed is out of date.
+    /// Handles an unreachable peer: forgets its outdated clock reading, and schedules the next dial.
     pub(crate) fn on_unreachable(&mut self, id: NodeId) {
         self.peers.clock.forget(self.now.mono, id);
         if let Some(peer) = self.peers.get_mut(id) {

@@ -1,4 +1,4 @@
-//! Where clients reach a member, and lists of that.
+//! The address at which clients reach a member, and the encoding of lists of such addresses.
 //!
 //! ```text
 //!  member u16, advertised u8, size u16, "HOST:PORT"
@@ -12,19 +12,20 @@ use base::{
     record::NodeId,
 };
 
-/// One port of a member, as clients are told it.
+/// One port of a member, as it is announced to clients.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Contact {
     pub member: NodeId,
     pub address: MemberAddress,
-    /// The operator has given this address, so every client gets it as it is.
+    /// Whether the operator has configured this address. If so, every client gets it unchanged.
     pub is_advertised: bool,
 }
 
 impl Contact {
-    /// The host for a client that has `reached` this node at that address. An IPv6 address has no brackets.
+    /// Returns the host to announce to a client that connected to this node at the address `reached`. An IPv6 address
+    /// has no brackets.
     pub fn host(&self, reached: IpAddr) -> String {
-        // Such a member runs on this machine, and the client may be on another.
+        // A member with a loopback address runs on this machine, but the client may be on another.
         let is_local = !self.is_advertised && self.address.is_loopback();
         match &self.address {
             MemberAddress::Ip(_) if is_local && !reached.is_loopback() => reached.to_string(),
@@ -33,13 +34,13 @@ impl Contact {
         }
     }
 
-    /// Appends it to a list.
+    /// Appends this contact to an encoded list.
     pub fn encode(&self, list: &mut Vec<u8>) {
         let address = self.address.to_string();
         Body::of(list).node(self.member).flag(self.is_advertised).sized(address.as_bytes());
     }
 
-    /// Reads a list. None if it is malformed, or longer than a cluster has members.
+    /// Decodes a list. Returns `None` if it is malformed, or has more entries than a cluster can have members.
     pub fn decode_all(list: &[u8]) -> Option<Vec<Self>> {
         let (mut fields, mut all) = (Fields::of(list), Vec::new());
         while !fields.is_empty() && all.len() < MEMBERS_MAX {

@@ -13,7 +13,7 @@ use super::{
 };
 use base::record::{Db, NodeId, Version};
 
-/// The type of a field by the name of its encoding.
+/// Maps the name of an encoding to the Rust type of a field.
 macro_rules! wire {
     (u8) => { u8 };
     (u16) => { u16 };
@@ -113,33 +113,34 @@ macro_rules! frames {
 }
 
 frames! {
-    /// How a link begins: the dialer's hello, the answer to it, and where the dialer's stream begins.
+    /// The handshake of a link: the dialer's hello, the answer to it, and where the dialer's stream starts.
     opening {
         7 Hello(hello)
         14 Welcome(welcome)
-        /// The hello is not accepted, for a reason in plain text. `incarnation` is the highest known
-        /// of the dialer, 0 if none.
+        /// Rejects a hello, with a reason in plain text. `incarnation` is the highest known incarnation of the dialer,
+        /// 0 if none.
         12 Refuse { incarnation: u64, reason: rest }
-        /// The stream of session `generation` goes on at `pos`, or begins, at 0. Each new session of
-        /// an incarnation has a higher generation.
+        /// The stream of session `generation` resumes at `pos`, or starts if `pos` is 0. Each new session of an
+        /// incarnation has a higher generation.
         2 Begin { generation: u64, pos: u64 }
-        /// Instead of a hello: a node that starts asks for the map, and perhaps to be added to it.
+        /// Instead of a hello: a starting node asks for the configuration and, if `add` is set, to be added to it.
         58 Join { add: flag, address: rest }
-        /// Instead of a hello: a node wants to talk to this one's shard. It has a random name, and this plan. All that
-        /// follows on the link is a message between shards.
+        /// Instead of a hello: a node wants to talk to the receiver's shard. `guest` is the sender's random id, and
+        /// `plan` the number of its plan (the target assignment of slots). Everything that follows on the link is a
+        /// message between shards.
         90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: rest }
-        /// Instead of a hello, and as the answer to that: the connection carries only `Busy` frames from now on.
+        /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
         91 Keepalive
-        /// Only after a `Keepalive`: the fields of [`crate::Busy`]. The last three name its request, unless `number`
-        /// is 0.
+        /// Only after a `Keepalive`: the fields of [`crate::Busy`]. The last three identify its request, unless
+        /// `number` is 0.
         92 Busy {
             cluster: u64, member: node, incarnation: u64, guest: u64, forwarder: node, origin: u64, number: u64
         }
-        /// To a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
+        /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined { from: node, address: sized, delay: sized, map: rest }
     }
 
-    /// The dialer's stream. `pos` is where the frame begins in it, in bytes.
+    /// The dialer's stream. `pos` is the byte position in the stream at which the frame starts.
     stream {
         /// A write whose version the sender has assigned.
         11 Record { pos: u64, record: rest }
@@ -147,9 +148,9 @@ frames! {
         6 Flush { pos: u64, db: db, version: version }
     }
 
-    /// What else the dialer says. An answer repeats the question's `id` or `nonce`.
+    /// The dialer's requests, which are not part of its stream. An answer repeats the request's `id` or `nonce`.
     questions {
-        /// A heartbeat. `asked_ms` is by the sender's own clock, and comes back in the answer.
+        /// A heartbeat. `asked_ms` is the time on the sender's own clock, and is repeated in the answer.
         9 Ping { asked_ms: u64 }
         49 Watermark(watermark)
         /// Repair: the digests of the slots from `first` on, each over `span` slots, and the version
@@ -159,18 +160,18 @@ frames! {
         8 Offer { db: db, entries: rest }
         /// Repair: a record that the receiver lacks.
         4 Copy { record: rest }
-        /// Which version of a key does the receiver hold? `number` chooses among the strong databases.
+        /// Asks which version of a key the receiver holds. `number` selects one of the strong databases.
         47 Locate { id: u64, db: db, number: u8, key: rest }
-        /// The cluster has formed with these data directories, one a member in order of their ids.
+        /// The cluster has formed with these data directories, one for each member in the order of their ids.
         24 Formation { directory_ids: rest }
-        /// The sender does not vote; `why` is the number of its reason.
+        /// The sender does not vote; `why` is the numeric code of the reason.
         53 Waiting { why: u8 }
-        /// The first member begins a disaster recovery start: without directory ids it asks the
-        /// receiver not to vote meanwhile, with those of all members to merge what all have.
+        /// The first member starts a disaster recovery start. Without directory ids, this asks the receiver not to vote
+        /// meanwhile. With the ids of all members, it asks the receiver to merge the data of all members.
         50 DisasterStart { nonce: u64, directory_ids: rest }
         /// The sender may have lost data.
         42 Recover { nonce: u64 }
-        /// Which versions of these keys does the receiver hold? See [`keys`](super::keys).
+        /// Asks which versions of these keys the receiver holds. See [`keys`](super::keys).
         33 Query { id: u64, db: db, keys: rest }
         /// Asks for the records of these keys.
         34 QueryFull { id: u64, db: db, keys: rest }
@@ -180,61 +181,63 @@ frames! {
         80 ListClients { id: u64 }
     }
 
-    /// What the other side answers.
+    /// The answers of the side that accepted the link.
     answers {
         /// The stream of this session is applied and durable up to `pos`.
         1 Ack { generation: u64, pos: u64 }
-        /// To a `Ping`: `wall_ms` is the sender's wall clock, in Unix milliseconds.
+        /// Answers a `Ping`. `wall_ms` is the sender's wall clock, in Unix milliseconds.
         10 Pong { asked_ms: u64, wall_ms: u64 }
-        /// To a `Compare`: a bit for each digest that differs, and the version of the last flush. To
-        /// one without digests, which ends a repair pass: whether the receiver left something alone.
+        /// Answers a `Compare` with a bit for each digest that differs, and the version of the last flush. A `Compare`
+        /// without digests ends a repair pass, and its answer has no bits.
         5 Differ { db: db, flushed: version, bits: rest }
-        /// To an `Offer`: a bit for each entry that is wanted, and one for each whose key was deleted.
+        /// Answers an `Offer` with a bit for each entry that is wanted, and a bit for each entry whose key was deleted.
         13 Want { bits: sized, dead: rest }
-        /// To a `Locate`. `flags` are [`TOMBSTONE`](super::TOMBSTONE) and [`SILENT`](super::SILENT).
+        /// Answers a `Locate`. `flags` are [`TOMBSTONE`](super::TOMBSTONE) and [`SILENT`](super::SILENT).
         48 Located { id: u64, version: version, flags: u8 }
-        /// Whether the sender votes, as the cluster has formed with its data; said when it changes.
+        /// Whether the sender votes, because the cluster has formed with its data. Sent when that changes.
         25 Formed { directory_id: u64, formed: flag }
-        /// To a `DisasterStart`: the sender does not vote, or has merged durably.
+        /// Answers a `DisasterStart`: the sender does not vote or, if `merged` is set, has merged durably.
         51 DisasterStarting { nonce: u64, directory_id: u64, merged: flag }
-        /// To a `Relay`: the record, or nothing.
+        /// Answers a `Relay` with the record, or with no bytes if there is none.
         15 Answer { id: u64, answer: rest }
-        /// To a `Recover`: the sender votes, and its log says that the dialer's earlier incarnations are over.
+        /// Answers a `Recover`: the sender votes, and has logged that the dialer's earlier incarnations have ended.
         43 Recorded { nonce: u64 }
-        /// Earlier incarnations of a member are over, and may have lost what they acknowledged.
+        /// Earlier incarnations of a member have ended, and may have lost what they acknowledged.
         41 Known { member: node, incarnation: u64 }
-        /// To a `Query`, one entry a key. Keys that are not held were deleted if their version was up
-        /// to the GC watermark; 0 if that is not known. See [`states`](super::states).
+        /// Answers a `Query` with one entry for each key. A key that the sender does not hold was deleted if its
+        /// version was at most `watermark`, the GC watermark, which is 0 if unknown. See [`states`](super::states).
         16 Answers { id: u64, db: db, watermark: u64, entries: rest }
-        /// To a `QueryFull`, one entry a key, empty if no record is held. See [`records`](super::records).
+        /// Answers a `QueryFull` with one entry for each key, empty if no record is held. See
+        /// [`records`](super::records).
         27 FullAnswers { id: u64, db: db, records: rest }
-        /// After a `Welcome` and with each change: the digest of the sender's users, and how far it
-        /// trusts them.
+        /// After a `Welcome` and after each change: the digest of the sender's users, and how far it trusts them.
         68 Users { trust: u8, digest: u128 }
-        /// To a `ListClients`: their lines of CLIENT LIST.
+        /// Answers a `ListClients` with those clients' lines of CLIENT LIST.
         81 Clients { id: u64, lines: rest }
-        /// Before a `Pong`, after a change: whether the sender stores writes, and the members to which it has no link,
-        /// a bit each.
+        /// Before a `Pong`, after a change: whether the sender can store writes, and a bitmap of the members to which
+        /// it has no link.
         84 Health { condition: u8, unreached: u64 }
     }
 
-    /// Changes of the members. Either side says `Map`.
+    /// Membership changes. Either side can send `Map`.
     membership {
-        /// The sender's map, before all that it says under it, also before a `Welcome` or `Refuse`.
+        /// The sender's configuration. Precedes everything that it sends under that configuration, even a `Welcome` or
+        /// `Refuse`.
         57 Map { map: rest }
-        /// To a `Ping` while the members change: whether the sender has handed over databases 1 and 2, and
-        /// the size of its data.
+        /// Answers a `Ping` during a membership change: whether the sender has completed its repair passes of databases
+        /// 1 and 2, and the size of its data.
         64 Report { epoch: u32, shown: flag, bytes: u64 }
     }
 
-    /// Who is who. Either side says `Cluster`, the dialer `Address`, and the other side the rest.
+    /// Identities and addresses. Either side can send `Cluster`, the dialer sends `Address`, and the accepting side
+    /// sends the rest.
     identities {
         /// The identity of the sender's cluster: before a `Welcome`, and when the sender learns it.
         65 Cluster { identity: u64 }
         /// Before a `Refuse`: while this incarnation of the dialer ran, another process has answered
         /// as the same member, at this address.
         66 Duplicate { incarnation: u64, address: rest }
-        /// The sender reaches a member at another address than the map has.
+        /// The sender reaches a member at an address that differs from the one in the configuration.
         67 Address { member: node, address: rest }
         /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
         75 AllStrong
@@ -244,30 +247,31 @@ frames! {
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
         /// the sender; empty if that is where the members do.
         82 Sentinel { incarnation: u64, port: u16, address: rest }
-        /// The same for a cluster port. `address` is where clients reach that port.
+        /// Like `Sentinel`, for a cluster port. `address` is where clients reach that port.
         83 ClusterPort { incarnation: u64, port: u16, address: rest }
     }
 
-    /// Removing tombstones while members are away. Either side says `Horizon`, the other side
-    /// `RoundOver`, and the dialer the rest.
+    /// Removing tombstones while members are away. Either side can send `Horizon`, the accepting side sends
+    /// `RoundOver`, and the dialer sends the rest.
     horizon {
-        /// The sender's horizon and GC watermark, before a `Welcome`, after a `Begin`, and when it rises.
-        /// A sender that is `behind` tells 0.
+        /// The sender's horizon and GC watermark. Sent before a `Welcome`, after a `Begin`, and when the horizon rises.
+        /// A sender that is `behind` sends 0 as its horizon.
         69 Horizon { behind: flag, hlc: u64, watermark: u64, incarnations: rest }
-        /// The coordinator wants to raise the horizon to `hlc` among these members, a bit each. `ready`
-        /// says that it has handed over what it holds.
+        /// The coordinator wants to raise the horizon to `hlc` among the members in the bitmap `members`. `ready` is
+        /// whether it has sent them all that it holds.
         70 Round { hlc: u64, members: u64, ready: flag }
-        /// The sender has prepared this round, and waits for the outcome of all up to it.
+        /// The sender has prepared this round, and waits for the outcome of all rounds up to it.
         71 Prepared { hlc: u64 }
-        /// To a `Prepared`: these rounds are over. If one has raised the horizon, that was told before.
+        /// Answers a `Prepared`: these rounds have ended. If one of them has raised the horizon, the new horizon was
+        /// sent before this frame.
         72 RoundOver { hlc: u64 }
-        /// The sender catches up, and asks for a repair pass.
+        /// The sender is catching up, and asks for a repair pass.
         73 ShowAll
     }
 
-    /// What either side says.
+    /// Frames that either side can send.
     notices {
-        /// The last durable frame of the sender's log, before anything that the log must have.
+        /// The last durable frame of the sender's log. Sent before anything that relies on the log containing it.
         56 Logged { last: u64 }
         /// The version of the last flush that the sender knows.
         44 Flushed { db: db, version: version }
@@ -276,7 +280,7 @@ frames! {
     }
 }
 
-/// Fields that are handed on together, each struct with the name of its encoding.
+/// Defines structs for fields that are passed around together, each with the name of its encoding.
 macro_rules! structs {
     ($(
         $(#[$doc:meta])*
@@ -333,59 +337,60 @@ macro_rules! structs {
 }
 
 structs! {
-    /// Who dials, whom it means to reach, and what it knows. On the wire [`MAGIC`] is before it.
+    /// Identifies the dialer, the member that it means to reach, and its cluster. On the wire it is preceded by
+    /// [`MAGIC`].
     introduction Hello<'a> {
         /// The version of the protocol.
         protocol: u16,
         /// The hash of the list of founders.
         cluster: u64,
-        /// How many slots its cluster has.
+        /// Number of slots in the dialer's cluster.
         slots: u32,
         from: node,
         to: node,
         incarnation: u64,
-        /// The number of the first incarnation of the dialer's data; 0 once the cluster can't be
-        /// formed with it any more.
+        /// The first incarnation of the dialer's data directory; 0 if the cluster can't be formed with that directory.
         directory_id: u64,
-        /// Whether the dialer votes, as the cluster has formed with its data.
+        /// Whether the dialer votes, because the cluster has formed with its data.
         formed: flag,
-        /// See [`Greeting`](super::Greeting).
+        /// An encoded [`Greeting`](super::Greeting).
         members: rest,
     }
 
-    /// The hello is accepted.
+    /// The answer that accepts a hello.
     welcome Welcome {
         incarnation: u64,
-        /// The last session of the dialer that the sender knows, 0 if none, and up to where it has
-        /// applied its stream.
+        /// The last session of the dialer that the sender knows, 0 if none. `pos` is how far the sender has applied
+        /// that session's stream.
         generation: u64,
         pos: u64,
-        /// The sender's wall clock, in Unix milliseconds, read after the hello had come.
+        /// The sender's wall clock, in Unix milliseconds, read after the hello arrived.
         wall_ms: u64,
-        /// As in a [`Hello`].
+        /// This field and `formed` are as in a [`Hello`], but describe the sender of the welcome.
         directory_id: u64,
         formed: flag,
-        /// The last incarnation in which the dialer said how far its log was, and how far.
+        /// The last incarnation in which the dialer reported its log position, and that position.
         logged: pair,
     }
 
-    /// How far the sender knows deletions to have reached all members, after its stream up to here.
+    /// How far the sender knows that deletions have reached all members. Applies after the part of its stream that
+    /// precedes this frame.
     watermark Watermark<'a> {
-        /// A repair pass begins, which shows all that the sender holds.
+        /// Whether a repair pass starts, which offers everything that the sender holds.
         begins: flag,
-        /// The sender lacks nothing up to `hlc`; otherwise it only passes on what it was told.
+        /// Whether the sender lacks nothing up to `hlc`. If not, it only passes on a watermark that it has received.
         sound: flag,
-        /// As far as the sender knows no GC watermark of any member is above it.
+        /// A clock reading that, as far as the sender knows, no member's GC watermark exceeds.
         clock: u64,
-        /// The sender assigns no more versions up to here, and the receiver was shown or sent all that
-        /// any of its incarnations has assigned; 0 if it can't say so.
+        /// The sender assigns no more versions up to this clock reading, and the receiver was offered or sent every
+        /// version that any of the sender's incarnations has assigned. 0 if the sender can't promise that.
         promised: u64,
         /// The GC watermark: all members have applied everything up to it.
         hlc: u64,
-        /// The incarnations for which `hlc` holds, one a member, none if the sender knows of no
-        /// watermark: see [`incarnations`](super::incarnations).
+        /// The incarnations for which `hlc` holds, one for each member; empty if the sender knows of no watermark. See
+        /// [`incarnations`](super::incarnations).
         incarnations: sized,
-        /// Up to where the sender has applied each member's stream, one a member or none: see
+        /// How far the sender has applied each member's stream: one entry for each member, or empty. See
         /// [`marks`](super::marks).
         row: rest,
     }
@@ -399,7 +404,7 @@ impl<'a> Draw<'a> {
 }
 
 impl<'a> Frame<'a> {
-    /// Where the frame stands in the dialer's stream, if it is part of that.
+    /// Returns the frame's position in the dialer's stream, if it is part of the stream.
     pub(crate) const fn stream_pos(&self) -> Option<u64> {
         match *self {
             Self::Record { pos, .. } | Self::Flush { pos, .. } => Some(pos),
@@ -424,7 +429,7 @@ impl<'a> Frame<'a> {
         }
     }
 
-    /// Reads the frame at the front of `buf`; `limit` is the longest acceptable one.
+    /// Reads the frame at the front of `buf`. `limit` is the largest acceptable frame size.
     #[must_use]
     pub fn next(buf: &'a [u8], limit: usize) -> FrameStep<'a> {
         let Some((size, rest)) = buf.split_first_chunk::<4>() else {

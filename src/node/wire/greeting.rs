@@ -1,13 +1,15 @@
-//! Versions of the protocol, and the end of a hello, which tells them.
+//! The versions of the protocol, and the greeting: the last part of a hello, which announces the dialer's version.
 //!
 //! ```text
-//!  the names of the members, one a line
+//!  the names of the members, one per line
 //!  "#", the identity of the cluster or 0, and the directory ids, all in hexadecimal
 //!  an empty line, and "NEWEST ADDRESS"
-//!  once the members have changed: a zero byte and the map, and none of the first two
+//!  once the members have changed: a zero byte and the configuration, and none of the first two
 //! ```
-//! Releases before Raft can read that much, and refuse it by its version. Their own hellos are of version 9, without
-//! the second line or the third, or of version 10: the newest version u16, the address after its size u16, the map.
+//!
+//! Releases before Raft can parse this, and refuse the hello because of its version. Their own hellos have version 9,
+//! without the second and third parts, or version 10: the newest version as u16, the address preceded by its size as
+//! u16, and the configuration.
 
 use base::{
     members::{ClusterIdentity, Map, MemberAddress, Members, Provenance},
@@ -16,19 +18,19 @@ use base::{
 
 /// The version that all members must speak.
 pub const PROTOCOL: u16 = 13;
-/// This one adds collections and waits. They are used only once all members speak it.
+/// Adds collections and blocking commands. They are used only once all members speak this version.
 pub const PROTOCOL_WITH_TYPES: u16 = 14;
-/// The same for messages, the clients of other nodes in CLIENT LIST, and the notice that a leader holds up
-/// all requests.
+/// Adds Pub/Sub, the clients of other nodes in CLIENT LIST, and the notice that a leader holds up all requests. They
+/// are used only once all members speak this version.
 pub const PROTOCOL_WITH_MESSAGES: u16 = 15;
-/// The same for the notes of [`data::messages::Listening`], for requests of a transaction that the leader leaves to
-/// the client's node, and for a follower's limit of memory.
+/// Adds the log notes of [`data::messages::Listening`], requests of a transaction that the leader leaves to the
+/// client's node, and a follower's memory limit. They are used only once all members speak this version.
 pub const PROTOCOL_WITH_LISTENING: u16 = 16;
-/// This one adds [`super::Frame::Sentinel`], which goes only to members that speak it.
+/// Adds [`super::Frame::Sentinel`], which is sent only to members that speak this version.
 pub const PROTOCOL_WITH_SENTINELS: u16 = 17;
-/// This one adds shards, which are used only once all members speak it, and [`super::Frame::ClusterPort`].
+/// Adds shards, which are used only once all members speak this version, and [`super::Frame::ClusterPort`].
 pub const PROTOCOL_WITH_SHARDS: u16 = 18;
-/// This one adds [`crate::Busy`] frames, entries in pieces, and values above 16 MiB.
+/// Adds [`crate::Busy`] frames, entries in pieces, and values above 16 MiB.
 pub const PROTOCOL_WITH_KEEPALIVE: u16 = 19;
 pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_KEEPALIVE;
 /// The version of the first release.
@@ -39,17 +41,17 @@ const PROTOCOL_WITH_MAPS: u16 = 10;
 pub struct Greeting {
     /// The newest version that the dialer speaks.
     pub newest: u16,
-    /// Where it is reached.
+    /// The address at which the dialer can be reached.
     pub address: Option<MemberAddress>,
-    /// Its members, for messages.
+    /// The names of the members of the dialer's cluster, for error messages.
     pub names: Vec<String>,
-    /// None in epoch 1.
+    /// The dialer's configuration; `None` in epoch 1.
     pub map: Option<Map>,
     pub provenance: Provenance,
 }
 
 impl Greeting {
-    /// The end of a node's hello.
+    /// Encodes the last part of this node's hello.
     pub fn encode(members: &Members, provenance: &Provenance) -> Vec<u8> {
         let identity = provenance.identity.map_or(0, ClusterIdentity::to_bits);
         let numbers: Vec<String> = std::iter::once(&identity)

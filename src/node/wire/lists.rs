@@ -1,7 +1,6 @@
 //! Lists and bitmaps in frames.
 //!
-//! A list is written by a `push_` function for each entry. The iterator that reads it yields `None`
-//! for a
+//! A list is written by calling a `push_` function for each entry. The iterator that reads it yields `None` for a
 //! malformed entry, and nothing after that.
 
 use super::fields::{Body, Fields};
@@ -12,7 +11,7 @@ pub fn push_directory_id(directory_ids: &mut Vec<u8>, directory_id: u64) {
     Body::of(directory_ids).u64(directory_id);
 }
 
-/// The ids of the members' data directories, in the order of the members.
+/// Decodes the ids of the members' data directories, in the order of the members.
 pub fn directory_ids(directory_ids: &[u8]) -> impl Iterator<Item = Option<u64>> {
     list(directory_ids, Fields::u64)
 }
@@ -22,7 +21,7 @@ pub fn push_key(keys: &mut Vec<u8>, key: &[u8]) {
     Body::of(keys).sized(key);
 }
 
-/// Keys, each after its size in 16 bits.
+/// Decodes a list of keys, each preceded by its size in 16 bits.
 pub fn keys(keys: &[u8]) -> impl Iterator<Item = Option<&[u8]>> + Clone {
     list(keys, Fields::sized)
 }
@@ -32,7 +31,7 @@ pub fn push_incarnation(incarnations: &mut Vec<u8>, incarnation: u64) {
     Body::of(incarnations).u64(incarnation);
 }
 
-/// The members' incarnations, in the order of the members.
+/// Decodes the members' incarnations, in the order of the members.
 pub fn incarnations(incarnations: &[u8]) -> impl Iterator<Item = Option<u64>> {
     list(incarnations, Fields::u64)
 }
@@ -42,7 +41,7 @@ pub fn push_mark(marks: &mut Vec<u8>, incarnation: u64, hlc: u64) {
     Body::of(marks).pair((incarnation, hlc));
 }
 
-/// The members' incarnations and a clock reading for each, in the order of the members.
+/// Decodes an incarnation and a clock reading for each member, in the order of the members.
 pub fn marks(marks: &[u8]) -> impl Iterator<Item = Option<(u64, u64)>> {
     list(marks, Fields::pair)
 }
@@ -52,7 +51,7 @@ pub fn push_offer(entries: &mut Vec<u8>, version: Version, key: &[u8]) {
     Body::of(entries).version(version).sized(key);
 }
 
-/// Versions and their keys.
+/// Decodes the entries of a repair offer: a version and a key each.
 pub fn offers(entries: &[u8]) -> impl Iterator<Item = Option<(Version, &[u8])>> {
     list(entries, |fields| Some((fields.version()?, fields.sized()?)))
 }
@@ -62,7 +61,7 @@ pub fn push_record(records: &mut Vec<u8>, record: &[u8]) {
     Body::of(records).long(record);
 }
 
-/// Encoded records, each after its size in 32 bits. An entry is empty if there is no record.
+/// Reads a list of encoded records, each preceded by its size in 32 bits. An entry is empty if there is no record.
 pub fn records(records: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
     list(records, Fields::long)
 }
@@ -72,7 +71,7 @@ pub fn push_state(entries: &mut Vec<u8>, version: Version, is_record: bool) {
     Body::of(entries).version(version).flag(is_record);
 }
 
-/// Versions, and whether each is that of a record.
+/// Decodes a list of versions, each with whether it is the version of a record.
 pub fn states(entries: &[u8]) -> impl Iterator<Item = Option<(Version, bool)>> {
     list(entries, |fields| Some((fields.version()?, fields.flag()?)))
 }

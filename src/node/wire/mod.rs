@@ -1,15 +1,14 @@
-//! The protocol between members: frames with their length before them.
+//! The protocol between members, which consists of length-prefixed frames.
 //!
 //! ```text
 //!  0  size   u32  of what follows, kind included
 //!  4  kind   u8
 //!  5  body   by kind: see `frames`
 //! ```
-//! A link begins with [`PEER_BYTE`], which no client sends first, and a [`Hello`]. The side that
-//! has
-//! dialed sends its stream, heartbeats and questions, and the other side only answers. Frames are
-//! read in
-//! place, so a declared size allocates nothing.
+//!
+//! A link starts with [`PEER_BYTE`], which no client sends first, and a [`Hello`]. The side that has dialed sends its
+//! stream, heartbeats and requests, and the other side only answers. Frames are read in place, so a declared size
+//! allocates nothing.
 
 #![deny(clippy::indexing_slicing)]
 
@@ -43,24 +42,22 @@ pub use step::{FrameError, FrameStep};
 
 /// The first bytes of a hello's body.
 pub const MAGIC: [u8; 8] = *b"quorate\x01";
-/// The first byte of a link between members. A client begins with text or `*`.
+/// The first byte of a link between members. A client starts with text or `*`.
 pub const PEER_BYTE: u8 = 0;
 /// Bytes of a frame before its body.
 pub const FRAME_HEAD: usize = 5;
-/// The longest frame has one record or offer with a long key.
+/// Maximum size of a frame. The longest contains one record or offer with a long key.
 pub const FRAME_SIZE_MAX: usize = RECORD_SIZE_MAX + 2 * KEY_SIZE_MAX + 1024;
-/// The longest frame before the other side is known: a hello with its list of members.
+/// Maximum size of a frame before the other side is identified: a hello with its list of members.
 pub const HELLO_SIZE_MAX: usize = MAP_SIZE_MAX + 2048;
 
-/// Bytes of a [`Frame::Record`] besides the record, and of any other frame of the stream besides
-/// what
-/// follows `pos`.
+/// Bytes of a [`Frame::Record`] besides the record. Also the bytes of any other stream frame up to and including `pos`.
 pub const STREAM_OVERHEAD: usize = FRAME_HEAD + 8;
 /// Bytes of a [`Frame::Flush`].
 pub const FLUSH_SIZE: usize = STREAM_OVERHEAD + 17;
 /// Flag of a [`Frame::Located`]: the key was deleted.
 pub const TOMBSTONE: u8 = 1;
-/// Flag of a [`Frame::Located`]: the sender does not vote, so its record counts for no majority.
+/// Flag of a [`Frame::Located`]: the sender does not vote, so its record does not count toward a majority.
 pub const SILENT: u8 = 4;
 
 #[cfg(test)]

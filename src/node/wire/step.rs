@@ -11,14 +11,14 @@ pub enum FrameStep<'a> {
         frame: Frame<'a>,
         consumed: usize,
     },
-    /// At least `need` bytes must be there.
+    /// The buffer must contain at least `need` bytes before the frame can be read.
     Incomplete {
         need: usize,
     },
     Broken(FrameError),
 }
 
-/// Why bytes are no frame.
+/// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameError {
     /// The fields don't fit the kind.

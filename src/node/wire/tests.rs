@@ -1,4 +1,4 @@
-//! Frames read back as they were written, and malformed ones are refused.
+//! Tests that frames read back as they were written, and that malformed ones are refused.
 
 use proptest::{
     prelude::{any, prop_assert, prop_assert_eq, proptest},
@@ -11,14 +11,14 @@ use base::{
     rng::Rng,
 };
 
-/// The kinds that exist. The gaps are those of earlier releases.
+/// Returns the frame kinds that exist. The gaps are kinds of earlier releases.
 fn kinds() -> Vec<u8> {
     let exists =
         |kind: &u8| Frame::draw(*kind, &mut Draw { rng: Rng::new(0), pool: &[] }).is_some();
     (0..=u8::MAX).filter(exists).collect()
 }
 
-/// Fields for a frame: numbers from a seed, and byte strings from a pool.
+/// Generates the fields of a frame: numbers from a seed, and byte strings from a pool.
 pub(super) struct Draw<'a> {
     rng: Rng,
     pool: &'a [u8],
@@ -104,8 +104,8 @@ proptest! {
         prop_assert_eq!(Frame::next(&bytes[..cut], 1000), FrameStep::Incomplete { need });
     }
 
-    /// Cut within its fixed part a body is refused. Within its variable part it is that of another
-    /// frame.
+    /// A body that is truncated within its fixed part is refused. Truncated within its variable part, it reads as a
+    /// different frame.
     #[test]
     fn cut_bodies_never_read_as_the_whole(
         kind in select(kinds()),
@@ -172,7 +172,7 @@ proptest! {
         prop_assert!(states(&list).eq(rows().map(|(a, b, _)| Some((version(a), b > 9)))));
     }
 
-    /// However a list is malformed, one `None` says so and nothing comes behind it.
+    /// A malformed list yields one `None`, and nothing after it.
     #[test]
     fn malformed_lists_end_once(bytes in proptest::collection::vec(any::<u8>(), 0..60)) {
         fn ends<T>(mut list: impl Iterator<Item = Option<T>>) -> bool {
@@ -228,7 +228,7 @@ fn flags_are_zero_or_one() {
     assert_eq!(Frame::next(&bytes, 100), broken);
 }
 
-/// One frame of each kind, as bytes and as text. Only a new [`PROTOCOL`] may change the bytes.
+/// Checks one frame of each kind against its golden bytes and text. Only a new [`PROTOCOL`] may change the bytes.
 #[test]
 fn the_bytes_of_each_kind_are_as_ever() {
     let golden = include_str!("../../../tests/golden/frames.txt").lines();
