@@ -1,20 +1,20 @@
-//! The notes by which an entry tells a follower what became of the requests that it has forwarded (L6).
+//! Notes: the records among an entry's changes that tell a follower the outcome of the requests it has forwarded (L6).
 //!
 //! ```text
 //!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
 //!   reply   the bytes of the next reply
-//!   read    nothing: the follower runs the next request itself, at this place among the changes (L8)
+//!   read    nothing: the follower runs the next request itself, at this point among the changes (L8)
 //!   failed  a command of a script: see [`FailedCall::encode`]
-//!   served  nothing: the changes since the last note are those of waits
+//!   served  nothing: the changes since the last note are those of unblocked commands
 //!   end     hits u32, misses u32
 //!   founding  the next slot u32, the base of versions u64: see [`super::founding`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`super::digests`]
 //!   message, listening  see [`data::messages`]
 //!   heard   member u16, incarnation u64, number u64: see [`super::subscriptions`]
 //! ```
-//! Each has its kind before it, u8. The leader may carry out only the first of the requests. Between two of them may
-//! come the notes of a wait that the earlier one has ended, from `begin` to `end`. A wait of the leader's own client
-//! has none, so `served` follows.
+//! Each note starts with its kind (u8). The leader may run only a prefix of the requests. If a request unblocks a
+//! blocked command, the notes of that command, from `begin` to `end`, come before those of the next request. A blocked
+//! command of the leader's own client has no notes, so `served` follows.
 
 use super::{digests::Digest, founding::Founding};
 use base::record::{

@@ -1,9 +1,9 @@
 //! The requests of one client, from their arrival to their replies.
 //!
-//! Requests that can be carried out together form a batch. Only the first batch ever has an *attempt* under way: it is
-//! carried out at the leader, forwarded to it, or waits for a read index. So a client's requests take effect in order
-//! (L8), and none begins in a later term while one is open in an earlier term (L7). They are kept until they are
-//! answered, for they may need another attempt.
+//! Requests that can run together form a batch. Only the first batch ever has an *attempt* in progress: it is running
+//! at the leader, has been forwarded to it, or waits for a read index. So a client's requests take effect in order
+//! (L8), and none starts in a later term while one is unresolved in an earlier term (L7). Requests are kept until they
+//! are answered, because they may need another attempt.
 
 use std::collections::VecDeque;
 
@@ -22,32 +22,34 @@ use data::{
 };
 use raft::{Position, Question, Round, Term};
 
-/// A batch takes no more requests once it has so many bytes of requests, or of scripts.
+/// No more requests are added to a batch once it has this many bytes of requests, or of scripts.
 const BATCH_SIZE_MAX: usize = 1024 * 1024;
-/// An idle session keeps a batch of at most so much memory: enough for a short pipeline, and little enough for 10,000
-/// connections.
+/// Maximum memory of the batch that an idle session keeps for reuse: enough for a short pipeline, and little enough for
+/// 10,000 connections.
 const KEPT_SIZE_MAX: usize = 32 * 1024;
-/// A session with further requests keeps a batch of at most so much memory: enough for a full one of small requests.
+/// Maximum memory of the batch that a session with further requests keeps for reuse: enough for a full batch of small
+/// requests.
 const REUSED_SIZE_MAX: usize = 8 * BATCH_SIZE_MAX;
-/// A longer timeout of a wait counts as this one, a hundred years.
+/// Longer timeouts of blocking commands are clamped to this: a hundred years.
 const TIMEOUT_MAX: Millis = Millis(100 * 365 * 24 * 3_600_000);
 
 /// Where the requests of a batch can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Class {
-    /// On what this node has committed.
+    /// On this node's committed data, without confirming the leader.
     Copy,
-    /// RECORDS and SNAPSHOT: on this node's tables, once they have all that was acknowledged before.
+    /// RECORDS and SNAPSHOT: on this node's tables, once they contain all writes that were acknowledged before.
     Export,
-    /// A script without declared keys. If it touches none, it needs no other member.
+    /// A script without declared keys. If it touches no key, it needs no other member.
     Keyless,
-    /// KEYS. Otherwise like `Scan`.
+    /// KEYS, which otherwise runs like `Scan`.
     Keys,
     /// PUBSUB on the cluster port, which counts only the clients of this node.
     Own,
     /// At any member, after the leader is confirmed.
     Read,
-    /// The same, but never mixed with writes, for a cursor is of one node. Without a majority, like `Copy`.
+    /// Like `Read`, but never batched with writes, because a cursor is valid on only one node. Without a majority, like
+    /// `Copy`.
     Scan,
     /// At the leader.
     Write,
@@ -56,32 +58,32 @@ pub(super) enum Class {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Batch {
     pub(crate) requests: Requests,
-    /// So many are answered.
+    /// Number of requests at the front of the batch that already have a reply.
     pub(crate) first: usize,
     pub(crate) places: VecDeque<Place>,
     pub(crate) after: After,
     pub(super) class: Class,
-    /// It is one blocking command.
+    /// Whether the batch is a single blocking command.
     pub(super) blocks: bool,
 }
 
-/// The wait of a blocking command, as its node keeps it for any leader.
+/// The timeout state of a blocking command. The client's node keeps it, so that any leader can continue with it.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Patience {
-    /// At that time it had waited so long.
+    /// A point in time, and how long the command had been blocked by then.
     waited: (Instant, Millis),
-    /// It must not wait any longer.
+    /// Whether the command must stop blocking.
     pub(super) is_over: bool,
-    /// What the command noted when it began to wait.
+    /// The state that the command saved when it first blocked.
     pub(super) memo: Option<Vec<u8>>,
 }
 
-/// Why a wait ends before its time.
+/// Why a client is unblocked before its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Ending {
     /// CLIENT UNBLOCK with ERROR.
     Error,
-    /// The client has closed its side, or the node stops. Later requests don't wait either.
+    /// The client has closed its side of the connection, or the node is stopping. Later requests don't block either.
     Left,
     /// CLIENT UNBLOCK.
     Timeout,
@@ -101,47 +103,47 @@ impl Patience {
         Waited { ms, is_over: self.is_over, memo: self.memo.as_deref() }
     }
 
-    /// When it will have waited so long.
+    /// Returns the time at which the command will have been blocked for `timeout`.
     pub(super) fn end(&self, timeout: Millis) -> Instant {
         self.waited.0 + Millis(timeout.0.saturating_sub(self.waited.1.0).min(TIMEOUT_MAX.0))
     }
 }
 
-/// Requests in a row that have one place among the replies of their connection.
+/// A run of consecutive requests that share one position (ticket) among the replies of their connection.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Place {
     pub(crate) ticket: Ticket,
-    /// The number of the request after them.
+    /// The index in the batch of the first request after this run.
     pub(crate) end: usize,
     pub(crate) since: Instant,
-    /// Later requests have the same ticket.
+    /// Whether later requests have the same ticket.
     pub(crate) goes_on: bool,
 }
 
-/// How far the first batch is.
+/// The progress of a session's first batch.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) enum Attempt {
     #[default]
     Waiting,
     /// A follower waits for a read index (L5).
     Asked(Question),
-    /// A leader has carried it out without a change (L3, L4).
+    /// A leader has run the batch without changes, and waits until it may release the replies (L3, L4).
     Confirming(Confirmation),
-    /// KEYS goes through an image. At a leader the reply waits afterwards.
+    /// KEYS is iterating over a snapshot. On a leader, the reply then waits for the confirmation.
     Listing(Box<Listing>, Option<Confirmation>),
-    /// Its changes are in the proposal that begins with this entry, which may never be committed.
+    /// The batch's changes are in the proposal that starts at this entry, which may never be committed.
     Logged(Position),
-    /// It waits for a key at this node, which leads.
+    /// The command is blocked on a key at this node, which is the leader.
     Parked,
-    /// The router sends its requests to the shards that serve them.
+    /// The shard router is sending the requests to the shards that serve them.
     Routed,
-    /// It is forwarded to the leader of this term (L6).
+    /// The batch was forwarded to the leader of `term` (L6).
     Sent { term: Term, number: u64 },
-    /// The node is to deliver this.
+    /// The attempt has finished, and the node has yet to deliver this outcome.
     Over(Outcome),
 }
 
-/// What a reply of a leader waits for.
+/// What a leader's reply waits for: a majority must confirm `round` in `term`, and the version `saw` must be committed.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Confirmation {
     pub(super) term: Term,
@@ -151,13 +153,14 @@ pub(super) struct Confirmation {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Outcome {
-    /// The replies answer the first requests.
+    /// The session's replies answer a prefix of the requests.
     Answered,
-    /// The requests before this number get an error. Their writes may have taken effect, or certainly have not.
+    /// The requests before index `end` get an error. If `is_in_doubt`, their writes may have taken effect; otherwise
+    /// they certainly have not.
     Failed { end: usize, is_in_doubt: bool },
 }
 
-/// A moment of a session: so many of its attempts have been delivered.
+/// A point in a session's history: the number of attempts that have been delivered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Moment(u64);
 
@@ -166,42 +169,47 @@ pub(super) struct Session {
     pub(super) batches: VecDeque<Batch>,
     pub(super) attempt: Attempt,
     pub(super) replies: Replies,
-    /// Those of replies that were dropped, until [`super::sessions::Sessions::update`] takes them.
+    /// The excerpts of dropped replies, until [`super::sessions::Sessions::update`] collects them.
     pub(super) dropped: Vec<Excerpt>,
-    /// A snapshot may hide the entry that has the attempt, so it must not be run again (L7).
+    /// Whether a snapshot may have replaced the entry that contains the attempt, so that it must not be run again (L7).
     pub(super) is_hidden: bool,
-    /// The leader was seen to run the attempt for a long time. If that leader is lost, it is not run again (L14).
+    /// Whether the leader was seen running the attempt for a long time. If that leader is lost, the attempt is not
+    /// retried (L14).
     pub(super) is_suspect: bool,
-    /// A write is in doubt. The next batch goes through the log, so that this write can't overtake it (L7).
+    /// Whether a write is in doubt. The next batch then goes through the log, so that this write can't take effect
+    /// after it (L7).
     pub(super) is_fenced: bool,
-    /// The next attempt is the router's: this shard has refused the first batch, or the router has begun with it.
+    /// Whether the next attempt goes to the shard router: this shard has refused the first batch, or the router has
+    /// started on it.
     pub(super) is_routed: bool,
-    /// Of the writes that other shards have carried out.
+    /// The weakest replication guarantee among this client's writes at other shards.
     pub(super) spread: Option<super::Spread>,
-    /// The first batch has waited for a majority in vain, and this node's copy may answer it.
+    /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
     pub(super) has_waited: bool,
-    /// The first batch, of [`Class::Export`], has waited for the leader's confirmation.
+    /// Whether the first batch, of [`Class::Export`], has received the leader's confirmation.
     pub(super) is_confirmed: bool,
-    /// The image that SNAPSHOT goes through.
+    /// The snapshot that SNAPSHOT is iterating over.
     pub(super) export: Option<ImageWriter>,
-    /// Its client has yet to read earlier replies.
+    /// Whether the client must read earlier replies before it gets more.
     pub(super) is_blocked: bool,
-    /// If the first batch is a blocking command that has begun.
+    /// The timeout state, if the first batch is a blocking command that has started.
     pub(super) patience: Option<Patience>,
-    /// The leader has that wait, so it has no deadline.
+    /// Whether that command is blocked at the leader, in which case no request deadline applies.
     pub(super) is_parked: bool,
-    /// See [`Ending`].
+    /// Whether [`Ending`] `Error` was requested. `has_left` is the same for `Left`.
     pub(super) is_unblocked: bool,
     pub(super) has_left: bool,
-    /// It is in the list of sessions that can begin an attempt, and in that of those that have one.
+    /// Whether the session is in the list of those that can start an attempt. `is_flying` is whether it is in the list
+    /// of those with an attempt in progress.
     pub(super) is_queued: bool,
     pub(super) is_flying: bool,
-    /// When its last attempt succeeded, or its client last held it up. Waiting counts from then at the earliest.
+    /// When the last attempt succeeded, or the client last held up the session. Deadlines count from this time at the
+    /// earliest.
     pub(super) progress_at: Instant,
-    /// Bytes of its requests.
+    /// Size of the session's requests in bytes.
     pub(super) size: usize,
     pub(super) moment: Moment,
-    /// When it last read the tables of a follower, and their version then.
+    /// When the session last read a follower's tables, and their version at that time.
     pub(super) last_read: Option<(Moment, Version)>,
     spare: Option<Batch>,
 }
@@ -211,7 +219,7 @@ impl Submission<'_> {
     fn class(&self) -> Class {
         let may_write = self.may_write;
         let class = if may_write { Class::Write } else { Class::Read };
-        // The most common requests name a key first.
+        // Fast path: the most common commands take a key as their first argument.
         if self.called.keys.first().is_some_and(|keys| keys.step > 0) {
             return if self.readonly && !may_write && self.after == After::Nothing {
                 Class::Copy
@@ -236,7 +244,7 @@ impl Submission<'_> {
 }
 
 impl Batch {
-    /// The class that it has with one more request, if it takes that.
+    /// Returns the class that the batch would have with one more request, or None if the request can't join it.
     #[inline(always)]
     fn joined(&self, class: Class, request: &Submission<'_>) -> Option<Class> {
         let is_full = self.requests.size() >= BATCH_SIZE_MAX
@@ -256,17 +264,17 @@ impl Batch {
         }
     }
 
-    /// Whether it is a blocking command.
+    /// Whether the batch is a blocking command.
     pub(crate) const fn blocks(&self) -> bool {
         self.blocks
     }
 
-    /// Whether one of the requests that are left can change a key.
+    /// Whether any of the unanswered requests can change a key.
     pub(super) fn may_write(&self) -> bool {
         (self.first..self.requests.len()).any(|at| self.requests.may_write(at))
     }
 
-    /// Whether it is a transaction with SUBSCRIBE or one of its kin.
+    /// Whether the batch is a transaction that contains SUBSCRIBE or a related command.
     pub(super) fn subscribes(&self) -> bool {
         let subscribes = |args| matches!(Command::parse(args), Ok(Command::Subscribe(_)));
         self.after == After::Finish && self.requests.commands(self.first).any(subscribes)
@@ -274,7 +282,7 @@ impl Batch {
 }
 
 impl Session {
-    /// Returns the bytes that it has added.
+    /// Adds a request to the last batch or to a new one. Returns the number of bytes added.
     #[inline(always)]
     pub(super) fn push(&mut self, now: Instant, request: &Submission<'_>) -> usize {
         let class = request.class();
@@ -339,7 +347,7 @@ impl Session {
         });
     }
 
-    /// Since when the oldest request waits for other members.
+    /// Returns since when the oldest request has been waiting for other members, or None if it is not.
     pub(super) fn waits_since(&self) -> Option<Instant> {
         let oldest = self.batches.front()?.places.front()?.since;
         let waits = match self.attempt {
@@ -353,20 +361,22 @@ impl Session {
         (waits && !self.is_parked).then_some(oldest.max(self.progress_at))
     }
 
-    /// The first batch goes back to the start: nothing of its attempt took effect, or ever will.
+    /// Resets the first batch for a new attempt. Nothing of its last attempt took effect, or ever will.
     pub(super) fn restart(&mut self) {
         self.replies.take_excerpts(&mut self.dropped);
         self.replies.clear();
         (self.attempt, self.is_hidden, self.is_suspect) = (Attempt::Waiting, false, false);
     }
 
-    /// The leader has logged that this shard does not serve the first request, and has carried out none.
+    /// Hands the batch to the shard router. The leader has logged that this shard does not serve the first request, and
+    /// has run none.
     pub(super) fn on_refused(&mut self) {
         self.restart();
         (self.is_routed, self.is_fenced) = (true, false);
     }
 
-    /// Whether all its replies since that moment, and those to come, certainly show a change that is committed here.
+    /// Whether all of the session's replies since `since`, and all future ones, certainly reflect the locally committed
+    /// change with version `change`.
     pub(super) fn shows(&self, since: Moment, change: Version) -> bool {
         let has_no_reply =
             matches!(self.attempt, Attempt::Waiting | Attempt::Asked(_)) && self.replies.is_empty();
@@ -378,12 +388,13 @@ impl Session {
         }
     }
 
-    /// Whether its requests count among those in progress. It may be long before others go on.
+    /// Whether the session's requests count toward the limit on requests in progress. Those of a blocked client or slow
+    /// reader don't, since they may be stalled for long.
     pub(super) const fn counts(&self) -> bool {
         !self.is_blocked && !self.is_parked
     }
 
-    /// CLIENT UNBLOCK has asked for an error in place of the reply that the time is over.
+    /// Replaces the nil reply of a timeout with the error that CLIENT UNBLOCK has asked for.
     #[cold]
     pub(super) fn turn_timeout_into_error(&mut self) {
         let style = self.batches.front().map_or(Style::Resp, |batch| batch.requests.context.style);
@@ -408,7 +419,7 @@ impl Session {
         (self.attempt, self.is_confirmed) = (Attempt::Waiting, true);
     }
 
-    /// The requests of the first batch before `end` are answered. Returns the bytes that it has freed.
+    /// Records that the requests of the first batch before `end` are answered. Returns the number of bytes freed.
     pub(super) fn on_delivered(&mut self, end: usize) -> usize {
         self.restart();
         self.moment.0 += 1;

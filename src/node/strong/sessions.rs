@@ -1,4 +1,4 @@
-//! The sessions of all clients, and the lists by which each is found when it is its turn.
+//! The sessions of all clients, and the queues that list them by the state of their attempt.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -13,23 +13,23 @@ use raft::Term;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Sessions {
-    /// By link.
+    /// All sessions, indexed by link.
     all: Vec<Option<Box<Session>>>,
-    /// Those that can begin an attempt, in the order in which they could.
+    /// The sessions that can start an attempt, in the order in which they became ready.
     queued: VecDeque<LinkId>,
-    /// Those that have one.
+    /// The sessions with an attempt in progress.
     flying: Vec<LinkId>,
-    /// Those whose attempt is over.
+    /// The sessions whose attempt has finished.
     over: VecDeque<LinkId>,
-    /// The forwarded attempts by their numbers, which rise.
+    /// The sessions with a forwarded attempt, by the attempt's increasing number.
     pub(super) sent: BTreeMap<u64, LinkId>,
-    /// Those whose wait the leader has, with numbers in the order in which it got them. They are in none of the lists
-    /// above.
+    /// The sessions whose command is blocked at the leader, numbered in the order in which they blocked. They are in
+    /// none of the lists above.
     parked: BTreeMap<LinkId, u64>,
     last_parked: u64,
-    /// Forwarded blocking commands whose reply nobody wants any more, by term and number.
+    /// The term and number of each forwarded blocking command whose reply is not wanted any more.
     pub(super) abandoned: Vec<(Term, u64)>,
-    /// Those of replies that were dropped in this turn.
+    /// The excerpts of the replies that were dropped in this turn.
     pub(super) dropped: Vec<Excerpt>,
     /// Bytes of the requests of all sessions that [count](Session::counts).
     size: usize,
@@ -49,7 +49,7 @@ impl Sessions {
         }
     }
 
-    /// Its connection is gone. What it has under way may still take effect.
+    /// Removes the session of a closed connection. Its attempt in progress may still take effect.
     pub(super) fn remove(&mut self, link: LinkId, tables: &mut Tables) {
         let Some(mut session) = self.all.get_mut(link.index()).and_then(Option::take) else {
             return;
@@ -78,12 +78,12 @@ impl Sessions {
         self.all.get(link.index())?.as_deref()
     }
 
-    /// Those whose first batch is a blocking command that has begun.
+    /// Returns the sessions whose first batch is a blocking command that has started.
     pub(super) fn waiting(&self) -> impl Iterator<Item = &Session> {
         self.all.iter().filter_map(Option::as_deref).filter(|session| session.patience.is_some())
     }
 
-    /// [`Sessions::update`] must follow a change of its attempt.
+    /// Returns a session. [`Sessions::update`] must be called after a change to its attempt.
     #[inline]
     pub(super) fn get_mut(&mut self, link: LinkId) -> Option<&mut Session> {
         self.all.get_mut(link.index())?.as_deref_mut()
@@ -110,7 +110,7 @@ impl Sessions {
         }
     }
 
-    /// That of a link, which has one from now on.
+    /// Returns the session of a link, and creates it if there is none.
     pub(super) fn open(&mut self, link: LinkId) -> Option<&mut Session> {
         self.all.resize_with(self.all.len().max(link.index() + 1), || None);
         Some(self.all.get_mut(link.index())?.get_or_insert_default())
@@ -120,12 +120,12 @@ impl Sessions {
         self.parked.len()
     }
 
-    /// The blocking commands of these.
+    /// Returns the commands that are blocked at the leader.
     pub(super) fn parked_batches(&self) -> impl Iterator<Item = &Batch> {
         self.parked.keys().filter_map(|link| self.get(*link)?.batches.front())
     }
 
-    /// The leader has its wait.
+    /// Marks a session as blocked at the leader.
     pub(super) fn park(&mut self, link: LinkId) {
         let Some(Some(session)) = self.all.get_mut(link.index()) else { return };
         self.size -= if session.counts() { session.size } else { 0 };
@@ -134,7 +134,8 @@ impl Sessions {
         self.parked.entry(link).or_insert(self.last_parked);
     }
 
-    /// Its wait is over, or its leader is gone. The time until now counts neither for its deadline nor as latency.
+    /// Unmarks a blocked session, because its command has ended or its leader is gone. The time spent blocked counts
+    /// neither toward its deadline nor as latency.
     pub(super) fn unpark(&mut self, link: LinkId, now: Instant) {
         if let Some(Some(session)) = self.all.get_mut(link.index())
             && std::mem::take(&mut session.is_parked)
@@ -153,7 +154,8 @@ impl Sessions {
         self.update(link);
     }
 
-    /// They go to the next leader in their old order, except those that the router has. Returns whether there were any.
+    /// Unparks all blocked sessions except those that the shard router has, so that they go to the next leader in their
+    /// original order. Returns whether there were any.
     pub(super) fn unpark_all(&mut self, now: Instant) -> bool {
         let is_own = |link: &LinkId| {
             self.get(*link).is_some_and(|of| !matches!(of.attempt, Attempt::Routed))
@@ -166,7 +168,7 @@ impl Sessions {
         !all.is_empty()
     }
 
-    /// How many go through an image for SNAPSHOT.
+    /// Returns the number of sessions that have a SNAPSHOT in progress.
     pub(super) fn exports(&self) -> usize {
         self.all.iter().flatten().filter(|session| session.export.is_some()).count()
     }
@@ -186,7 +188,7 @@ impl Sessions {
         self.size
     }
 
-    /// How many have requests that wait for something else than their client.
+    /// Returns the number of sessions whose requests wait for something other than their client.
     pub(super) fn busy(&self) -> usize {
         self.queued.len() + self.flying.len() + self.over.len()
     }
@@ -195,14 +197,14 @@ impl Sessions {
         self.queued.iter().copied()
     }
 
-    /// The next one that can begin an attempt.
+    /// Removes and returns the next session that can start an attempt.
     pub(super) fn pop_queued(&mut self) -> Option<LinkId> {
         let link = self.queued.pop_front()?;
         self.get_mut(link)?.is_queued = false;
         Some(link)
     }
 
-    /// Lets `look` go on with each attempt.
+    /// Calls `look` for each session with an attempt in progress, and updates the lists afterwards.
     pub(super) fn look_at_attempts(&mut self, mut look: impl FnMut(LinkId, &mut Session)) {
         let mut flying = std::mem::take(&mut self.flying);
         flying.retain(|link| {
@@ -236,7 +238,7 @@ impl Sessions {
         self.flying = flying;
     }
 
-    /// The same for each that can begin one.
+    /// Calls `look` for each session that can start an attempt.
     pub(super) fn look_at_queued(&mut self, mut look: impl FnMut(&mut Session)) {
         for _ in 0..self.queued.len() {
             let Some(link) = self.pop_queued() else { return };
@@ -245,7 +247,7 @@ impl Sessions {
         }
     }
 
-    /// Since when the request waits that has waited longest.
+    /// Returns since when the longest-waiting request has been waiting.
     pub(super) fn oldest(&self) -> Option<Instant> {
         self.queued
             .iter()
@@ -254,7 +256,7 @@ impl Sessions {
             .min()
     }
 
-    /// The next attempt that is over. [`Sessions::on_delivered`] must follow.
+    /// Returns the next finished attempt. [`Sessions::on_delivered`] must be called next.
     pub(super) fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         let is_over = |link: &LinkId| {
             self.get(*link).is_some_and(|session| matches!(session.attempt, Attempt::Over(_)))
@@ -291,14 +293,14 @@ impl Sessions {
         self.update(link);
     }
 
-    /// While its client has much to read, a session begins no attempt.
+    /// Sets whether the client has too much unread output. While it has, its session starts no attempt.
     pub(super) fn set_blocked(&mut self, link: LinkId, is_blocked: bool) {
         let Some(session) = self.get_mut(link).filter(|session| session.is_blocked != is_blocked)
         else {
             return;
         };
         session.is_blocked = is_blocked;
-        // Its time begins anew in the next turn.
+        // On unblocking, the deadline restarts in the next turn.
         session.progress_at = if is_blocked { session.progress_at } else { Instant::FAR };
         let size = if session.is_parked { 0 } else { session.size };
         self.size = if is_blocked { self.size - size } else { self.size + size };

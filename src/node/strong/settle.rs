@@ -1,4 +1,4 @@
-//! When the attempt of some requests is over, and when it begins again (L3 to L8).
+//! Decides when the attempt to run a batch of requests has finished, and when it is retried (L3 to L8).
 
 use smallvec::SmallVec;
 
@@ -25,11 +25,11 @@ use data::{
 };
 use raft::{Position, Raft, Term};
 
-/// Requests and bytes of replies in one turn: some milliseconds of work.
+/// The budget of one turn, in requests and in bytes of replies: a few milliseconds of work.
 const REQUESTS_PER_TURN: usize = 16 * 1024;
 const SIZE_PER_TURN: usize = 8 * 1024 * 1024;
 
-/// What a turn has done so far.
+/// The work that a turn has done so far.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Spent {
     requests: usize,
@@ -42,7 +42,7 @@ impl Spent {
             (self.requests + replies.len(), self.size + replies.size() + changes);
     }
 
-    /// Ends the turn if the requests of `tx` have done enough work for one.
+    /// Exhausts the turn's budget if the requests of `tx` have done a turn's worth of work.
     #[inline]
     pub(super) const fn add_work(&mut self, tx: &Tx<'_>) {
         if tx.has_done_enough() {
@@ -60,7 +60,7 @@ impl Spent {
 }
 
 impl Engine {
-    /// Applies entries, and takes the replies to this node's requests out of them.
+    /// Applies entries, and extracts the replies to this node's forwarded requests from them.
     pub(super) fn apply_with_notes(&mut self, turn: &mut Turn<'_>) -> Result<(), Unreadable> {
         let Self {
             applied,
@@ -76,7 +76,8 @@ impl Engine {
             ..
         } = self;
         let (audience, mut version) = (&self.subscriptions.audience, turn.tables.version());
-        // The requests whose notes have begun, if they are this node's. Those of a wait may be among those of others.
+        // `begun` is a stack of the batches whose notes have started, with None for those of other nodes. The notes of
+        // an unblocked command may be nested in those of another batch.
         let (mut begun, now) = (SmallVec::<[Option<(LinkId, u64)>; 2]>::new(), turn.now.mono);
         applied.follow(raft, turn.tables, |tables, at, note| {
             let before = std::mem::replace(&mut version, tables.version());
@@ -129,7 +130,7 @@ impl Engine {
         })
     }
 
-    /// Goes on with each attempt, and ends those that are overdue.
+    /// Advances each attempt in progress, and fails those that are past their deadline.
     pub(super) fn end_attempts(&mut self, turn: &mut Turn<'_>) {
         let is_held_by_disk = self.is_held_by_disk();
         let Self { sessions, raft, applied, content, lua, limits, work, .. } = self;
@@ -143,7 +144,8 @@ impl Engine {
                 Attempt::Asked(question)
                     if *question > raft.readable() && !planted(Mutant::ReadsWithoutIndex) =>
                 {
-                    // A read is forwarded to the leader instead. A backup reads this node's copy, so it must wait.
+                    // Restart a read, so that it is forwarded to the leader instead. A backup reads this node's own
+                    // data, so it must wait.
                     if is_held_by_disk && !session.batches.front().is_some_and(is_export) {
                         session.restart();
                     }
@@ -199,8 +201,9 @@ impl Engine {
         }
     }
 
-    /// Entries of the terms up to `last` may never be seen here. Only those can hide an attempt, and only one that has
-    /// begun by now: a snapshot is older than its first part.
+    /// Flags the attempts whose outcome may never be seen, because entries of the terms up to `last` may be skipped
+    /// here. Only attempts of those terms that have already started are affected, since a snapshot is taken before its
+    /// first part arrives.
     pub(super) fn hide_attempts(&mut self, last: Term) {
         self.unpark_all();
         self.sessions.look_at_attempts(|_, session| {
@@ -214,8 +217,8 @@ impl Engine {
         });
     }
 
-    /// This node takes a higher incarnation, because a copy of it has run. What it has forwarded must not be sent
-    /// again: under the new incarnation the leader would take it a second time (L6).
+    /// Resolves the forwarded attempts before this node takes a higher incarnation, because a clone of it has run. They
+    /// must not be resent: under the new incarnation the leader would accept them a second time (L6).
     pub(super) fn disown_attempts(&mut self) {
         self.hide_attempts(self.raft.term());
         self.sessions.look_at_attempts(|_, session| {
@@ -226,12 +229,14 @@ impl Engine {
         self.work.is_left = true;
     }
 
-    /// A node that is its own majority waits for its disk without a deadline.
+    /// Fails the requests that are past their deadline. A node that is its own majority waits for its disk without a
+    /// deadline.
     fn end_overdue(&mut self, now: Instant) {
         let (deadlines, timing, patience) = (self.deadlines, self.timing, self.timing.request);
         let end = |session: &mut Session| {
             session.progress_at = session.progress_at.min(now);
-            // The log may go on for ever without showing an attempt that a snapshot hides.
+            // The log may never reveal the outcome of an attempt that a snapshot hides, so progress does not extend its
+            // deadline.
             let is_hidden = session.is_hidden;
             let is_overdue = |since| {
                 now >= if is_hidden { since + patience } else { deadlines.of(since, &timing) }
@@ -247,7 +252,7 @@ impl Engine {
         self.sessions.look_at_queued(end);
         self.sessions.look_at_attempts(|_, session| end(session));
         self.work.is_left = true;
-        // An old request fails soon after the leader is lost, so it is looked at with each heartbeat.
+        // An old request fails soon after the leader is lost, so it is checked at each heartbeat.
         self.work.deadline = self.sessions.oldest().map(|since| {
             let soon = deadlines.of(since, &timing).min(now + timing.heartbeat);
             soon.max(since.min(now) + patience)
@@ -259,30 +264,31 @@ impl Engine {
         self.deadlines.is_progressing(now, &self.timing)
     }
 
-    /// Whether a large request is on its way to a majority, and has got further lately.
+    /// Whether a large request is being replicated to a majority, and has made progress recently.
     pub(crate) fn replicates_pieces(&self) -> bool {
         self.raft.has_open_pieces() && self.is_progressing(self.now)
     }
 
-    /// This node, or one that it may be waiting for, has been busy until now.
+    /// Restarts the deadlines and retention times, because this node, or one that it may be waiting for, has been busy
+    /// until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         self.deadlines.postpone(now);
         self.guests.receipts.postpone(now);
         self.guests.backlog.postpone(now);
     }
 
-    /// This node's last turn was long. Returns until when the other members may be silent.
+    /// Handles the end of a long turn on this node. Returns the time until which the other members may be silent.
     pub(crate) fn on_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
-        // The disk could not report meanwhile.
+        // The disk could not report completions during the turn.
         self.unwritten_since = None;
-        // A follower of the last release is silent while it applies what took this leader so long.
+        // A follower of the previous release is silent while it applies what took this leader so long.
         let is_awaited = turn.is_mixed && self.raft.leads().is_some();
         let until = turn.now.mono + if is_awaited { OLD_NOTICE } else { Millis(0) };
         self.raft.on_long_turn(until, turn.rng);
         until
     }
 
-    /// A member is in the middle of a long turn, in which it runs this request, if any.
+    /// Handles a `Busy` frame: `member` is in a long turn, in which it is running `request`, if any.
     pub(crate) fn on_busy(
         &mut self,
         turn: &mut Turn<'_>,
@@ -300,7 +306,8 @@ impl Engine {
     }
 }
 
-/// Carries out the first batch without a change. A leader's replies then wait for `leads`, with what they have seen.
+/// Runs the first batch without making changes. On a leader, the replies then wait for the confirmation `leads`, and
+/// for the commit of what they have read.
 pub(super) fn read<'s>(
     turn: &mut Turn<'_>,
     session: &'s mut Session,
@@ -340,7 +347,7 @@ pub(super) fn read<'s>(
     &session.replies
 }
 
-/// Does a slice of KEYS.
+/// Runs one step of KEYS.
 fn list(turn: &mut Turn<'_>, session: &mut Session) {
     let (Attempt::Listing(listing, wait), Some(batch)) =
         (&mut session.attempt, session.batches.front())
@@ -354,16 +361,18 @@ fn list(turn: &mut Turn<'_>, session: &mut Session) {
     }
 }
 
-/// Whether the proposal that begins with this very entry is committed whole, as far as the entries in memory show.
+/// Whether the whole proposal that starts at exactly this entry is committed, as far as the entries in memory show.
 fn is_committed(raft: &Raft, at: Position, committed: Position) -> bool {
     at.index <= committed.index
         && raft.end_of_proposal(at).is_some_and(|end| end <= committed.index)
 }
 
-/// An entry of a later term is committed, and the attempt was in none before it: so it never will be in one (L7).
+/// Retries or fails an attempt whose term has ended. An entry of a later term is committed and no earlier entry was
+/// seen to contain the attempt, so no later one will (L7).
 fn on_term_over(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
-    // A subscription would take effect at the notes of the first attempt, and the client get the reads of the second.
+    // On a retry, a subscription would take effect at the notes of the first attempt, while the client would get the
+    // reads of the second.
     let has_effect = batch.may_write() || (batch.subscribes() && !flawed(Flaw::SubscribesAgain));
     if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
@@ -379,7 +388,7 @@ fn on_term_over(session: &mut Session) {
     }
 }
 
-/// The oldest request is overdue. `is_overdue` tells that by the time of arrival.
+/// Fails the overdue requests at the front of a session. `is_overdue` decides from a request's arrival time.
 fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
     let Some(batch) = session.batches.front() else { return };
     let (end, is_in_doubt) = match session.attempt {
@@ -388,7 +397,7 @@ fn give_up(session: &mut Session, is_overdue: impl Fn(Instant) -> bool) {
             (batch.requests.len(), !(batch.blocks && planted(Mutant::WaitEndedAlone)))
         }
         _ if matches!(batch.class, Class::Keys | Class::Scan) && !session.has_waited => {
-            // This node's copy answers instead.
+            // Answer from this node's local data instead.
             session.restart();
             (session.has_waited, session.progress_at) = (true, Instant::FAR);
             return;

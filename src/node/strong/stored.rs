@@ -1,4 +1,5 @@
-//! What the strong databases keep in the log and in checkpoints: parts, each one entry of the crate `log`.
+//! The format of the strong databases in the log and in checkpoints: a sequence of parts, each of which is one entry of
+//! the crate `log`.
 //!
 //! ```text
 //!   kind u8, then  1 raft   a record of Raft
@@ -8,13 +9,15 @@
 //!                  5 numbers  whether all databases are strong, u8
 //!                  6 backup   a version u128, at least that of each key
 //!                  7 adopted  nothing
-//!                  8 piece    a piece of a large put or edit, as the module `pieces` has it
+//!                  8 piece    a piece of a large put or edit, in the format of the module `pieces`
 //! ```
-//! The log has records of Raft, and `numbers`. A checkpoint has an image, from `begin` to `end`, and then the promise
-//! and the entries after the image. A follower that is far behind is sent an image in the same parts.
+//! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
+//! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
+//! in the same parts.
 //!
-//! A backup has an image that begins with `backup` instead. In a restored directory that image counts only if `adopted`
-//! follows before any record of Raft: the node may as well replace a lost disk in a cluster that runs.
+//! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
+//! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
+//! cluster.
 
 use super::{
     founding::Founding,
@@ -38,7 +41,7 @@ pub(super) const PIECE: u8 = 8;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Part<'a> {
-    /// The cluster begins with the backup of this directory.
+    /// The cluster starts from the backup in this directory.
     Adopted,
     Backup(Version),
     Begin(Head),
@@ -46,7 +49,7 @@ pub(super) enum Part<'a> {
         parts: u64,
     },
     Keys(&'a [u8]),
-    /// Whether the numbers 1 and 2 name strong databases from here on.
+    /// Whether databases 1 and 2 are strong databases from here on.
     Numbers {
         all_are_strong: bool,
     },
@@ -54,7 +57,7 @@ pub(super) enum Part<'a> {
     Raft(Record),
 }
 
-/// What an image is of.
+/// The header of a snapshot, which describes the state that it captures.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Head {
     pub(super) version: Version,
@@ -108,7 +111,7 @@ impl<'a> Part<'a> {
     }
 }
 
-/// Makes the parts of an image.
+/// Produces the parts of a snapshot.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ImageWriter {
     /// The first part, until it is written.
@@ -152,13 +155,13 @@ impl ImageWriter {
         }
     }
 
-    /// Frees what the image holds.
+    /// Ends the snapshot and frees its memory.
     pub(super) fn abandon(&mut self, tables: &mut Tables) {
         self.slices.abandon(tables);
     }
 }
 
-/// Loads the parts of an image into the tables.
+/// Loads the parts of a snapshot into the tables.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ImageReader {
     pub(super) head: Head,
@@ -167,7 +170,7 @@ pub(super) struct ImageReader {
 }
 
 impl ImageReader {
-    /// Drops all keys.
+    /// Starts loading, and drops all existing keys.
     pub(super) fn begin(head: Head, tables: &mut Tables) -> Self {
         tables.keep_undo(false);
         tables.reset(head.version);

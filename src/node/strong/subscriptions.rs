@@ -1,10 +1,11 @@
-//! How many clients of each member have subscribed to what.
+//! The number of Pub/Sub subscribers that each member has for each channel and pattern.
 //!
-//! A member tells all others of each change, so a new leader can count at once. The changes of a member are numbered.
-//! The leader notes in the log up to which number it has heard them, before it runs another request, and the member
-//! makes them take effect at that place. So a message is delivered to those that its PUBLISH has counted.
+//! A member sends each change to all others, so a new leader knows the counts at once. A member's changes are numbered.
+//! Before it runs another request, the leader logs the last number that it has received, and the member makes the
+//! changes take effect at that point in the log. So a message is delivered to the subscribers that its PUBLISH has
+//! counted.
 //!
-//! A leader also counts the subscribers at the nodes of other shards, which tell it as its guests.
+//! A leader also counts the subscribers at the nodes of other shards (its guests), which send it their counts.
 //!
 //! ```text
 //!   counts   for each: topic u8, the name after its size u32, the number of subscribers u64
@@ -28,30 +29,30 @@ use base::{
 };
 use data::messages::{Audience, Topic};
 
-/// What a name takes in the tables of a member, besides its bytes.
+/// Bytes of overhead per name in a member's tables.
 const NAME_COST: usize = 64;
-/// Bytes of the different names that the clients of one node can subscribe to: a million short ones.
+/// Maximum bytes of the distinct names that the clients of one node can subscribe to: a million short ones.
 const SIZE_MAX: usize = 96 * 1024 * 1024;
-/// Each message is matched with each pattern.
+/// Maximum number of patterns per node, since each message is matched against each pattern.
 const PATTERNS_MAX: usize = 65_536;
 const NO_ROOM: &str = "ERR the clients of a node can subscribe to at most 65536 patterns, and to \
     96 MiB of names with 64 bytes more for each; nothing changed";
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Subscriptions {
-    /// Of all members and guests together.
+    /// The summed counts of all members and guests.
     pub(super) audience: Audience,
     own: Member,
     others: BTreeMap<NodeId, Member>,
     guests: BTreeMap<Guest, Member>,
     size: usize,
-    /// The counts that have changed in this turn.
+    /// The encoded counts that have changed in this turn, and are not sent yet.
     untold: Vec<u8>,
-    /// The same for other shards, while this node listens to any.
+    /// The changed counts that are not sent to other shards yet. None unless this node listens to any.
     untold_abroad: Option<Vec<u8>>,
     /// The members that need all counts, because their link is new.
     lacking: Votes,
-    /// Something is to be told, or to be noted by a leader.
+    /// Whether there are changes to send. `has_unnoted` is whether there are changes for a leader to log.
     has_untold: bool,
     has_unnoted: bool,
 }
@@ -59,7 +60,7 @@ pub(crate) struct Subscriptions {
 #[derive(Clone, Debug, Default, Hash)]
 struct Member {
     incarnation: u64,
-    /// That of its last change, and the last one that this leader has noted.
+    /// The number of the member's last change. `noted` is the last number that this leader has logged.
     number: u64,
     noted: u64,
     counts: Audience,
@@ -67,13 +68,15 @@ struct Member {
 
 /// For this node's clients.
 impl Subscriptions {
-    /// Those of this node's clients.
+    /// Returns the counts of this node's clients.
     pub(crate) const fn own(&self) -> &Audience {
         &self.own.counts
     }
 
+    /// Checks that a client may subscribe to these distinct names.
+    ///
     /// # Errors
-    /// If these different names would pass a limit.
+    /// If they would exceed a limit.
     pub(crate) fn admit<'n>(
         &self,
         topic: Topic,
@@ -87,7 +90,7 @@ impl Subscriptions {
         fits.then_some(()).ok_or(NO_ROOM)
     }
 
-    /// A client subscribes to a name, or no longer does.
+    /// Counts a client's subscription to a name if `is_on`, and otherwise its unsubscription.
     pub(crate) fn count(&mut self, topic: Topic, name: &[u8], is_on: bool) {
         let before = self.own.counts.get(topic, name);
         let count = if is_on { before + 1 } else { before.saturating_sub(1) };
@@ -99,7 +102,7 @@ impl Subscriptions {
         self.has_untold = true;
     }
 
-    /// Returns the number that the log will note when the changes so far take effect.
+    /// Assigns a number to the changes so far, and returns it. They take effect where the log records that number.
     pub(crate) const fn number(&mut self) -> u64 {
         (self.has_untold, self.has_unnoted) = (true, true);
         self.own.number += 1;
@@ -117,12 +120,12 @@ impl Subscriptions {
         self.has_unnoted
     }
 
-    /// The other members that have subscribers.
+    /// Returns the other members that have subscribers.
     pub(super) fn listening(&self) -> Votes {
         self.others.iter().filter(|(_, of)| !of.counts.is_empty()).map(|(id, _)| *id).collect()
     }
 
-    /// This node's link to a member is new.
+    /// Schedules all counts to be sent to a member, because this node's link to it is new.
     pub(super) fn on_connected(&mut self, member: NodeId) {
         if self.own.number > 0 && !flawed(Flaw::CountsNotResent) {
             self.lacking.add(member);
@@ -130,7 +133,7 @@ impl Subscriptions {
         }
     }
 
-    /// The link of a member is gone. It tells all counts again on its next one.
+    /// Drops the counts of a member whose link has closed. It resends all of them on its next link.
     pub(super) fn on_silenced(&mut self, member: NodeId) {
         self.others.remove(&member).into_iter().for_each(|gone| gone.leave(&mut self.audience));
     }
@@ -143,13 +146,13 @@ impl Subscriptions {
         }
     }
 
-    /// What an earlier leader has noted may never be committed.
+    /// Forgets which numbers were logged, because an earlier leader's notes may never be committed.
     pub(super) fn on_new_term(&mut self) {
         self.others.values_mut().chain([&mut self.own]).for_each(|member| member.noted = 0);
         self.has_unnoted = true;
     }
 
-    /// Tells these members what has changed.
+    /// Sends the changed counts to these members, or all counts to those that need them.
     pub(super) fn tell(&mut self, members: impl Iterator<Item = NodeId>, post: &mut Post) {
         let Member { incarnation, number, counts: all, .. } = &self.own;
         let (untold, lacking) =
@@ -166,7 +169,7 @@ impl Subscriptions {
         self.has_untold = false;
     }
 
-    /// None if the counts can't be read.
+    /// Stores the counts received from a member. Returns None if they can't be decoded.
     pub(super) fn on_told(
         &mut self,
         (from, incarnation, number): (NodeId, u64, u64),
@@ -182,7 +185,7 @@ impl Subscriptions {
         Some(())
     }
 
-    /// A leader notes the numbers that it has heard. Returns the members that wait for that.
+    /// On a leader: logs the change numbers that it has received. Returns the members that are waiting for that.
     pub(super) fn note(&mut self, me: NodeId, changes: &mut Vec<u8>) -> Votes {
         let mut waiting = Votes::default();
         for (member, of) in self.others.iter_mut().chain([(&me, &mut self.own)]) {
@@ -199,7 +202,7 @@ impl Subscriptions {
 
 /// Between shards.
 impl Subscriptions {
-    /// That of the last change of this node's clients; 0 if none has ever subscribed.
+    /// Returns the number of the last change by this node's clients, or 0 if none has ever subscribed.
     pub(crate) const fn last_number(&self) -> u64 {
         self.own.number
     }
@@ -208,19 +211,20 @@ impl Subscriptions {
         self.untold_abroad.as_ref().is_some_and(|untold| !untold.is_empty())
     }
 
-    /// The counts that have changed since the last call, if that has asked to keep them.
+    /// Returns the counts that have changed since the last call, provided that `keeps` was true in that call.
     pub(crate) fn take_untold_abroad(&mut self, keeps: bool) -> Vec<u8> {
         std::mem::replace(&mut self.untold_abroad, keeps.then(Vec::new)).unwrap_or_default()
     }
 
-    /// Those of this node's clients.
+    /// Returns all counts of this node's clients, encoded.
     pub(crate) fn all_counts(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.own.counts.iter().for_each(|count| encode(count, &mut out));
         out
     }
 
-    /// `on_left` gets each name whose count is 0. None if the counts can't be read.
+    /// Stores the counts received from a guest, and calls `on_left` for each name whose count is 0. Returns None if the
+    /// counts can't be decoded.
     pub(crate) fn on_told_by_guest(
         &mut self,
         guest: Guest,
@@ -234,7 +238,7 @@ impl Subscriptions {
         self.guests.remove(&guest).into_iter().for_each(|gone| gone.leave(&mut self.audience));
     }
 
-    /// Those that a guest has told.
+    /// Returns the counts that a guest has sent.
     pub(crate) fn of_guest(&self, guest: Guest) -> Option<&Audience> {
         self.guests.get(&guest).map(|of| &of.counts)
     }

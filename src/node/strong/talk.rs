@@ -1,4 +1,4 @@
-//! What each message of another member leads to, and what follows from links that come and go.
+//! Handles the messages from other members, and the opening and closing of their links.
 
 use super::{
     copies::Content,
@@ -25,17 +25,18 @@ const MALFORMED: &str = "a message about the strong databases can't be read";
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
-    /// The sender will be silent for so long.
+    /// The sender may be silent for this long.
     Busy(Millis),
-    /// The data are above its limit of memory, or no longer are if that is 0.
+    /// The data exceeds the sender's memory limit, given here with its eviction policy. A limit of 0 means that the
+    /// data is within it again.
     Limit(u64, Policy),
     Nothing,
-    /// Its clients have used these keys: see [`Engine::tell_used`].
+    /// The sender's clients have used the keys with these hashes: see [`Engine::tell_used`].
     Used(Vec<u8>),
 }
 
 impl Engine {
-    /// The link that this node has dialed to a member is live.
+    /// Handles this node's outgoing link to a member coming up.
     pub(crate) fn on_connected(&mut self, member: NodeId) {
         self.connected.add(member);
         self.raft.on_connected(member);
@@ -51,7 +52,7 @@ impl Engine {
         self.post.on_disconnected(member);
     }
 
-    /// The link that a member has dialed is gone, or replaced.
+    /// Handles the closing or replacement of the link that a member has dialed.
     pub(crate) fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
         self.subscriptions.on_silenced(member);
@@ -67,21 +68,21 @@ impl Engine {
         }
     }
 
-    /// Tells the leader, which evicts, what the clients of this node have used.
+    /// Sends the leader, which does the evicting, the hashes of the keys that this node's clients have used.
     pub(crate) fn tell_used(&mut self, keys: &[u8]) {
         if let Some(leader) = self.raft.leader().filter(|leader| *leader != self.me) {
             self.post.send(leader, &Message::Used(keys));
         }
     }
 
-    /// Tells the leader by which limit it is to evict: see [`Heard::Limit`].
+    /// Sends the leader the memory limit that it should evict down to: see [`Heard::Limit`].
     pub(crate) fn tell_limit(&mut self, size: u64, policy: Policy) {
         if let Some(leader) = self.raft.leader().filter(|leader| *leader != self.me) {
             self.post.send(leader, &Message::Limit { size, policy });
         }
     }
 
-    /// Asks the leader to append a map. It does unless it is busy with another one.
+    /// Asks the leader to append a configuration. It does so unless another configuration change is in progress.
     pub(crate) fn suggest(&mut self, map: &Map) {
         match self.raft.leader() {
             Some(leader) if leader != self.me => {
@@ -91,7 +92,8 @@ impl Engine {
         }
     }
 
-    /// Asks the leader to hand over to a member, or to any. The leader does so if that member can lead.
+    /// Asks the leader to transfer leadership to `to`, or to any member if that is None. The leader does so if that
+    /// member can lead.
     pub(crate) fn ask_for_transfer(&mut self, now: Instant, to: Option<NodeId>) {
         match self.raft.leader() {
             Some(leader) if leader != self.me => {
@@ -110,14 +112,16 @@ impl Engine {
         }
     }
 
-    /// The members stay as they are until the old tables are merged, for these are those of the present ones.
+    /// Proposes a configuration, but only once the initial import (founding) is done, since the old tables that it
+    /// merges are those of the current members.
     fn propose_map(&mut self, map: &Map) {
         if self.applied.founding.is_done() && self.raft.propose_map(map).is_ok() {
             reached(Hook::MapProposed);
         }
     }
 
-    /// A member's next message is on its way: it is long, or queued behind other data that is still arriving.
+    /// Records that a member's next message is in transit: it is long, or queued behind other data that is still
+    /// arriving.
     pub(crate) fn on_receiving(&mut self, turn: &mut Turn<'_>, from: NodeId) {
         self.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
         if self.raft.leader() == Some(from) {
@@ -125,7 +129,7 @@ impl Engine {
         }
     }
 
-    /// Takes a frame. `is_answer` says that it came on the link that this node has dialed. An error closes the link.
+    /// Handles a frame. `is_answer` means that it came on the link that this node has dialed. An error closes the link.
     pub(crate) fn on_frame(
         &mut self,
         turn: &mut Turn<'_>,
@@ -222,8 +226,8 @@ impl Engine {
         Ok(Heard::Nothing)
     }
 
-    /// A disaster recovery start has gone on without entries that are committed here. This node is marked, so nobody
-    /// counts on them, and it takes a snapshot.
+    /// Discards this node's data in favor of a snapshot, because a disaster recovery start has continued without
+    /// entries that are committed here. This node is marked as recovering, so nobody relies on those entries.
     fn give_up_log(&mut self) {
         tracing::warn!(
             "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's copy"
@@ -240,7 +244,8 @@ impl Engine {
         tables: &Tables,
     ) -> Result<(), &'static str> {
         self.follow_role();
-        // Requests for an earlier term go to the new leader when their node knows that they were not logged.
+        // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they were not
+        // logged.
         if self.raft.leads() != Some(term) {
             return Ok(());
         }
@@ -285,7 +290,7 @@ impl Engine {
             (Part::Begin(head), _) if is_free && self.raft.wants_snapshot(term, &head.snapshot) => {
                 tracing::info!(entry = %head.snapshot.last, "this node is far behind, and loads the leader's snapshot");
                 reached(Hook::SnapshotBegun);
-                // What is committed here may still answer requests.
+                // Entries that are already committed here may still answer requests, so apply them first.
                 self.follow_log(turn);
                 self.end_attempts(turn);
                 self.hide_attempts(head.snapshot.last.term);

@@ -1,4 +1,4 @@
-//! The engine's part in publish and subscribe: it tells and notes subscriptions, and hands out what is committed.
+//! The engine's part in Pub/Sub: it sends and logs subscription changes, and hands out committed entries.
 
 use super::{
     engine::{Engine, Turn},
@@ -19,12 +19,13 @@ use data::{
 };
 
 impl Engine {
-    /// The entries that were committed since the last call, and whom [`News::items`] is to look for in them.
+    /// Returns the entries that were committed since the last call, and this node's id and incarnation for
+    /// [`News::items`].
     pub(crate) fn take_news(&mut self) -> (News, (NodeId, u64)) {
         (self.news.take(self.applied.committed_version()), (self.me, self.incarnation))
     }
 
-    /// The present moment of a client's session.
+    /// Returns the current point in the history of a client's session.
     pub(crate) fn moment(&self, link: LinkId) -> Moment {
         self.sessions.get(link).map_or_else(Moment::default, |session| session.moment)
     }
@@ -34,27 +35,28 @@ impl Engine {
         self.sessions.get(link).is_some_and(|session| session.shows(since, change))
     }
 
-    /// Whether committed entries will come here, as far as this node can tell.
+    /// Whether this node will keep receiving committed entries, as far as it can tell.
     pub(crate) fn follows_log(&self) -> bool {
         (self.is_serving() || self.raft.is_sole_voter()) && self.is_whole()
     }
 
-    /// Subscriptions have changed at the end of a turn, so another one must tell them.
+    /// Requests another turn, to send subscription changes that were made at the end of this one.
     pub(crate) const fn on_late_subscriptions(&mut self) {
         self.work.is_left = true;
     }
 
-    /// The messages that the nodes of other shards may still want.
+    /// Returns the Pub/Sub messages that the nodes of other shards may still need.
     pub(crate) const fn backlog(&self) -> &Backlog {
         &self.guests.backlog
     }
 
-    /// The keys that their clients have cached.
+    /// Returns the keys that clients at other shards have cached.
     pub(crate) const fn tracked(&mut self) -> &mut Tracked {
         &mut self.guests.tracked
     }
 
-    /// Answers a batch of PUBSUB by the subscriptions of this node alone. Cluster clients add up the nodes.
+    /// Answers a batch of PUBSUB commands from this node's subscriptions alone. Cluster clients sum the replies of all
+    /// nodes.
     pub(super) fn count_own(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
         let Some(Session { batches, replies, attempt, .. }) = self.sessions.get_mut(link) else {
             return;
@@ -69,7 +71,8 @@ impl Engine {
         *attempt = Attempt::Over(Outcome::Answered);
     }
 
-    /// Before the requests of a turn.
+    /// Sends this node's subscription changes and, on a leader, logs those received. Runs before the requests of a
+    /// turn.
     #[inline]
     pub(super) fn share_subscriptions(&mut self, turn: &Turn<'_>) {
         if self.subscriptions.has_untold() && turn.all_are_upgraded && self.is_started() {
@@ -82,7 +85,8 @@ impl Engine {
         }
     }
 
-    /// The members that should hear of the commit of these changes at once, for the sake of their subscribers.
+    /// Returns the members that should be notified of the commit of these changes at once, because they have
+    /// subscribers.
     pub(super) fn listening_to(&self, changes: &[u8]) -> Votes {
         let listening = self.subscriptions.listening();
         let is_message =

@@ -1,9 +1,10 @@
-//! What a node does for members and shards that still run protocol 18. The next release can delete this module.
+//! Compatibility with members and shards that still run protocol 18. The next release can delete this module.
 //!
-//! Such a node knows no [`Busy`](crate::Busy) frames and no entries in pieces. It takes a silent leader for dead,
-//! unless the leader has sent a notice first. So while one is in the cluster, requests have the limits of protocol 18,
-//! and a leader sends a notice before every request that could be long. It renews the notice while more such requests
-//! come, and withdraws it when they stop. The notices of a leader of protocol 18 are honoured.
+//! Such a node supports neither [`Busy`](crate::Busy) frames nor entries in pieces. It considers a silent leader dead,
+//! unless the leader has first sent a *notice* of how long it may be silent. So while such a node is in the cluster,
+//! requests have the limits of protocol 18, and a leader sends a notice before every request that could take long. It
+//! renews the notice while more such requests arrive, and withdraws it when they stop. The notices of a leader of
+//! protocol 18 are honoured.
 
 pub(super) mod notice;
 pub(crate) mod requests;
@@ -21,13 +22,14 @@ use data::tx::Requests;
 use notice::Notice;
 use raft::Term;
 
-/// How long [`Message::Busy`] says that a leader may be silent. Followers may need as long to apply what it did.
+/// How long a leader may be silent after [`Message::Busy`]. Followers may need as long to apply its changes.
 pub(super) const OLD_NOTICE: Millis = Millis(2000);
-/// The notice before a script or a transaction, with time to undo it, and before most commands on collections.
+/// The span of the notice before a script or a transaction, including time to undo it, and before most commands on
+/// collections.
 const SHORT_NOTICE: Millis = Millis(3000);
-/// The notice before one of [`WHOLE_COLLECTIONS`]. No node accepts a longer one.
+/// The span of the notice before one of [`WHOLE_COLLECTIONS`]. No node accepts a longer one.
 const LONG_NOTICE: Millis = Millis(260_000);
-/// The beginnings of the names of the commands that protocol 18 lets run for longer than a script.
+/// The name prefixes of the commands that protocol 18 lets run for longer than a script.
 const WHOLE_COLLECTIONS: [&str; 13] = [
     "georadius",
     "geosearchstore",
@@ -44,7 +46,7 @@ const WHOLE_COLLECTIONS: [&str; 13] = [
     "zunion",
 ];
 
-/// The limits of a request while a node runs protocol 18.
+/// Returns the request limits that apply while any node runs protocol 18.
 pub(crate) fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
     RequestLimits {
         value_size_max: own.value_size_max.min(VALUE_SIZE_MAX),
@@ -56,8 +58,8 @@ pub(crate) fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
 }
 
 impl Engine {
-    /// Sends, renews or withdraws the notice for the requests that wait. Returns false if they must wait for it to
-    /// leave.
+    /// Sends, renews or withdraws the notice for the queued requests. Returns false if they must wait until the notice
+    /// has been sent.
     #[cold]
     pub(super) fn has_given_notice(&mut self, turn: &Turn<'_>) -> bool {
         let (now, heartbeat) = (turn.now.mono, self.timing.heartbeat);
@@ -88,18 +90,18 @@ impl Engine {
         holds_from <= now
     }
 
-    /// When requests can run under the notice, or else when it is to be withdrawn.
+    /// Returns when requests can start to run under the notice or, after that, when it is to be withdrawn.
     pub(super) fn notice_due(&self) -> Option<Instant> {
         let Notice { sent_at, holds_from, .. } = self.work.notice?;
         Some(if self.now < holds_from { holds_from } else { sent_at + self.timing.heartbeat })
     }
 
-    /// The notice of this turn, for the nodes of other shards.
+    /// Takes the span of the notice sent in this turn, for the nodes of other shards.
     pub(crate) const fn take_announced(&mut self) -> Option<Millis> {
         self.work.announced.take()
     }
 
-    /// The leader has said that it may be silent for `span`. Returns how long it is granted.
+    /// Handles the leader's notice that it may be silent for `span`. Returns the span that is granted.
     pub(super) fn on_notice(
         &mut self,
         turn: &mut Turn<'_>,
@@ -113,7 +115,7 @@ impl Engine {
     }
 
     fn announce(&mut self, turn: &Turn<'_>, term: Term, span: Millis) {
-        // Before protocol 15 a notice had a fixed span, and could not be withdrawn.
+        // Before protocol 15, a notice has a fixed span and can't be withdrawn.
         let notice = if turn.all_are_upgraded {
             Some(Message::Holds { term, span })
         } else {
@@ -126,7 +128,7 @@ impl Engine {
     }
 }
 
-/// The notice that some requests need, if any.
+/// Returns the span of the notice that these requests need, if any.
 fn span_for(requests: &Requests) -> Option<Millis> {
     let span = |at| {
         let called = requests.called(at);

@@ -1,7 +1,8 @@
-//! The requests that wait for a key, at the leader: those of its own clients, and those that followers have forwarded.
+//! The commands that are blocked on a key at the leader (*waits*): those of its own clients, and those that followers
+//! have forwarded.
 //!
-//! Only the leader ends a wait, by running its request again. So a client is never told that its time is over while
-//! the leader gives it an element. The waits are for one term. After it, their nodes send them to the next leader.
+//! Only the leader ends a wait, by running its request again. So a client is never told that it has timed out while the
+//! leader gives it an element. Waits last for one term. After that, their nodes send them to the next leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,16 +23,16 @@ use data::{
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Waits {
-    /// Their numbers by key.
+    /// The numbers of the waits on each key.
     pub(super) queues: Waiters,
-    /// By number, which is the order in which they began.
+    /// All waits by number, which is the order in which they started.
     all: BTreeMap<u64, Waiter>,
     last: u64,
     numbers: BTreeMap<Owner, u64>,
     timeouts: BTreeSet<(Instant, u64)>,
-    /// The waits that are left of the key that is being served.
+    /// The remaining waits on the key that is being served.
     due: Due,
-    /// Those that are to be run whatever their keys hold, oldest last.
+    /// The waits that must be run again whatever their keys hold, oldest last.
     again: Vec<u64>,
     /// The members whose link is gone.
     silenced: Votes,
@@ -39,17 +40,18 @@ pub(super) struct Waits {
 
 #[derive(Clone, Debug, Hash)]
 struct Waiter {
-    /// None while it is run.
+    /// The blocked request. None while it is being run.
     job: Option<Job>,
     owner: Owner,
     wait: Wait,
     until: Option<Instant>,
-    /// Its client may be gone with the link of its node, so it is not served until that node names it again.
+    /// Whether the link of the client's node has closed. The client may be gone too, so it is not served until that
+    /// node resends the command.
     is_suspended: bool,
 }
 
 impl Waits {
-    /// Whether a key has changed whose waits were not all run since.
+    /// Whether any wait is due to be run again, as after a change to its key.
     #[inline]
     pub(super) fn has_ready(&self) -> bool {
         self.queues.has_ready() || !self.due.is_empty() || !self.again.is_empty()
@@ -74,8 +76,8 @@ impl Waits {
         self.all.insert(number, Waiter { job: Some(job), owner, wait, until, is_suspended });
     }
 
-    /// The next wait that is to be run, and whether its time is over. [`Waits::put_back`] or [`Waits::remove`] must
-    /// follow.
+    /// Returns the next wait to run, and whether it has timed out. [`Waits::put_back`] or [`Waits::remove`] must be
+    /// called next.
     pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
         loop {
             let ready = self.due.poll(&mut self.queues, tables);
@@ -90,7 +92,7 @@ impl Waits {
         }
     }
 
-    /// It goes on waiting, in its old place.
+    /// Returns a job that is still blocked to its original position in the queue.
     pub(super) fn put_back(&mut self, job: Job) {
         if let Some(waiter) =
             self.numbers.get(&job.owner()).and_then(|number| self.all.get_mut(number))
@@ -120,7 +122,8 @@ impl Waits {
         self.again = self.all.keys().rev().copied().collect();
     }
 
-    /// The node of a wait names it again: its link is back, or the wait is to end now. Returns its job.
+    /// Handles a wait that its node has resent, because its link is back or, with `ends`, because the wait must end at
+    /// once. Returns its job.
     pub(super) fn renew(&mut self, owner: Owner, ends: bool, tables: &Tables) -> Option<&mut Job> {
         let number = *self.numbers.get(&owner)?;
         let waiter = self.all.get_mut(&number)?;
@@ -141,13 +144,13 @@ impl Waits {
         }
     }
 
-    /// Whether the member's link was gone since its last new request.
+    /// Whether the member's link has closed since its last new request.
     #[inline]
     pub(super) fn is_silenced(&self, member: NodeId) -> bool {
         self.silenced.contains(member)
     }
 
-    /// Drops the waits that a member has not named on its new link.
+    /// Drops the waits that a member has not resent on its new link.
     pub(super) fn remove_suspended(&mut self, member: NodeId, tables: &Tables) {
         self.silenced.retract(member);
         let own = self.numbers.range(Self::owners(member));

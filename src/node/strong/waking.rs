@@ -1,4 +1,4 @@
-//! How the waits of blocking commands begin and end, at the leader and at the node of their client.
+//! How blocking commands block and are unblocked, at the leader and at the client's node.
 
 use super::{
     engine::{Engine, Turn},
@@ -20,7 +20,7 @@ use data::{store::strong::Tables, tx::Wait};
 
 /// At the client's node.
 impl Engine {
-    /// How many of this node's clients wait for a key.
+    /// Returns the number of this node's clients that are blocked on a key.
     pub(crate) fn waiting(&self) -> usize {
         self.sessions.parked()
     }
@@ -29,19 +29,20 @@ impl Engine {
         self.sessions.get(link).is_some_and(|session| session.is_parked)
     }
 
-    /// Whether its wait was told to end, and has no reply yet.
+    /// Whether the client's blocking command was told to end, and has no reply yet.
     pub(crate) fn is_ending_wait(&self, link: LinkId) -> bool {
         let patience = self.sessions.get(link).and_then(|session| session.patience.as_ref());
         patience.is_some_and(|patience| patience.is_over)
     }
 
-    /// For how many keys this node's clients wait, and how many of these would end a wait by being deleted.
+    /// Returns the number of keys that this node's clients are blocked on, and how many of those keys would unblock a
+    /// client by being deleted.
     pub(crate) fn awaited_keys(&self) -> (usize, usize) {
         let mut all = Vec::new();
         for Batch { requests, first, .. } in self.sessions.parked_batches() {
             let called = requests.called(*first);
             let keys = called.keys_of(requests.args(*first)).into_iter();
-            // The other key of a move is its destination.
+            // The second key of BLMOVE and BRPOPLPUSH is the destination.
             let count = if matches!(called.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
             let (db, outlasts) = (requests.context.db, called.name != "xreadgroup");
             all.extend(keys.take(count).map(|(key, _)| ((db, key), outlasts)));
@@ -51,12 +52,12 @@ impl Engine {
         (all.len(), all.iter().filter(|(_, outlasts)| !outlasts).count())
     }
 
-    /// Whether one of its requests waits for a key, or may come to.
+    /// Whether one of the client's requests is blocked on a key, or may block later.
     pub(crate) fn may_wait(&self, link: LinkId) -> bool {
         self.sessions.get(link).is_some_and(|of| of.batches.iter().any(|batch| batch.blocks))
     }
 
-    /// Has the leader end the wait of a client, unless it has served it already.
+    /// Asks the leader to unblock a client, unless it has already served that client.
     pub(crate) fn end_wait(&mut self, link: LinkId, ending: Ending, tables: &Tables) {
         let Some(session) = self.sessions.open(link) else { return };
         session.has_left |= ending == Ending::Left;
@@ -72,7 +73,8 @@ impl Engine {
         }
     }
 
-    /// The leader says that forwarded requests wait. From the leader of an earlier term that means nothing any more.
+    /// Handles the leader's message that a forwarded command is blocked. From the leader of an earlier term, the
+    /// message does not make the client count as blocked.
     pub(super) fn on_waits(&mut self, number: u64, memo: &[u8]) {
         let Some(link) = self.sessions.sent.get(&number).copied() else { return };
         let Some(Session { attempt, patience: Some(patience), .. }) = self.sessions.get_mut(link)
@@ -85,14 +87,15 @@ impl Engine {
         }
     }
 
-    /// Waits have no deadline only while the leader that has them is there.
+    /// Puts blocked commands back under the request deadline once their leader is gone, and tells the leader about
+    /// abandoned ones.
     pub(super) fn watch_parked(&mut self) {
         let term = self.raft.term();
         let is_lost = self.raft.leads().is_none() && !self.is_serving();
         if std::mem::replace(&mut self.work.parked_in, term) != term || is_lost {
             self.unpark_all();
         }
-        // A leader that is out of touch may come back with its waits, and is told then.
+        // An unreachable leader may come back with its blocked commands, and is told then.
         let Some(leader) = self.raft.leader() else { return };
         while let Some((sent_in, number)) = self.sessions.abandoned.pop() {
             if sent_in == term && !flawed(Flaw::ServesTheGone) {
@@ -111,7 +114,7 @@ impl Engine {
 
 /// At the leader.
 impl Engine {
-    /// A request begins to wait.
+    /// Blocks a request until one of its keys is ready or it times out.
     pub(super) fn park(&mut self, mut job: Job, wait: Wait, tables: &Tables) {
         let patience = match &mut job {
             Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
@@ -136,8 +139,8 @@ impl Engine {
         self.waits.add(job, wait, until, tables);
     }
 
-    /// Runs the waits of keys that have changed, and those whose time is over at `now`. Returns false if some are left,
-    /// because the entry is full or the turn has done enough.
+    /// Runs the blocked commands whose keys have changed, and those that have timed out at `now`. Returns false if some
+    /// are left, because the entry is full or the turn's budget is spent.
     pub(super) fn wake(&mut self, turn: &mut Turn<'_>, now: Instant, spent: &mut Spent) -> bool {
         while self.work.changes.len() < ENTRY_SIZE_MAX && !spent.is_enough(&self.lua) {
             let Some((mut job, is_over)) = self.waits.poll(now, turn.tables) else { return true };
@@ -165,13 +168,15 @@ impl Engine {
         false
     }
 
-    /// The link of a member is gone. Its clients may be gone too, also those whose request has not begun to wait.
+    /// Suspends the blocking commands of a member whose link has closed, including those that have not blocked yet.
+    /// Their clients may be gone too.
     pub(super) fn suspend_waits(&mut self, member: NodeId) {
         self.waits.on_silenced(member);
         self.inbox.on_silenced(member);
     }
 
-    /// A member forwards something new. On a new link it has first named all waits that it still has.
+    /// Drops a member's suspended commands when it forwards a new request. On a new link, a member first resends all
+    /// blocking commands that it still has.
     #[inline]
     pub(super) fn on_new_request(&mut self, member: NodeId, tables: &Tables) {
         if self.waits.is_silenced(member) {
@@ -180,7 +185,7 @@ impl Engine {
         }
     }
 
-    /// A member sends again what this leader has taken already.
+    /// Handles a blocking command that a member has resent, and that this leader has already accepted.
     pub(super) fn on_repeated(
         &mut self,
         tag: Tag,

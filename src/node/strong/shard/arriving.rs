@@ -1,7 +1,8 @@
-//! How a leader takes slots (S5). It deletes what it has of them, and logs the changes that come, but serves none of
-//! them. It owns the slots when their last owner has released them and sent all.
+//! How a leader receives slots from another shard (S5). It deletes any keys that it has in those slots and logs the
+//! incoming changes, but does not serve the slots yet. It owns them once their previous owner has released them and
+//! sent everything.
 //!
-//! The log does not say that slots are arriving. If the attempt fails, their keys are left over, and are deleted.
+//! The log does not record that slots are arriving. If the attempt fails, their keys are left over and get deleted.
 
 use super::{
     backlog::Succession,
@@ -27,11 +28,12 @@ use data::{
 use raft::Term;
 use std::collections::VecDeque;
 
-/// Bytes of changes that wait for their turn: far more than the window of their sender and the largest whole changes.
+/// Maximum bytes of received changes that wait to be imported: far more than the sender's window and the largest
+/// unsplit changes.
 const WAITING_SIZE_MAX: usize = 128 * 1024 * 1024;
 
 impl Engine {
-    /// The error for writes that add data, if this node lacks the room for more keys.
+    /// Sets the error for writes that add data. It is None unless this node has no room for more keys.
     pub(crate) const fn set_shortage(&mut self, shortage: Option<&'static str>) {
         self.moves.shortage = shortage;
     }
@@ -89,7 +91,7 @@ impl Engine {
         }
     }
 
-    /// Does a slice of each.
+    /// Does one slice of work for each incoming move.
     pub(super) fn take_arrivals(&mut self, turn: &mut Turn<'_>) {
         for _ in 0..self.moves.arrivals.len() {
             let Some(mut arrival) = self.moves.arrivals.pop_front() else { return };
@@ -112,7 +114,7 @@ impl Engine {
         }
     }
 
-    /// What ends an attempt before its next slice, if anything does.
+    /// Returns the result that ends an attempt before its next slice, if there is one.
     fn verdict_on(&self, arrival: &Arrival, tables: &Tables) -> Option<Progress> {
         let Some(layout) = tables.sharded().filter(|_| arrival.slots.end <= tables.slots()) else {
             return Some(Progress::Refused(Obstacle::Disturbed));
@@ -121,7 +123,7 @@ impl Engine {
         if known().any(|owner| owner.epoch >= arrival.epoch) && !flawed(Flaw::ImportsOverOwned) {
             return Some(Progress::Owned);
         }
-        // The slots may come back before this shard has heard that they have arrived at their last owner.
+        // The slots may come back before this shard has learned that they had arrived at the other shard.
         let is_own = known().any(|owner| owner.shard == layout.me && owner.epoch < arrival.epoch);
         let is_flushed =
             tables.rearranged() != arrival.rearranged && !flawed(Flaw::ImportsOverFlush);
@@ -141,7 +143,7 @@ impl Engine {
         }
         let Transfer { high, step, .. } = arrival.waiting.pop_front()?;
         arrival.waiting_size -= size_of_step(&step);
-        // Versions are fencing tokens, so those of a key must go on rising.
+        // Versions are fencing tokens, so a key's versions must keep increasing.
         if let Some(short) =
             high.checked_sub(self.high(turn)).filter(|_| !flawed(Flaw::KeepsOwnVersions))
         {
@@ -150,7 +152,8 @@ impl Engine {
                 lift: layout.lift.saturating_add(short).saturating_add(1),
                 ..layout.clone()
             };
-            // Only the second one has a lifted version. Without that the layout would be unsure (S11).
+            // Log the layout twice, since only the second one gets a lifted version. Without that the layout would
+            // count as unsure, that is, possibly rolled back (S11).
             (0..2).for_each(|_| self.log_layout(turn, &lifted));
         }
         if let Step::Finish(shard, released) = step {
@@ -171,7 +174,7 @@ impl Engine {
         };
         let slots = (&arrival.slots, turn.tables.slots());
         let fits = match Change::all(&changes).next().flatten() {
-            // A node that runs an earlier release could not take the change.
+            // A note carries a piece of a large change, which a node of an earlier release could not accept.
             Some(Change::Note(_)) if turn.is_mixed => false,
             Some(Change::Note(piece)) => {
                 match ChangePiece::decode(piece).map(|piece| arrival.joiner.take(piece)) {
@@ -200,7 +203,8 @@ impl Engine {
     }
 }
 
-/// Repeats changes of the arriving slots, of so many slots in all. Returns false at the first one that does not fit.
+/// Imports changes to the `arriving` slots; `all` is the total number of slots. Returns false at the first change that
+/// does not fit.
 fn import(tx: &mut Tx<'_>, changes: &[u8], (arriving, all): (&Slots, u32)) -> bool {
     let is_meant = |change: &Change<'_>| {
         change.key().is_some_and(|(_, key)| arriving.contains(&Slot::of(key, all).0))

@@ -1,5 +1,6 @@
-//! The messages of the last committed entries. Each member keeps them for a while, so that any later leader can go on
-//! feeding the nodes of other shards where the last one has stopped (`docs/protocol.md#messages-between-shards`).
+//! The Pub/Sub messages of recently committed entries. Each member keeps them for a while, so that any later leader can
+//! resume the stream to the nodes of other shards where the previous one stopped
+//! (`docs/protocol.md#messages-between-shards`).
 //!
 //! ```text
 //!   kind 20, shard u16, its entry u64, the entry of this note u64      see [`Succession`]
@@ -21,35 +22,36 @@ use std::collections::VecDeque;
 
 const SUCCESSION: u8 = 20;
 const RELEASED: u8 = 22;
-/// Several times as long as a failover takes.
+/// How long messages are kept: several times as long as a failover takes.
 const AGE_MAX: Millis = Millis(10_000);
 const SIZE_MAX: usize = 64 * 1024 * 1024;
-/// What an entry takes besides its notes.
+/// Bytes of overhead per kept entry, besides its notes.
 const ENTRY_COST: usize = 64;
 
-/// The note with which a shard takes slots. Later messages must not overtake those of the last owner.
+/// The note that a shard logs when it takes over slots. Later messages must not overtake those of the previous owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Succession {
-    /// The last owner, and an entry of its log by which it had released the slots.
+    /// The previous owner, and an index in its log by which it had released the slots.
     pub(crate) from: (ShardId, Index),
-    /// The entry that has this note.
+    /// The entry that contains this note.
     pub(crate) at: Index,
 }
 
-/// The note with which a shard releases slots. All that it has published until then comes before what their next owner
-/// does with them.
+/// The note that a shard logs when it releases slots: the first slot and the end of the range. Everything that it has
+/// published until then comes before what the next owner does with them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Released(u32, u32);
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Backlog {
-    /// In the order of the log.
+    /// The entries that have messages, in log order.
     kept: VecDeque<Kept>,
     size: usize,
-    /// It has the messages of all entries behind the first of these, up to the second.
+    /// The backlog has the messages of all entries after `known_after`, up to and including `last`.
     pub(crate) known_after: Index,
     pub(crate) last: Index,
-    /// The entry that this leader has last named to a next owner. Listeners hear at once that they have passed it.
+    /// The entry that this leader last named to a new owner of slots. Listening nodes are told at once when they have
+    /// passed it.
     pub(crate) last_release: Index,
     /// The last time at which a node was busy. [`AGE_MAX`] counts from then at the earliest.
     busy_at: Instant,
@@ -59,7 +61,7 @@ pub(crate) struct Backlog {
 struct Kept {
     index: Index,
     at: Instant,
-    /// Its messages, and the notes that say where these belong, as they are in the entry.
+    /// The entry's messages, and the notes that give their context, encoded as in the entry.
     notes: Vec<u8>,
 }
 
@@ -70,7 +72,7 @@ impl Succession {
         Change::encode_note(SUCCESSION, &[&bytes], changes);
     }
 
-    /// None if the note is of another kind.
+    /// Returns None if the note is of another kind.
     pub(crate) fn decode(note: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(note.strip_prefix(&[SUCCESSION])?);
         let from = (ShardId(fields.u16()?), Index(fields.u64()?));
@@ -91,14 +93,14 @@ impl Released {
         Change::encode_note(RELEASED, &[&self.0.to_le_bytes(), &self.1.to_le_bytes()], changes);
     }
 
-    /// None if the note is of another kind.
+    /// Returns None if the note is of another kind.
     pub(crate) fn decode(note: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(note.strip_prefix(&[RELEASED])?);
         Some(Self(fields.u32()?, fields.u32()?))
     }
 }
 
-/// The notes among some changes.
+/// Returns the notes among the encoded changes.
 pub(crate) fn notes_in(changes: &[u8]) -> impl Iterator<Item = &[u8]> {
     Change::all(changes).filter_map(|change| match change {
         Some(Change::Note(note)) => Some(note),
@@ -107,14 +109,15 @@ pub(crate) fn notes_in(changes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 impl Backlog {
-    /// The entries up to this one are no concern of other shards: this cluster has no layout yet.
+    /// Skips the entries up to `committed`. They don't concern other shards, since this cluster has no shard layout
+    /// yet.
     #[inline]
     pub(super) fn pass(&mut self, committed: Index) {
         *self = Self { last: committed, ..Self::default() };
     }
 
-    /// Takes the messages of the entries up to this one, before they leave Raft's memory. A start and a snapshot get
-    /// there without entries.
+    /// Collects the messages of the entries up to `committed`, before Raft drops them from memory. After a restart or a
+    /// snapshot the entries are not available, and the backlog starts empty.
     pub(super) fn follow(&mut self, now: Instant, raft: &Raft, committed: Index) {
         self.trim(now);
         let is_hasty = flawed(Flaw::FeedsUncommitted) && raft.leads().is_some();
@@ -129,17 +132,18 @@ impl Backlog {
         }
     }
 
-    /// A node has been busy until now, and may not have taken its messages.
+    /// Restarts the retention time, because a node has been busy until now and may not have fetched its messages.
     pub(in crate::strong) const fn postpone(&mut self, now: Instant) {
         self.busy_at = now;
     }
 
-    /// The last entry that has any.
+    /// Returns the last entry that has messages.
     pub(crate) fn newest(&self) -> Index {
         self.kept.back().map_or(self.known_after, |kept| kept.index)
     }
 
-    /// Shows the notes of the entries behind `after`, up to `last` or about so many bytes. Returns how far it came.
+    /// Calls `show` for the notes of the entries after `after`, up to `last` or about `size_max` bytes. Returns the
+    /// last index covered.
     pub(crate) fn read(
         &self,
         (after, last): (Index, Index),

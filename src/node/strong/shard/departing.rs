@@ -1,5 +1,6 @@
-//! How a leader gives slots away (S5). It sends their keys, and then the committed changes since. When the other shard
-//! has nearly all, it releases the slots and sends the rest. It drops them when the other shard owns them.
+//! How a leader moves slots to another shard (S5). It sends their keys, and then the changes committed since. When the
+//! other shard has nearly everything, the leader releases the slots and sends the rest. It deletes the keys once the
+//! other shard owns the slots.
 
 use super::{
     backlog::Released,
@@ -21,20 +22,22 @@ use data::store::strong::{Change, StrongDb, Tables};
 use raft::{Index, Payload};
 use std::collections::VecDeque;
 
-/// One move takes at most one in so many slots, and no more slots once they have about so many bytes.
+/// One move covers at most `1 / SLOTS_SHARE` of all slots, and adds no more slots once they hold about `MOVE_SIZE`
+/// bytes.
 const SLOTS_SHARE: u32 = 64;
 const MOVE_SIZE: u64 = 16 * 1024 * 1024;
-/// Messages that are sent ahead of what the other shard has committed. Requests wait for as many after the release.
+/// Number of messages that may be sent ahead of what the other shard has committed. After the release, requests have to
+/// wait for up to this many.
 const WINDOW: usize = 8;
-/// Bytes of changes that wait to be sent, besides those of the largest entry. With more the other shard can't keep up,
-/// and the move begins anew.
+/// Maximum bytes of unsent changes, besides those of the largest entry. Beyond that the other shard can't keep up, and
+/// the move restarts.
 const TAIL_SIZE_MAX: usize = 256 * 1024 * 1024;
-/// How long a shard is left alone that has no room, or disagrees.
+/// Delay before retrying a shard that has no room, or disagrees.
 const RETRY: Millis = Millis(1000);
 
-/// What the links to other shards bring.
+/// Events from the links to other shards.
 impl Engine {
-    /// A link to the leader of a shard is there, or is gone. With it goes all that was on it.
+    /// Records that the link to a shard's leader is up or down. Everything in transit is lost with a link.
     pub(crate) fn on_reach(&mut self, shard: ShardId, is_in_reach: bool) {
         if is_in_reach {
             self.moves.in_reach.insert(shard);
@@ -78,13 +81,14 @@ impl Engine {
         self.moves.outgoing.pop_front()
     }
 
-    /// A shard that takes no slots of this one, and why.
+    /// Returns a shard that refuses this shard's slots, and the reason.
     pub(crate) fn obstacle(&self) -> Option<(ShardId, Obstacle)> {
         let mut all = self.moves.refused.iter().map(|(shard, (obstacle, _))| (*shard, *obstacle));
         all.find(|(_, obstacle)| *obstacle != Obstacle::Disturbed)
     }
 
-    /// `has_pieces`: the attempt has sent a piece of a large change.
+    /// Delays the next move to a shard that has refused one. `has_pieces` means that the attempt has sent a piece of a
+    /// large change.
     fn put_off_move(
         &mut self,
         now: Instant,
@@ -109,7 +113,7 @@ impl Engine {
     }
 }
 
-/// In a turn.
+/// The work of a turn.
 impl Engine {
     pub(super) fn depart(&mut self, turn: &mut Turn<'_>) {
         self.scan_entries(turn.tables);
@@ -129,7 +133,8 @@ impl Engine {
                 self.log_layout(turn, &next);
             }
             Some(Departure { stage: stage @ Stage::Owned, release, .. }) => {
-                // It can't own what was never released, unless one of the two has gone back to an earlier state.
+                // The other shard can't own slots that were never released, unless one of the two shards was rolled
+                // back.
                 let to = release.to.shard;
                 *stage = Stage::Broken;
                 self.put_off_move(turn.now.mono, to, (Obstacle::Misfit, false));
@@ -157,7 +162,7 @@ impl Engine {
             moves.in_reach.contains(&shard)
                 && moves.refused.get(&shard).is_none_or(|(_, at)| *at <= now)
         };
-        // Requests wait for released slots, and a shard takes these even if it is full.
+        // Requests wait for released slots, so a shard accepts these even if it is full.
         let is_only_full = |shard| {
             moves.in_reach.contains(&shard)
                 && matches!(moves.refused.get(&shard), Some((Obstacle::Full, _)))
@@ -192,7 +197,7 @@ impl Engine {
         );
     }
 
-    /// Sends a slice of the image, or the changes since. Returns whether nothing is left to send.
+    /// Sends a slice of the snapshot, or the changes committed since. Returns whether nothing is left to send.
     fn send_changes(&mut self, turn: &mut Turn<'_>, layout: &Layout) -> bool {
         let (now, size, high) = (turn.now.mono, self.limits.checkpoint_slice, self.high(turn));
         while let Some(departure) = &mut self.moves.departure
@@ -201,7 +206,7 @@ impl Engine {
             let (mut changes, is_image) = (Vec::new(), !departure.image.is_done());
             let is_taken = departure.taken.unwrap_or(0) == departure.sent;
             let next_send = self.moves.throttle.next_send(layout.plan.rate, is_taken);
-            // Requests wait for released slots, so these are sent at once.
+            // Requests wait for released slots, so these are not throttled.
             if is_image && now < next_send && layout.holding.released.is_none() {
                 self.moves.wake_at(next_send);
                 return false;
@@ -229,13 +234,15 @@ impl Engine {
         false
     }
 
-    /// All committed changes are sent, and the layout is committed.
+    /// Logs the release of the slots, or sends `Finish` if the release is committed. Called when all committed changes
+    /// are sent and the layout is committed.
     fn release(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
         let Some(departure) = self.moves.departure.as_ref().filter(|of| of.taken.is_some()) else {
             return;
         };
         if layout.holding.released.is_none() {
-            // Requests wait for released slots. A large value takes long to send, and the other shard may refuse it.
+            // Don't release yet: requests wait for released slots, a large value takes long to send, and the other
+            // shard may refuse it.
             if departure.taken < departure.pieces_end
                 || self.has_large_change_ahead(departure, turn.tables)
             {
@@ -254,7 +261,7 @@ impl Engine {
         self.send_step(self.high(turn), Step::Finish(layout.me, self.guests.backlog.last_release));
     }
 
-    /// Whether a change of the departing slots that is not committed yet will have to be sent in pieces.
+    /// Whether an uncommitted change to the departing slots will have to be sent in pieces.
     fn has_large_change_ahead(&self, departure: &Departure, tables: &Tables) -> bool {
         let open =
             (departure.scanned.next().0..=self.raft.last().index.0).filter_map(|index| match &self
@@ -289,7 +296,7 @@ impl Engine {
         }
     }
 
-    /// Takes the changes of the slots that depart out of the entries that were committed since the last call.
+    /// Queues the changes to the departing slots from the entries that were committed since the last call.
     pub(super) fn scan_entries(&mut self, tables: &Tables) {
         let Some(departure) = self.moves.departure.as_mut().filter(|of| of.stage == Stage::Copying)
         else {
@@ -312,7 +319,8 @@ impl Engine {
 }
 
 impl Departure {
-    /// Returns false if a whole database has changed, which no change of single keys can tell.
+    /// Queues an entry's changes to the departing slots. Returns false if a whole database was flushed or swapped,
+    /// which changes to single keys can't express.
     fn take(&mut self, changes: &[u8], slots: u32, limits: &Limits) -> bool {
         let size_before = self.tail_size;
         let is_whole = Change::all(changes).flatten().all(|change| {
@@ -326,7 +334,7 @@ impl Departure {
         is_whole
     }
 
-    /// Whether a change is about a key in the departing slots. The tables have so many `slots`.
+    /// Whether a change concerns a key in the departing slots. `slots` is the total number of slots.
     fn has_key_of(&self, change: &Change<'_>, slots: u32) -> bool {
         change.key().is_some_and(|(_, key)| self.release.slots.contains(&Slot::of(key, slots).0))
     }
@@ -373,7 +381,7 @@ fn is_planned(layout: &Layout, Release { slots, to }: &Release) -> bool {
         && layout.plan.targets.within(slots).all(|(_, target)| target.shard == to.shard)
 }
 
-/// The first slots of this shard that should be at another one.
+/// Returns the first slots of this shard that the plan assigns to another shard which can take them.
 fn next_release(
     layout: &Layout,
     tables: &Tables,
@@ -396,7 +404,8 @@ fn next_release(
     None
 }
 
-/// The first of these slots. A failed attempt is to waste little, and so are keys that two shards hold.
+/// Returns a short prefix of `slots` for one move. That limits the work that a failed attempt wastes, and the keys that
+/// two shards hold at once.
 fn few(slots: Slots, tables: &Tables) -> Slots {
     let (keys, bytes) = tables.keys_and_bytes();
     let last = slots.end.min(slots.start + tables.slots().div_ceil(SLOTS_SHARE));

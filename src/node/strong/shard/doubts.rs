@@ -1,4 +1,4 @@
-//! What a node knows of whether the log of its shard has gone back to an earlier state (S11).
+//! What a node knows about whether its shard's log was rolled back to an earlier state (S11).
 
 use base::shards::ShardId;
 use raft::Term;
@@ -6,36 +6,37 @@ use raft::Term;
 /// Why a shard does not serve its slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Setback {
-    /// The others list it, and its log says nothing of shards.
+    /// Other shards list this cluster as a shard, but its log has no shard layout.
     Forgotten,
-    /// It has taken slots of which its log knows nothing. It serves the rest.
+    /// The shard has taken over slots of which its log has no record. It serves its other slots.
     Orphans,
     Unsure,
 }
 
-/// How far a leader can go by its layout.
+/// How far a leader can trust its shard layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Certainty {
     Sure,
-    /// It is unsure only because the power has failed at all members. That takes no layout, for these are synced.
+    /// The layout is unverified only because all members lost power. That loses no layout, since layouts are always
+    /// synced.
     Synced,
     Unsure,
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::strong) struct Doubts {
-    /// It serves no slot in any database.
+    /// Whether this node serves no slot in any database.
     pub(super) is_held: bool,
     pub(super) is_unsure: bool,
     pub(super) is_forgotten: bool,
-    /// As this node has found when it last led.
+    /// Whether this node found, when it last led, that the shard has taken over slots of which its log has no record.
     pub(super) has_orphans: bool,
-    /// The term before the last disaster recovery start, if no member had lost more than what was not synced.
+    /// The term before the last disaster recovery start, if no member had lost more than unsynced writes.
     pub(super) synced_in: Option<Term>,
 }
 
 impl Setback {
-    /// What a member of a shard that is [`Setback::Forgotten`] says of itself.
+    /// The message with which a member of a [`Setback::Forgotten`] shard reports its own state.
     pub(crate) const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and this node's data \
         says nothing of that, so it serves nothing; start members with newer data, or stop those shards, or send \
         SHARDS RECOVER to its leader, which deletes the keys of their slots here";
@@ -48,7 +49,7 @@ impl Setback {
         }
     }
 
-    /// For clients and operators.
+    /// Returns a description for clients and operators.
     pub(crate) fn cause(self, shard: ShardId) -> String {
         let what = match self {
             Self::Forgotten => "has data from before it was a shard, or none",

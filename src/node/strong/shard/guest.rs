@@ -1,9 +1,9 @@
-//! The name of a guest.
+//! The id of a guest: a node that has a link to a shard's leader, to relay requests to it.
 
 use super::receipts::GUEST;
 use crate::strong::notes::Tag;
 
-/// Names one incarnation of a node among those of all shards. It is random.
+/// A random id that identifies one incarnation of a node across all shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Guest(pub(crate) u64);
 

@@ -1,4 +1,5 @@
-//! What a leader owes its guests. All but the receipts and the backlog is for one term.
+//! A leader's pending responses to its guests, the nodes that relay requests to its shard. Everything but the receipts
+//! and the backlog lasts for one term.
 
 use super::{
     backlog::Backlog, guest::Guest, receipts::Receipts, tracked::Tracked, transfer::Progress,
@@ -13,23 +14,23 @@ use raft::{Index, Round};
 use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64;
 
-/// What a guest is told of the requests, or the attempt of a move, with some number.
+/// A response to a guest about one numbered batch of requests, or one attempt to move slots.
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Said {
     Moved(Progress),
-    /// They answer the first of the requests. The others were not carried out, and never will be.
+    /// The replies to a prefix of the requests. The other requests were not run, and never will be.
     Replies(Replies),
-    /// They may have been carried out.
+    /// The requests may or may not have been run.
     Unknown,
-    /// A blocking command waits, and has noted this.
+    /// A blocking command is blocked, and has saved this state.
     Waits(Vec<u8>),
 }
 
-/// When something may be said.
+/// When a response may be sent.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum Due {
     Committed(Index),
-    /// The leader is confirmed, and all up to that version is committed (L3, L4).
+    /// Once the leader is confirmed in this round, and everything up to this version is committed (L3, L4).
     Confirmed(Round, Version),
     Now,
 }
@@ -39,9 +40,10 @@ pub(in crate::strong) struct Guests {
     pub(in crate::strong) receipts: Receipts,
     pub(in crate::strong) backlog: Backlog,
     pub(in crate::strong) tracked: Tracked,
-    /// Requests whose guest wants to know what became of them, each with an entry that was before them.
+    /// The batches whose outcome a guest has asked for, each with an index that was committed before the batch could be
+    /// logged.
     pub(super) inquiries: Vec<(Tag, Index)>,
-    /// The hashes of the keys that they have used in this turn, if eviction goes by that.
+    /// The hashes of the keys that guests have used in this turn, if eviction needs them.
     pub(super) used: Option<Vec<u8>>,
     owed: Vec<(Due, Guest, u64, Said)>,
     due: VecDeque<(Guest, u64, Said)>,
@@ -77,7 +79,7 @@ impl Guests {
         self.due.pop_front()
     }
 
-    /// Its link is gone. It asks on the next one.
+    /// Drops everything pending for a guest whose link has closed. The guest asks again on its next link.
     pub(super) fn forget(&mut self, guest: Guest) {
         self.inquiries.retain(|(tag, _)| tag.incarnation != guest.0);
         self.owed.retain(|(_, to, ..)| *to != guest);
@@ -85,7 +87,8 @@ impl Guests {
         self.tracked.forget(guest);
     }
 
-    /// This node begins or ends to lead. The entries behind `committed` are applied anew.
+    /// Resets the per-term state when this node starts or stops leading. The entries after `committed` will be applied
+    /// again.
     pub(in crate::strong) fn on_new_term(&mut self, committed: Index) {
         self.receipts.undo(committed);
         self.inquiries.clear();

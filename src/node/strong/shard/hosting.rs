@@ -1,7 +1,7 @@
-//! How a leader carries out what guests relay (S4).
+//! How a leader runs the requests that guests relay (S4). A guest is a node that has a link to this shard's leader.
 //!
-//! A guest sends its requests once, addressed to one term. If it loses its link, or that leader, it asks the next one
-//! what became of them.
+//! A guest sends its requests once, addressed to one term. If it loses its link, or that leader, it asks the next
+//! leader for their outcome.
 
 use super::{
     guest::Guest,
@@ -30,17 +30,18 @@ use data::{
 use raft::{Index, Position, Round, Term};
 use std::ops::Range;
 
-/// A longer reply to a read is not logged. No write may follow it then, for it may have to be read again.
+/// A reply to a read is not logged if it is longer than this. No write of the batch may then follow it, because the
+/// read may have to be repeated.
 const LOGGED_READ_SIZE_MAX: usize = 16 * 1024;
 
-/// What guests say.
+/// Messages from guests.
 impl Engine {
-    /// The term in which this node takes relayed requests.
+    /// Returns the term in which this node accepts relayed requests, if it does.
     pub(crate) fn hosts(&self) -> Option<Term> {
         self.raft.leads().filter(|term| self.led == Some(*term) && self.has_copy())
     }
 
-    /// Returns false if the bytes are no requests.
+    /// Queues a relayed batch. Returns false if the bytes are not valid requests.
     pub(crate) fn on_relayed(
         &mut self,
         now: Instant,
@@ -58,7 +59,8 @@ impl Engine {
         self.inbox.push(guest.tag(number), (true, patience), requests)
     }
 
-    /// The requests were addressed to this term, when the entry `since` was committed.
+    /// Handles a guest's question about the outcome of a batch. The batch was addressed to `term`, at a time when entry
+    /// `since` was committed.
     pub(crate) fn on_inquired(
         &mut self,
         (guest, term, number): (Guest, Term, u64),
@@ -71,27 +73,27 @@ impl Engine {
         }
     }
 
-    /// What the clients of a guest cache.
+    /// Handles a guest's update on which keys its clients cache.
     pub(crate) fn on_interest(&mut self, (guest, term): (Guest, Term), interest: Interest<'_>) {
         if self.hosts() == Some(term) {
             self.guests.tracked.on_interest(guest, interest, self.applied.committed().index);
         }
     }
 
-    /// CLIENT UNBLOCK, or a client that has closed its side.
+    /// Unblocks a relayed blocking command, after CLIENT UNBLOCK or when its client has closed its side.
     pub(crate) fn end_relayed_wait(&mut self, guest: Guest, number: u64, tables: &Tables) {
         let again = Patience::heard(self.now, Waited { ms: 0, is_over: true, memo: None });
         self.on_repeated(guest.tag(number), true, &again, tables);
     }
 
-    /// These requests are not carried out, unless they have been.
+    /// Drops a relayed batch, unless it has already run.
     pub(crate) fn drop_relayed(&mut self, guest: Guest, number: u64, tables: &Tables) {
         let tag = guest.tag(number);
         self.inbox.remove(tag);
         self.waits.remove(Owner::Member(tag), tables);
     }
 
-    /// Its link is gone, and perhaps its clients.
+    /// Drops all state of a guest whose link has closed. Its clients may be gone too.
     pub(crate) fn on_guest_gone(&mut self, guest: Guest, tables: &Tables) {
         let is_own = |tag: Tag| tag.member == GUEST && tag.incarnation == guest.0;
         self.inbox.remove_those(|of| is_own(of.tag));
@@ -102,20 +104,22 @@ impl Engine {
         self.work.is_left = true;
     }
 
-    /// The hashes of the keys that guests have used since the last call, and whether to go on noting them.
+    /// Returns the hashes of the keys that guests have used since the last call. `is_wanted` says whether to keep
+    /// recording them.
     pub(crate) fn take_used_by_guests(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
         std::mem::replace(&mut self.guests.used, is_wanted.then(Vec::new))
     }
 
-    /// The next thing that a guest is to be told.
+    /// Returns the next response to send, with its guest and the number that it refers to.
     pub(crate) fn poll_said(&mut self) -> Option<(Guest, u64, Said)> {
         self.guests.poll()
     }
 }
 
-/// In a turn.
+/// The work of a turn.
 impl Engine {
-    /// An answer holds once this leader has committed its whole log. No other can commit these requests then.
+    /// Queues the answers to guests' inquiries. An answer is final once this leader has committed its whole log, since
+    /// no other leader can commit those requests then.
     pub(super) fn answer_inquiries(&mut self) {
         let due = if flawed(Flaw::AnswersInquiryEarly) { Due::Now } else { self.all_committed() };
         for (tag, since) in std::mem::take(&mut self.guests.inquiries) {
@@ -124,7 +128,7 @@ impl Engine {
         }
     }
 
-    /// When all changes so far are committed.
+    /// Returns the condition that all changes so far are committed.
     pub(super) fn all_committed(&self) -> Due {
         let last = self.raft.last().index;
         Due::Committed(if self.work.changes.is_empty() { last } else { last.next() })
@@ -148,7 +152,7 @@ impl Engine {
         }
     }
 
-    /// The replies are logged up to the last write, even if it changes nothing.
+    /// Runs a relayed batch. Its replies are logged up to the last write, even if that changes nothing.
     pub(in crate::strong) fn run_relayed(
         &mut self,
         turn: &mut Turn<'_>,
@@ -221,7 +225,8 @@ impl Engine {
     }
 }
 
-/// Notes whose requests follow, if that client caches keys. Returns where the note is.
+/// Appends a note that names the client of the following requests, if that client caches keys. Returns the note's byte
+/// range.
 #[inline]
 fn name_client(changes: &mut Vec<u8>, tag: Tag, requests: &Requests) -> Option<Range<usize>> {
     let (reader, start) = (Reader(requests.context.reader?), changes.len());
@@ -229,7 +234,7 @@ fn name_client(changes: &mut Vec<u8>, tag: Tag, requests: &Requests) -> Option<R
     Some(start..changes.len())
 }
 
-/// Requests that have left nothing in the log need no note.
+/// Appends the note that ends the client's requests. If they have logged nothing, removes the opening note instead.
 #[inline]
 fn end_client(changes: &mut Vec<u8>, named: Option<Range<usize>>) {
     match named {

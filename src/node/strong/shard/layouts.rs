@@ -1,4 +1,5 @@
-//! How a leader changes the layout, and when the other methods for shards have their turn.
+//! How a leader changes the shard layout (what a shard has logged about shards), and where the other shard methods run
+//! in a turn.
 
 use super::moves::Stage;
 use crate::strong::engine::{Engine, Turn};
@@ -10,18 +11,18 @@ use data::tx::Tx;
 use std::sync::Arc;
 
 impl Engine {
-    /// The newest one that is known to be committed.
+    /// Returns the newest layout that is known to be committed.
     #[inline]
     pub(crate) fn committed_layout(&self) -> Option<&Arc<Layout>> {
         self.moves.committed.as_ref().map(|(_, layout)| layout)
     }
 
-    /// Whether that layout is of one shard among several.
+    /// Whether the committed layout is that of one shard among several.
     pub(crate) fn is_sharded(&self) -> bool {
         self.committed_layout().is_some_and(|layout| layout.is_sharded())
     }
 
-    /// Logs what `change` makes of the layout, if this node leads and the last one is committed.
+    /// Logs the layout that `change` returns, if this node leads and the previous layout is committed.
     pub(crate) fn change_layout(
         &mut self,
         turn: &mut Turn<'_>,
@@ -44,21 +45,22 @@ impl Engine {
         self.has_committed_layout(turn) && !self.is_unsure(turn.tables)
     }
 
-    /// Whether this node leads, and its log has no other layout than the committed one.
+    /// Whether this node leads, and its log contains no uncommitted layout.
     pub(super) fn has_committed_layout(&self, turn: &Turn<'_>) -> bool {
         let logged = turn.tables.logged_layout();
         self.may_move()
             && logged.is_none_or(|(version, _)| *version <= self.applied.committed_version())
     }
 
-    /// Waits are run again, for their keys may have left, or may be of several slots.
+    /// Logs a new layout. Blocked commands are run again, because their keys may have moved away, or may span several
+    /// slots.
     pub(super) fn log_layout(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
         self.with_tx(turn, |tx| tx.set_layout(layout));
         self.waits.run_all_again();
         self.work.is_left = true;
     }
 
-    /// For the changes of a move, by a leader.
+    /// Runs `work` in a leader's transaction, for the changes of a slot move.
     pub(super) fn with_tx<T>(
         &mut self,
         turn: &mut Turn<'_>,
@@ -68,13 +70,14 @@ impl Engine {
         work(&mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms))
     }
 
-    /// The high half of the versions that this leader gives.
+    /// Returns the high half of the versions that this leader assigns.
     pub(super) fn high(&self, turn: &Turn<'_>) -> u64 {
         let lift = turn.tables.layout().map_or(0, |layout| layout.lift);
         ((self.applied.floor(self.raft.term()).to_bits() >> 64) as u64).saturating_add(lift)
     }
 
-    /// Behind the requests of a turn, so that clients come first.
+    /// Answers guests' inquiries and advances slot moves. Runs after the requests of a turn, so that clients come
+    /// first.
     #[inline]
     pub(in crate::strong) fn serve_shards(&mut self, turn: &mut Turn<'_>, has_requests: bool) {
         if !self.guests.inquiries.is_empty() {
@@ -94,7 +97,8 @@ impl Engine {
         }
     }
 
-    /// At the end of a turn, before entries leave Raft's memory.
+    /// Updates the shard state from the committed entries. Runs at the end of a turn, before Raft drops entries from
+    /// memory.
     #[inline]
     pub(in crate::strong) fn settle_shards(&mut self, turn: &mut Turn<'_>) {
         self.release_owed();
@@ -113,7 +117,7 @@ impl Engine {
             self.settle_doubts(turn.tables);
             return self.follow_term(turn);
         };
-        // The tables of a follower have only what is committed.
+        // A follower's tables contain only committed changes.
         let is_committed = *version <= self.applied.committed_version()
             || !self.is_whole()
             || flawed(Flaw::TellsUncommittedOwners);
@@ -134,7 +138,7 @@ impl Engine {
             self.end_departure(turn.tables);
             self.moves.arrivals.clear();
             self.moves.refused.clear();
-            // An earlier leader may have left any.
+            // An earlier leader may have left keys over in any slot.
             self.moves.leftovers = 0..turn.tables.slots();
         }
     }

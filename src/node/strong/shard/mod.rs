@@ -1,25 +1,25 @@
-//! The engine's part in a cluster with shards (`docs/protocol.md#shards`). It knows no link to another shard: the part
-//! `shards` of the node hands it what comes, and takes what is to be said.
+//! The engine's part in a cluster with shards (`docs/protocol.md#shards`). It knows nothing of the links to other
+//! shards: the node's `shards` module passes it incoming messages, and takes the outgoing ones.
 //!
-//! A *guest* is a node that has a link to this one because of its shard. It may be of the same shard.
+//! A *guest* is a node that has a link to this one in order to reach its shard. It may belong to the same shard.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `transfer` | what the two shards of a move say |
+//! | `transfer` | the messages between the two shards of a slot move |
 //! | `receipts` | the replies to relayed writes, which all members keep for a while |
-//! | `backlog` | the last messages, which they keep for the subscribers at other shards |
-//! | `tracked`, `notices` | the keys that clients at other shards have cached; what is said about them |
-//! | `served` | which changes of a log make cached values stale |
+//! | `backlog` | recent Pub/Sub messages, which all members keep for subscribers at other shards |
+//! | `tracked`, `notices` | the keys that clients at other shards have cached; the messages about them |
+//! | `served` | which changes in a log make cached values stale |
 //! | `spread` | how many members hold a write that a shard has acknowledged |
-//! | `guest`, `guests` | the name of one; what a leader owes them |
-//! | `moves` | the slots that are on their way to this shard, and from it |
+//! | `guest`, `guests` | the id of a guest; a leader's pending responses to guests |
+//! | `moves` | the slots that are moving to or from this shard |
 //! | `throttle` | when the next keys of a move may be sent, or deleted |
-//! | `doubts` | whether the log may have gone back to an earlier state |
-//! | `routing` | the engine's methods that hand the requests of its own clients to the router |
-//! | `hosting` | those that carry out what guests relay |
-//! | `departing`, `arriving` | those that give slots away, and that take them |
-//! | `setback` | those that keep a shard from serving while its log may be behind |
-//! | `layouts` | those that change the layout, and run the others in their turn |
+//! | `doubts` | whether the log may have been rolled back |
+//! | `routing` | engine methods that hand the requests of this node's clients to the router |
+//! | `hosting` | engine methods that run the requests that guests relay |
+//! | `departing`, `arriving` | engine methods that send slots, and that receive them |
+//! | `setback` | engine methods that keep a shard from serving while its log may be rolled back |
+//! | `layouts` | engine methods that change the layout, and call the others during a turn |
 
 mod arriving;
 mod backlog;

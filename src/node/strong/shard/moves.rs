@@ -1,5 +1,5 @@
-//! The slots that are on their way to this shard, and from it. Only a leader has this, and only for one term: the next
-//! one begins anew from what its log says.
+//! The state of the slots that are moving to or from this shard. Only a leader has it, and only for one term: the next
+//! leader starts again from its log.
 
 use super::{
     doubts::Doubts,
@@ -23,25 +23,25 @@ use std::{
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::strong) struct Moves {
-    /// The last layout that is known to be committed, with its version. Others may be told only this one (S2).
+    /// The last layout that is known to be committed, with its version. Only this one may be sent to other nodes (S2).
     pub(super) committed: Option<(Version, Arc<Layout>)>,
     pub(super) doubts: Doubts,
-    /// The term that the rest is for.
+    /// The term that the state of the moves belongs to.
     pub(super) term: Option<Term>,
     pub(super) departure: Option<Departure>,
     pub(super) last_attempt: u64,
     /// The shards to whose leader this node has a link.
     pub(super) in_reach: BTreeSet<ShardId>,
-    /// Those that have refused the last attempt, and when there may be another one.
+    /// The shards that refused the last attempt, with the reason and the earliest time for a retry.
     pub(super) refused: BTreeMap<ShardId, (Obstacle, Instant)>,
     pub(super) throttle: Throttle,
     pub(super) outgoing: VecDeque<(ShardId, Transfer)>,
     pub(super) arrivals: VecDeque<Arrival>,
     /// The error for writes that add data, if this node has no room for more keys.
     pub(super) shortage: Option<&'static str>,
-    /// Outside these slots no key is left over from a move.
+    /// The range of slots that may contain keys left over from a move.
     pub(super) leftovers: Slots,
-    /// When there is work that no message or commit will bring about.
+    /// When work is due that no message or commit will trigger.
     pub(in crate::strong) due_at: Option<Instant>,
 }
 
@@ -50,21 +50,22 @@ pub(super) struct Departure {
     pub(super) release: Release,
     pub(super) attempt: u64,
     pub(super) image: Slices,
-    /// The changes of these slots in the entries behind the image, up to `scanned`, as far as they are not sent.
+    /// The unsent changes to these slots in the entries after the snapshot, up to `scanned`.
     pub(super) tail: VecDeque<Unsent>,
     pub(super) tail_size: usize,
     /// The most bytes that one entry has added to the tail.
     pub(super) largest_entry: usize,
     pub(super) scanned: Index,
-    /// Bytes. The other shard has said nothing until it has made room for the slots.
+    /// Bytes sent. `taken` is how many of them the other shard has committed; it is None until that shard has cleared
+    /// the slots and answered.
     pub(super) sent: u64,
     pub(super) taken: Option<u64>,
-    /// What `sent` was after the last piece of a large change, if there has been one.
+    /// The value of `sent` after the last piece of a large change, if there has been one.
     pub(super) pieces_end: Option<u64>,
     pub(super) stage: Stage,
 }
 
-/// Committed changes of slots that depart.
+/// Committed changes to departing slots that are not sent yet.
 #[derive(Clone, Debug, Hash)]
 pub(super) enum Unsent {
     Changes(Vec<u8>),
@@ -74,11 +75,11 @@ pub(super) enum Unsent {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Stage {
     Copying,
-    /// All is sent.
+    /// Everything has been sent.
     Finished,
     /// The other shard owns the slots.
     Owned,
-    /// The attempt is over, and has failed.
+    /// The attempt has failed.
     Broken,
 }
 
@@ -88,21 +89,23 @@ pub(super) struct Arrival {
     pub(super) attempt: u64,
     pub(super) slots: Slots,
     pub(super) epoch: u32,
-    /// Nobody serves the slots until this shard does, so it takes them even if it is full.
+    /// Whether the previous owner has released the slots. Nobody then serves them until this shard does, so it accepts
+    /// them even if it is full.
     pub(super) is_released: bool,
-    /// Those that may still have keys of an earlier time.
+    /// The slots that may still contain keys from before this attempt.
     pub(super) uncleared: Slots,
-    /// The last flush before it began.
+    /// The version of the last flush or swap before the attempt started.
     pub(super) rearranged: Version,
     pub(super) waiting: VecDeque<Transfer>,
     pub(super) waiting_size: usize,
     pub(super) joiner: Joiner,
-    /// Bytes.
+    /// Bytes of changes imported so far.
     pub(super) taken: u64,
 }
 
 impl Moves {
-    /// What has come of them is left over.
+    /// Removes and returns the incoming moves that match `is_over`. The keys that they have imported become leftovers
+    /// to delete.
     pub(super) fn end_arrivals(&mut self, is_over: impl Fn(&Arrival) -> bool) -> Vec<Arrival> {
         let (ended, others): (Vec<_>, Vec<_>) = self.arrivals.drain(..).partition(is_over);
         self.arrivals = others.into();
@@ -110,8 +113,8 @@ impl Moves {
         ended
     }
 
-    /// A full leader of one of several shards refuses its members' writes too. A member does not check for room if it
-    /// believes that another shard owns the key.
+    /// Makes `tx` refuse writes that add data, if this leader of one of several shards is full. That includes its own
+    /// members' writes, since a member does not check for room if it believes that another shard owns the key.
     #[inline]
     pub(in crate::strong) fn refuse_growth(&self, tx: &mut Tx<'_>) {
         if let Some(error) = self.shortage

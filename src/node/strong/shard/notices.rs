@@ -1,34 +1,35 @@
-//! What a node whose clients cache keys and the leader of another shard say to each other
-//! (`docs/protocol.md#caches-across-shards`). Each has its kind first, u8. Keys have their sizes before them, u32.
+//! The messages between a node whose clients cache keys and the leader of another shard
+//! (`docs/protocol.md#caches-across-shards`). Each starts with its kind (u8). Each key is preceded by its size (u32).
 
 use base::record::fields::{Body, Fields};
 use data::{messages::Reader, store::strong::StrongDb};
 
-/// From the node.
+/// A message from the node about what its clients track.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Interest<'a> {
-    /// No client has these keys any more, after the notices with this serial number.
+    /// No client caches these keys any more, as of the notices with this serial number.
     Forget(u64, Vec<&'a [u8]>),
-    /// None tracks anything.
+    /// No client tracks anything.
     Leave,
-    /// All that they track, as of the change with this number. None of them begins with another.
+    /// All prefixes that the clients track, as of the change with this number. No prefix starts with another.
     Prefixes(u64, Vec<&'a [u8]>),
-    /// The requests that follow read these keys. Those of scripts are not known yet.
+    /// The following requests read these keys. The keys that scripts read are not known yet.
     Reads(Vec<&'a [u8]>),
 }
 
-/// From the leader, in the order of its log.
+/// A message from the leader, sent in log order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Notice<'a> {
     /// Any key may have changed.
     All,
-    /// `author` is the client of that node that has made it. Without `is_listed` only a prefix has asked for it.
+    /// A key has changed. `author` is the client that changed it, if that is a client of the receiving node.
+    /// `is_listed` is false if the key only matches a tracked prefix.
     Changed { db: StrongDb, key: &'a [u8], author: Option<Reader>, is_listed: bool },
-    /// It goes by the prefixes with this number.
+    /// The leader has applied the `Prefixes` message with this number.
     Confirmed(u64),
-    /// It has no room for this key, and will say no more of it.
+    /// The leader has no room to track this key, and will send no more notices for it.
     Dropped(&'a [u8]),
-    /// The script of this client has read a key, which is listed from now on.
+    /// A script of this client has read this key, which the leader tracks from here on.
     Read(Reader, &'a [u8]),
 }
 
@@ -72,7 +73,7 @@ impl<'a> Notice<'a> {
         };
     }
 
-    /// What can't be read may have been about any key.
+    /// Decodes a sequence of notices. Unreadable bytes yield `All`, since they may have concerned any key.
     pub(crate) fn all(bytes: &'a [u8]) -> impl Iterator<Item = Self> {
         let mut fields = Fields::of(bytes);
         std::iter::from_fn(move || {

@@ -1,5 +1,6 @@
-//! The replies to relayed writes. Each member takes them from the entries that it applies, and keeps them for a while.
-//! So any later leader can tell a guest what became of its requests, or that they were never carried out (S4).
+//! Receipts: the logged replies to writes that other nodes (guests) have relayed. Each member extracts them from the
+//! entries that it applies, and keeps them for a while. So any later leader can tell a guest the outcome of its
+//! requests, or that they were never run (S4).
 
 use crate::strong::notes::{Note, Tag};
 use base::{
@@ -11,27 +12,28 @@ use data::tx::Replies;
 use raft::Index;
 use std::collections::VecDeque;
 
-/// Stands for the member in the tag of what a guest has relayed. The tag's incarnation names the guest.
+/// The member id in the tag of a relayed batch. The tag's incarnation field then holds the guest's id.
 pub(in crate::strong) const GUEST: NodeId = NodeId(u16::MAX);
-/// Several times as long as a guest waits for an answer.
+/// How long receipts are kept: several times as long as a guest waits for an answer.
 const AGE_MAX: Millis = Millis(10_000);
-/// Those of some seconds under the heaviest load.
+/// Maximum bytes of receipts: a few seconds' worth under the heaviest load.
 const SIZE_MAX: usize = 64 * 1024 * 1024;
-/// What a receipt takes besides its replies.
+/// Bytes of overhead per receipt, besides its replies.
 const RECEIPT_COST: usize = 256;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(in crate::strong) struct Receipts {
-    /// In the order of the log.
+    /// The receipts, in log order.
     kept: VecDeque<Receipt>,
     size: usize,
-    /// It has those of all later entries.
+    /// The receipts of all entries after this one are in `kept`.
     known_after: Index,
-    /// The last committed entry that it has looked at.
+    /// The last committed entry that was examined.
     seen: Index,
-    /// The last time at which a node was busy. No receipt is older than that, as far as [`AGE_MAX`] goes.
+    /// The last time at which a node was busy. [`AGE_MAX`] counts from then at the earliest.
     busy_at: Instant,
-    /// Those whose notes have begun. The notes of a wait may be among those of other requests.
+    /// A stack of the batches whose notes have started, with None for those that were not relayed. The notes of an
+    /// unblocked command may be nested in those of another batch.
     begun: Vec<Option<(Tag, Replies)>>,
 }
 
@@ -54,7 +56,7 @@ impl Receipts {
         self.kept.push_back(Receipt { tag, index, at: now, replies });
     }
 
-    /// A note of an entry that is being applied.
+    /// Handles a note of an entry that is being applied.
     #[inline]
     pub(in crate::strong) fn on_note(&mut self, at: (Instant, Index), note: &Note<'_>) {
         match *note {
@@ -79,7 +81,8 @@ impl Receipts {
         }
     }
 
-    /// The entries behind this one are about to be applied. A start and a snapshot get there without notes.
+    /// Prepares for applying the entries after `committed`. A restart or a snapshot reaches that index without notes,
+    /// in which case the receipts start empty.
     #[inline]
     pub(in crate::strong) fn before_entries(&mut self, committed: Index) {
         if committed != self.seen {
@@ -103,15 +106,15 @@ impl Receipts {
         self.busy_at = now;
     }
 
-    /// A leader's entries behind this one are undone.
+    /// Drops the receipts of the entries after `committed`, which a leader is undoing.
     pub(in crate::strong) fn undo(&mut self, committed: Index) {
         while let Some(undone) = self.kept.pop_back_if(|last| last.index > committed) {
             self.size -= RECEIPT_COST + undone.replies.size();
         }
     }
 
-    /// The replies to the first of some requests, which can only be in an entry behind `since`. None if they are not
-    /// known. The other requests are in no entry that was applied.
+    /// Returns the logged replies to a prefix of a batch, which can only be in an entry after `since`, or None if the
+    /// outcome is unknown. The batch's other requests are in no applied entry.
     pub(super) fn find(&self, tag: Tag, since: Index) -> Option<Replies> {
         let mut later = self.kept.iter().rev().take_while(|receipt| receipt.index > since);
         let found = later.find(|receipt| receipt.tag == tag && !flawed(Flaw::ForgetsReceipts));

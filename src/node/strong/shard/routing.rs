@@ -1,5 +1,5 @@
-//! The requests of this node's clients that are for other shards. Their session stays here. The router gets its first
-//! batch as an attempt, and ends that with replies.
+//! Requests of this node's clients that belong to other shards. The session stays in the engine. The router gets its
+//! first batch as an attempt, and ends the attempt with replies.
 
 use super::spread::Spread;
 use crate::{
@@ -20,26 +20,26 @@ use data::{
     tx::{Extent, Replies, Route, Verdict},
 };
 
-/// What the router has to answer.
+/// A batch that the router has to answer.
 #[derive(Debug)]
 pub(crate) struct Routed<'a> {
     pub(crate) batch: &'a Batch,
-    /// If it is a blocking command.
+    /// The timeout state, if the batch is a blocking command.
     pub(crate) wait: Option<Waited<'a>>,
-    /// Since when its first request waits.
+    /// Since when the first request has been waiting.
     pub(crate) since: Instant,
-    /// A write that went through this shard's own forwarding is in doubt, and must not be overtaken (L7).
+    /// Whether a write that was forwarded within this shard is in doubt, and must not be overtaken (L7).
     pub(crate) is_fenced: bool,
 }
 
 impl Engine {
-    /// Another shard has carried out a write of this client.
+    /// Records that another shard has run a write of this client.
     pub(crate) fn on_written_abroad(&mut self, link: LinkId, spread: Spread) {
         let Some(session) = self.sessions.get_mut(link) else { return };
         session.spread = Some(session.spread.unwrap_or(spread).least(spread));
     }
 
-    /// The least of all such writes, if there were any.
+    /// Returns the weakest replication guarantee among the client's writes at other shards, if there were any.
     pub(crate) fn written_abroad(&self, link: LinkId) -> Option<Spread> {
         self.sessions.get(link)?.spread
     }
@@ -50,9 +50,10 @@ impl Engine {
         let (is_unsure, leads) = (self.is_unsure(tables), self.raft.leads().is_some());
         let Some(session) = self.sessions.get_mut(link) else { return false };
         match session.batches.front().filter(|_| !session.is_routed) {
-            // No other node could answer it.
+            // No other node could answer an export, so it keeps waiting.
             Some(batch) if is_unsure && batch.class == Class::Export => return true,
-            // The router has another link to the leader, so the leader must first refuse it on this one (L7).
+            // The router uses a different link to the leader, so the leader must first refuse the batch on this one
+            // (L7).
             Some(batch)
                 if session.is_fenced
                     && !leads
@@ -65,7 +66,8 @@ impl Engine {
         }
         let is_elsewhere = |Batch { requests, first, .. }: &Batch| {
             let Some(layout) = tables.sharded() else { return false };
-            // What follows a request that is here begins anew when this shard stops before it.
+            // In these cases only the first request is checked. Later ones start a new attempt when this shard stops
+            // before them.
             let is_in_order = session.is_fenced || requests.context.extent == Extent::Shard;
             let end = if is_in_order { first + 1 } else { requests.len() };
             (*first..end).any(|at| requests.verdict(at, layout) == Verdict::Elsewhere)
@@ -79,13 +81,13 @@ impl Engine {
         is_routed
     }
 
-    /// That of a client's last request, which is a batch of its own.
+    /// Returns the slot of a client's last request, which is a batch of its own.
     pub(crate) fn last_slot(&self, link: LinkId, slots: u32) -> Option<Slot> {
         let route = self.sessions.get(link)?.batches.back()?.requests.route(0, slots);
         if let Route::Slot(slot) = route { Some(slot) } else { None }
     }
 
-    /// The next client whose attempt has begun, or whose wait is to end.
+    /// Returns the next client whose routed attempt has started, or who is to be unblocked.
     #[inline]
     pub(crate) fn poll_routed(&mut self) -> Option<LinkId> {
         self.routed.pop_front()
@@ -96,7 +98,7 @@ impl Engine {
         !self.routed.is_empty()
     }
 
-    /// None unless the router has the client's attempt.
+    /// Returns the client's batch if the router has its attempt.
     pub(crate) fn routed(&self, link: LinkId, now: Instant) -> Option<Routed<'_>> {
         let session =
             self.sessions.get(link).filter(|session| matches!(session.attempt, Attempt::Routed))?;
@@ -109,7 +111,8 @@ impl Engine {
         })
     }
 
-    /// These replies, at least one, answer the first requests. With `keeps` the next attempt is the router's too.
+    /// Ends a routed attempt with at least one reply, for a prefix of the requests. With `keeps`, the next attempt goes
+    /// to the router too.
     pub(crate) fn on_routed(&mut self, now: Instant, link: LinkId, replies: Replies, keeps: bool) {
         let Some(session) = self.sessions.get_mut(link) else { return };
         (session.replies, session.attempt, session.is_routed) =
@@ -117,7 +120,8 @@ impl Engine {
         self.sessions.unpark(link, now);
     }
 
-    /// The leader of a shard has the wait, and has noted this. With none it no longer has it.
+    /// Records that the client's command is blocked at a shard's leader, and has saved `memo`. None means that it has
+    /// stopped being blocked there.
     pub(crate) fn on_routed_wait(&mut self, now: Instant, link: LinkId, memo: Option<&[u8]>) {
         let patience = self.sessions.get_mut(link).and_then(|session| session.patience.as_mut());
         match patience.zip(memo) {
@@ -130,7 +134,7 @@ impl Engine {
     }
 }
 
-/// Whether the first request is for several shards, and this is one of them.
+/// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
     let Some(layout) = tables.sharded().filter(|_| !flawed(Flaw::SplitsPastFence)) else {

@@ -1,4 +1,4 @@
-//! What the changes of a log mean for caches, as far as that depends on shards.
+//! Decides which changes in a log invalidate client caches, as far as that depends on shards.
 
 use base::{
     probe::{Flaw, flawed},
@@ -7,13 +7,13 @@ use base::{
 };
 use data::store::strong::Change;
 
-/// The last layout among the changes that it has seen, without a gap since.
+/// The last shard layout among the changes seen, provided that no changes were skipped since.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Served(Option<Box<Layout>>);
 
 impl Served {
-    /// Takes the next change. Returns false if it makes no cached value stale: a move copies keys before their slot is
-    /// served here, and deletes them afterwards. Any other change without a key is about all of them.
+    /// Processes the next change. Returns false if it makes no cached value stale: a move copies keys before their slot
+    /// is served here, and deletes them after it has left. Any other change without a key concerns all keys.
     #[inline]
     pub(crate) fn concerns_caches(&mut self, change: &Change<'_>) -> bool {
         if let Change::Layout { bytes, .. } = change {
@@ -26,7 +26,8 @@ impl Served {
     }
 }
 
-/// Released slots change at their next owner from then on. An empty cluster that joins has the keys of all shards.
+/// Whether a layout invalidates all cached keys. Released slots change at their next owner from then on, and an empty
+/// cluster that joins starts to serve the keys of all shards.
 fn outdates_caches(layout: &Layout) -> bool {
     (layout.holding.released.is_some() && !flawed(Flaw::CachesReleased))
         || (layout.is_joining() && !flawed(Flaw::CachesEmptyCluster))

@@ -1,9 +1,9 @@
-//! A shard whose log may have gone back to an earlier state serves nothing until it has compared that with the other
-//! shards (S11).
+//! A shard whose log may have been rolled back serves nothing until it has compared its layout with the other shards
+//! (S11).
 //!
-//! The log itself says so, and all members agree: its layout is *unsure* if the shard's versions have leapt since it
-//! was logged. They do in a disaster recovery start, and a leader that finds its log behind makes them. Any later
-//! layout ends that.
+//! All members can tell this from the log itself: the layout is *unsure* (unverified) if the shard's versions have
+//! jumped since it was logged. Versions jump in a disaster recovery start, and a leader that finds its log rolled back
+//! makes them jump. Any later layout ends this state.
 
 use super::{
     doubts::{Certainty, Doubts, Setback},
@@ -19,7 +19,7 @@ use data::store::strong::Tables;
 use raft::{Mark, TERMS_SKIPPED, Term};
 use std::sync::Arc;
 
-/// The layout by which a leader tells its members that their log is behind.
+/// Returns the layout that a leader logs to tell its members that their log was rolled back.
 pub(crate) fn unsure(layout: Layout) -> Layout {
     Layout { lift: layout.lift.saturating_add(TERMS_SKIPPED), ..layout }
 }
@@ -44,7 +44,7 @@ impl Engine {
         self.moves.doubts.has_orphans = has_orphans;
     }
 
-    /// Only a leader knows of orphans.
+    /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.
     pub(crate) fn setback(&self) -> Option<Setback> {
         match self.moves.doubts {
             Doubts { is_forgotten: true, .. } => Some(Setback::Forgotten),
@@ -55,7 +55,7 @@ impl Engine {
         }
     }
 
-    /// A disaster recovery start is about to elect a leader.
+    /// Records that a disaster recovery start is about to elect a leader.
     pub(crate) fn on_disaster(&mut self, all_have_what_was_synced: bool) {
         let is_whole = all_have_what_was_synced || flawed(Flaw::ServesUnsure);
         self.moves.doubts.synced_in = is_whole.then(|| self.raft.term());
@@ -89,11 +89,12 @@ impl Engine {
         tables.logged_layout().is_some_and(|logged| self.has_leapt_since(logged))
     }
 
-    /// At the end of a turn. Databases 1 and 2 go by the committed layout, so they wait for it.
+    /// Updates at the end of a turn whether this node may serve slots. Databases 1 and 2 use the committed layout, so
+    /// they wait for it.
     #[inline]
     pub(super) fn settle_doubts(&mut self, tables: &Tables) {
         let is_awaited = tables.layout().is_some_and(|layout| match &self.moves.committed {
-            // It is about to take part in the election that makes the leap.
+            // This node is about to take part in the election that makes the versions jump.
             _ if self.raft.promise().mark == Mark::Accepted => true,
             Some(committed) => self.has_leapt_since(committed),
             None => layout.is_sharded() && !flawed(Flaw::WritesWhileJoining),
@@ -107,7 +108,7 @@ impl Engine {
         self.age(logged, self.raft.term()) >= Some(TERMS_SKIPPED)
     }
 
-    /// By how much the high half of the versions of a term is above that of a layout.
+    /// Returns by how much the high half of the versions in `term` exceeds that of the layout's version.
     fn age(&self, (version, layout): &(Version, Arc<Layout>), term: Term) -> Option<u64> {
         let high = |version: Version| (version.to_bits() >> 64) as u64;
         high(self.applied.floor(term)).saturating_add(layout.lift).checked_sub(high(*version))

@@ -1,15 +1,16 @@
-//! Where a write is for certain once its shard has acknowledged it. WAIT knows no more of one that was relayed.
+//! How widely a write is certainly replicated once its shard has acknowledged it. That is all that WAIT knows about a
+//! relayed write.
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Spread {
-    /// At a majority: one member, and so many others.
+    /// Size of the majority that has the write, minus one.
     pub(crate) others: u8,
-    /// They have it on their disks.
+    /// Whether those members have synced the write to disk.
     pub(crate) is_synced: bool,
 }
 
 impl Spread {
-    /// What holds for the writes of both.
+    /// Returns the guarantee that holds for the writes of both.
     pub(super) fn least(self, other: Self) -> Self {
         Self { others: self.others.min(other.others), is_synced: self.is_synced && other.is_synced }
     }

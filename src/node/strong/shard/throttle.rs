@@ -1,15 +1,16 @@
-//! When the next slice of a move may be sent. The plan may limit the rate. Besides, a leader that has requests sends
-//! one slice at a time, and rests after each for twice as long as it took. So neither shard works on the copy for more
-//! than about a third of the time. Such a leader also pauses between the slices in which it deletes the keys that have
-//! left.
+//! Decides when the next slice of a slot move may be sent. The plan may limit the rate. In addition, a leader that is
+//! serving requests sends one slice at a time, and pauses after each for twice as long as it took. So neither shard
+//! spends more than about a third of its time on the move. Such a leader also pauses between slices when it deletes the
+//! keys that have moved away.
 
 use base::time::{Instant, Millis};
 
-/// A leader counts as busy for so long after a request. No rest is longer.
+/// A leader counts as busy for this long after a request. No pause is longer.
 const BUSY: Millis = Millis(100);
-/// How many times as long as its slice a rest is. With 1, clients keep less than half of their throughput.
+/// The length of a pause, as a multiple of the time that its slice took. With 1, clients keep less than half of their
+/// throughput.
 const REST_FACTOR: u64 = 2;
-/// From one slice of deletions to the next. That is several times as long as a slice takes.
+/// Time from one slice of deletions to the next: several times as long as a slice takes.
 const CLEARING_PAUSE: Millis = Millis(2);
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -17,7 +18,7 @@ pub(super) struct Throttle {
     sent_at: Instant,
     /// Bytes of the last slice.
     size: u64,
-    /// When the other shard had committed that one.
+    /// When the other shard reported that it had committed the last slice.
     taken_at: Option<Instant>,
     busy_until: Instant,
     cleared_at: Instant,
@@ -44,7 +45,8 @@ impl Throttle {
         (self.cleared_at + CLEARING_PAUSE).min(self.busy_until)
     }
 
-    /// The rate is in bytes per second, and 0 is no limit. `is_taken`: the other shard has committed all that was sent.
+    /// Returns when the next slice may be sent. `rate` is in bytes per second, and 0 means no limit. `is_taken` means
+    /// that the other shard has committed all that was sent.
     pub(super) fn next_send(&self, rate: u64, is_taken: bool) -> Instant {
         let sent = self.sent_at.as_micros();
         let by_rate = sent + (self.size * 1_000_000).checked_div(rate).unwrap_or(0);

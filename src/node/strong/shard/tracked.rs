@@ -1,5 +1,6 @@
-//! Which keys the clients at other shards may have cached (`docs/protocol.md#caches-across-shards`). Only a leader has
-//! this, for one term and one link of each guest. It looks at no entry while no guest has told it anything.
+//! The keys that clients at other shards may have cached (`docs/protocol.md#caches-across-shards`). Only a leader has
+//! this state, for one term and one link of each guest (a node that relays requests to it). It examines no entries
+//! while no guest has registered anything.
 
 use super::{
     guest::Guest,
@@ -18,10 +19,11 @@ use std::{
     ops::Bound,
 };
 
-/// Bytes of the listed keys, with so many more for each guest of each. Beyond that some are dropped.
+/// Maximum bytes of tracked keys, which count with `ITEM_COST` extra bytes for each guest that tracks them. Beyond that
+/// some are dropped.
 const SIZE_MAX: usize = 256 * 1024 * 1024;
 const ITEM_COST: usize = 64;
-/// Bytes of notices that wait for one guest. With more it is told that any key may have changed.
+/// Maximum bytes of unsent notices for one guest. Beyond that the guest is told that any key may have changed.
 const UNSENT_SIZE_MAX: usize = 4 * 1024 * 1024;
 
 type Name = Box<[u8]>;
@@ -29,17 +31,17 @@ type Name = Box<[u8]>;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Tracked {
     seats: BTreeMap<Guest, Seat>,
-    /// The guests that have asked for each key, with the numbers of their seats. Those that have left stay until the
-    /// key changes.
+    /// The guests that track each key, with the numbers of their registrations (seats). Guests that have left stay here
+    /// until the key changes.
     keys: BTreeMap<Name, SmallVec<[(Guest, u64); 1]>>,
     size: usize,
-    /// Those with prefixes, and those for which notices wait.
+    /// The guests that track prefixes. `owed` is the guests that have unsent notices.
     with_prefixes: BTreeSet<Guest>,
     owed: BTreeSet<Guest>,
-    /// The last entry that was looked at.
+    /// The last entry that was examined.
     last: Index,
     served: Served,
-    /// Seats and sent notices have numbers that rise together.
+    /// The counter that numbers both seats and sent batches of notices.
     serial: u64,
 }
 
@@ -48,20 +50,21 @@ struct Seat {
     number: u64,
     prefixes: BTreeSet<Name>,
     unsent: Vec<u8>,
-    /// The serial number of the last notices that have a [`Notice::Read`]; the highest of all while they wait.
+    /// The serial number of the last batch of notices with a [`Notice::Read`], or `u64::MAX` while one is unsent.
     read_at: u64,
 }
 
-/// What guests say, and get.
+/// Messages from and to guests.
 impl Tracked {
-    /// All that is committed behind this entry will be told.
+    /// Handles a guest's update on what its clients track. The guest will be notified of the changes committed after
+    /// `committed`.
     pub(super) fn on_interest(&mut self, guest: Guest, interest: Interest<'_>, committed: Index) {
         if self.seats.is_empty() {
             self.last = committed;
         }
         match interest {
             Interest::Forget(serial, keys) => {
-                // The guest may not know yet that a script has read one of them again.
+                // The guest may not know yet that a script has read one of these keys again.
                 let is_informed =
                     |seat: &Seat| seat.read_at <= serial || flawed(Flaw::ForgetsScriptReads);
                 if self.seats.get(&guest).is_some_and(is_informed) {
@@ -82,7 +85,7 @@ impl Tracked {
         }
     }
 
-    /// Its link is gone.
+    /// Drops the registration of a guest that has left, or whose link has closed.
     pub(super) fn forget(&mut self, guest: Guest) {
         self.with_prefixes.remove(&guest);
         self.owed.remove(&guest);
@@ -91,13 +94,13 @@ impl Tracked {
         }
     }
 
-    /// The guests for which notices wait.
+    /// Returns the guests that have unsent notices.
     #[inline]
     pub(crate) fn owed(&self) -> impl Iterator<Item = Guest> {
         self.owed.iter().copied()
     }
 
-    /// Those for one of them, with their serial number.
+    /// Removes and returns a guest's unsent notices, with their serial number.
     pub(crate) fn take(&mut self, guest: Guest) -> Option<(u64, Vec<u8>)> {
         let seat = self.seats.get_mut(&self.owed.take(&guest)?)?;
         self.serial += 1;
@@ -161,9 +164,9 @@ impl Tracked {
     }
 }
 
-/// The log.
+/// Following the log.
 impl Tracked {
-    /// Looks at the entries up to this one, before they leave Raft's memory.
+    /// Examines the entries up to `committed`, before Raft drops them from memory.
     #[inline]
     pub(super) fn follow(&mut self, raft: &Raft, committed: Index) {
         while !self.seats.is_empty() && self.last < committed {
@@ -185,7 +188,8 @@ impl Tracked {
             let Change::Note(note) = change else {
                 match change.key() {
                     _ if is_flushing || !self.served.concerns_caches(&change) => {}
-                    // A request also deletes keys that it finds to be over, and its client can't know of that.
+                    // Name no author: a request also deletes keys that it finds expired, and its client can't know of
+                    // that.
                     Some(key) if matches!(change, Change::Delete { .. }) => self.on_key(key, None),
                     Some(key) => self.on_key(key, client),
                     None => self.tell_all(),
@@ -211,7 +215,8 @@ impl Tracked {
         }
     }
 
-    /// A key stays listed until its guest forgets it, for a read of it may be under way.
+    /// Notifies the guests that track a changed key. The key stays tracked until its guest forgets it, because a read
+    /// of it may be in progress.
     fn on_key(&mut self, (db, key): (StrongDb, &[u8]), client: Option<(Guest, Reader)>) {
         let all = self.keys.get(key).map_or(&[][..], |all| all);
         let is_seated =
@@ -240,7 +245,8 @@ impl Tracked {
 }
 
 impl Seat {
-    /// No prefix begins with another, so only the last one before the key can fit.
+    /// Whether a tracked prefix matches the key. No prefix starts with another, so only the last one that sorts before
+    /// the key can match.
     fn has_prefix_of(&self, key: &[u8]) -> bool {
         let mut before = self.prefixes.range::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         before.next_back().is_some_and(|prefix| key.starts_with(prefix))

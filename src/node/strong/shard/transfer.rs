@@ -1,4 +1,4 @@
-//! What the two shards of a move say. An attempt lasts for one link and one term on each side.
+//! The messages between the two shards of a slot move. An attempt lasts for one link and one term on each side.
 
 use base::{
     record::fields::{Body, Fields},
@@ -6,7 +6,7 @@ use base::{
 };
 use raft::Index;
 
-/// From the shard that has the slots.
+/// A message from the shard that owns the slots.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Transfer {
     pub(crate) attempt: u64,
@@ -24,36 +24,36 @@ pub(crate) enum Step {
         epoch: u32,
         is_released: bool,
     },
-    /// A part of an image of their keys, or of the committed changes since. A note, alone, is a piece of a large change
-    /// ([`crate::strong::pieces`]). A leader that runs a release before protocol 19 answers a note with
+    /// A part of the snapshot of the slots' keys, or of the changes committed since. A single note is a piece of a
+    /// large change ([`crate::strong::pieces`]). A leader that runs a release before protocol 19 answers a note with
     /// [`Obstacle::Misfit`], and keeps the link.
     Changes(Vec<u8>),
-    /// Their release is committed, and all changes before it were sent. The sender names itself, and an entry
-    /// behind which it has no messages of their channels.
+    /// The release of the slots is committed, and all changes before it were sent. The fields are the sending shard,
+    /// and an index after which its log has no Pub/Sub messages for channels in these slots.
     Finish(ShardId, Index),
 }
 
-/// From the shard that is to get them.
+/// A response from the shard that receives the slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Progress {
-    /// It has committed that it owns them in that epoch, or has done so before.
+    /// The receiver has committed that it owns the slots in that epoch, in this attempt or an earlier one.
     Owned,
-    /// The attempt is over.
+    /// The attempt has failed for this reason.
     Refused(Obstacle),
-    /// It has committed so many bytes of the changes.
+    /// The receiver has committed this many bytes of the changes.
     Taken(u64),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Obstacle {
-    /// A flush, or another move of these slots, came in between.
+    /// A flush, or another move of these slots, interfered.
     Disturbed,
-    /// It has no room in memory or on disk.
+    /// The receiver has no room in memory or on disk.
     Full,
     /// A change does not fit its key, or the two shards disagree about an epoch. It is also the answer to a large value
     /// while the receiver knows of a node that runs a release before protocol 19.
     Misfit,
-    /// Databases 1 and 2 move only with all members of both shards.
+    /// A member is missing: databases 1 and 2 move only if all members of both shards take part.
     Incomplete,
 }
 

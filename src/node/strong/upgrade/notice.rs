@@ -9,6 +9,7 @@ pub(crate) struct Notice {
     pub(super) term: Term,
     pub(super) span: Millis,
     pub(super) sent_at: Instant,
-    /// By this time the turn that sent the first notice is over, so the notice has left.
+    /// When requests may start to run. By then the turn that queued the first notice has ended, so the notice has been
+    /// sent.
     pub(super) holds_from: Instant,
 }

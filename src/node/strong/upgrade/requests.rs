@@ -1,4 +1,5 @@
-//! The sizes of requests that a node of protocol 18 can take. Any member may become the leader that has to run them.
+//! The request size limits of protocol 18. They apply on every node, since any member may become the leader that has to
+//! run a request.
 
 use crate::conn::Submission;
 use base::proto::Args;
