@@ -44,6 +44,9 @@ struct Hearing {
     has_lost: bool,
     /// Whether an operator has vouched for this directory by requesting a disaster recovery start.
     is_vouched_for: bool,
+    /// Whether the directory may have been part of the cluster before this start, or has been since. Any other
+    /// directory is no copy of a member's, even after it has learned that the cluster has formed.
+    has_been_member: bool,
     /// While set, this node does not vote until it has heard from all peers or this time has passed.
     until: Option<Instant>,
     /// The batch that records a data loss. Until it is durable, this node reports no log position, so that peers keep
@@ -104,8 +107,14 @@ impl Voting {
     /// disaster recovery start.
     pub(crate) fn resume(&mut self, history: History, loss: Loss, disaster: bool) {
         let has_lost = loss != Loss::None;
-        self.hearing =
-            Hearing { history, has_lost, is_vouched_for: disaster, ..Hearing::default() };
+        let has_been_member = !self.formation.has_never_voted();
+        self.hearing = Hearing {
+            history,
+            has_lost,
+            is_vouched_for: disaster,
+            has_been_member,
+            ..Hearing::default()
+        };
         let is_lost = self.formation.is_lost();
         let why = match loss {
             _ if self.formation.is_formed() => return,
@@ -128,6 +137,7 @@ impl Voting {
         let has_formed = self.formation.on_durable(batch);
         if has_formed {
             reached(Hook::Formed);
+            self.hearing.has_been_member = true;
             tracing::info!("the cluster has formed");
             // From this batch on, the log records that the cluster was bootstrapped with this node's current data.
             self.hearing.lost_in = self.hearing.lost_in.min(batch);
@@ -273,7 +283,7 @@ impl Voting {
                 format!("{from} knows of a start of this member that its directory has no trace of")
             }
         };
-        let may_be_copy = !self.formation.has_never_voted() && !self.hearing.is_vouched_for;
+        let may_be_copy = self.hearing.has_been_member && !self.hearing.is_vouched_for;
         if has_moved(ctx.members) && may_be_copy {
             return Some(Recalled::Copy(evidence));
         }

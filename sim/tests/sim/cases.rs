@@ -26,6 +26,14 @@ fn regression_cases_pass() {
     }
 }
 
+/// This case is not in `tests/cases`, because `--near` would vary it. If the new directory logs the formation
+/// before it moves, its history looks exactly like that of a copy, and it is rightly fenced.
+#[test]
+fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
+    let case = Case::from_json(include_str!("new_disk_moves.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
 #[test]
 fn each_planted_bug_has_a_regression_case_and_a_line_in_the_kill_table() {
     let home = PathBuf::from(env!("CARGO_MANIFEST_DIR"));

@@ -59,8 +59,7 @@ pub(crate) mod timers;
 
 pub(crate) use service::{NO_PEER_MET, Service};
 
-/// The last watermark frame that a peer was sent. It follows from the rest of the state, so it is not
-/// hashed.
+/// The last watermark frame that a peer was sent. It is derived from other state, so it is not hashed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct LastTold(Vec<u8>);
 
@@ -82,8 +81,7 @@ pub(crate) struct Peer {
     pub(crate) repair: Repair,
     /// Generation of the last session in which a repair pass to the peer was completed.
     repaired: u64,
-    /// Like `repaired`, but the pass also covered everything that this node has received from others in this
-    /// incarnation.
+    /// Like `repaired`, but the pass also covered all that this incarnation has received from others.
     caught_up: u64,
     /// The last watermark frame sent on the current link to the peer.
     watermark_told: LastTold,
@@ -248,8 +246,7 @@ impl Peer {
         Ok(complete)
     }
 
-    /// Schedules another repair pass at once, because this node has received records from others that the peer may
-    /// lack.
+    /// Schedules another repair pass at once, because this node has received records that the peer may lack.
     pub(crate) fn show_anew(&mut self, now: Now) {
         self.caught_up = 0;
         self.repair.need_anew();
@@ -455,8 +452,7 @@ pub(crate) struct Peers {
     pub(crate) all_know_shards: bool,
     /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
     pub(crate) all_have_keepalive: bool,
-    /// Whether the log has contained pieces or large values, which a member without `PROTOCOL_WITH_KEEPALIVE` can't
-    /// read.
+    /// Whether the log has contained pieces or large values, which need `PROTOCOL_WITH_KEEPALIVE`.
     pub(crate) need_keepalive: bool,
     /// Until when some peer counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,

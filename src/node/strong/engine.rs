@@ -108,13 +108,11 @@ pub(crate) struct Engine {
     pub(super) now: Instant,
     /// The durable index, and the time since which later entries, or the term and vote, have been waiting for the disk.
     pub(super) unwritten_since: Option<(Index, Instant)>,
-    /// The time since which this node has had no leader, although it is connected to a quorum of the committed
-    /// configuration.
+    /// Since when this node has had no leader, although it is connected to a quorum of the committed configuration.
     leaderless_since: Option<Instant>,
     /// The last term in which this node had a leader that served requests.
     served_term: Option<Term>,
-    /// Writes that are due by this time go to the disk. It is the time of the last turn, or `Instant::FAR` if this node
-    /// is stopping.
+    /// Writes that are due by this time go to the disk. It is the time of the last turn, or `Instant::FAR` at shutdown.
     pub(super) writes_due: Instant,
     /// Reassembles the large changes of the checkpoint while a single node starts.
     pub(super) joiner: Joiner,
@@ -277,8 +275,7 @@ impl Engine {
         self.applied.committed()
     }
 
-    /// Whether databases 1 and 2 are about to become strong databases, which they were not when this directory was last
-    /// used.
+    /// Whether databases 1 and 2 are about to become strong databases, which they were not in this directory's last run.
     pub(crate) const fn hides_levels(&self) -> bool {
         self.all_are_strong && !self.were_all_strong
     }
