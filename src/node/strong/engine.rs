@@ -275,7 +275,7 @@ impl Engine {
         self.applied.committed()
     }
 
-    /// Whether databases 1 and 2 are about to become strong databases, which they were not in this directory's last run.
+    /// Whether databases 1 and 2 are about to become strong, which they were not in this directory's last run.
     pub(crate) const fn hides_levels(&self) -> bool {
         self.all_are_strong && !self.were_all_strong
     }
