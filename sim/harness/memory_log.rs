@@ -27,6 +27,8 @@ pub struct MemoryLog {
     loss: Loss,
     /// Whether the log was restored from a backup.
     restored: bool,
+    /// The commands that the node has saved because it could not merge them.
+    unmerged: Vec<u8>,
     /// The offset in `durable` at which the newest segment starts.
     segment: usize,
     /// The checkpoint that is being written. `saving` is set once all of it has arrived.
@@ -78,6 +80,11 @@ impl MemoryLog {
     /// Simulates the end of the process. Whatever is not durable is lost.
     pub fn crash(&mut self) {
         (self.at_work, self.saving) = (None, false);
+    }
+
+    /// Returns the commands that the node has saved because it could not merge them.
+    pub fn unmerged(&self) -> &[u8] {
+        &self.unmerged
     }
 
     /// Makes everything that is durable survive a power failure.
@@ -206,6 +213,10 @@ impl Storage for MemoryLog {
         }
         self.at_work = Some((append.batch, std::mem::take(append.entries), append.sync));
         Appended::UnderWay
+    }
+
+    fn save_unmerged(&mut self, commands: &[u8]) {
+        self.unmerged.extend_from_slice(commands);
     }
 
     fn has_image_room(&self) -> bool {

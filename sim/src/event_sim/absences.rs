@@ -14,10 +14,7 @@ use base::{
 use data::store::RECORD_COST;
 
 use super::World;
-use crate::{
-    case::Op,
-    oracle::{DbKey, Failure, Kind},
-};
+use crate::oracle::{DbKey, Failure, Kind, unmerged};
 
 const ORACLE: &str = "returned";
 
@@ -36,7 +33,7 @@ impl World<'_> {
     /// Records the tombstones that a node has removed and the unmerged writes that it has saved in a turn.
     pub(super) fn note_removals(&mut self, id: usize, claims: &[Claim]) {
         let commands = std::mem::take(&mut self.hosts[id].drive.unmerged);
-        self.absences.saved.extend(writes(&commands));
+        self.absences.saved.extend(unmerged::writes(&commands));
         let (horizon, is_behind) = self.node(id).map_or((0, false), |node| node.claims().horizon());
         self.absences.left_out.extend(is_behind.then_some(id));
         self.absences.has_horizon |= horizon > 0;
@@ -53,12 +50,7 @@ impl World<'_> {
     /// Returns the writes that may be missing at the end: those that were saved as unmerged, and those with an expiry,
     /// which a node does not save once they have expired.
     pub(super) fn unmerged(&self) -> BTreeSet<(DbKey, Vec<u8>)> {
-        let expiring = self.history.iter().filter_map(|entry| match &entry.op {
-            Op::SetFor { key, value, .. } if self.absences.has_horizon && entry.db != 0 => {
-                Some(((entry.db, key.as_bytes().to_vec()), value.as_bytes().to_vec()))
-            }
-            _ => None,
-        });
+        let expiring = unmerged::expiring(&self.history).filter(|_| self.absences.has_horizon);
         expiring.chain(self.absences.saved.iter().cloned()).collect()
     }
 
@@ -110,26 +102,4 @@ impl World<'_> {
                 .then(|| Failure::new(Kind::Liveness, "tombstones", &detail))
         })
     }
-}
-
-/// Parses SELECT and SET commands in RESP, and returns the database, key and value of each SET.
-fn writes(mut commands: &[u8]) -> Vec<(DbKey, Vec<u8>)> {
-    let (mut writes, mut db) = (Vec::new(), 0);
-    while let Some(count) = take_size(&mut commands) {
-        let words = (0..count).filter_map(|_| {
-            let size = take_size(&mut commands)?;
-            Some(commands.split_off(..size + 2)?[..size].to_vec())
-        });
-        match &words.collect::<Vec<_>>()[..] {
-            [_, key, value, ..] => writes.push(((db, key.clone()), value.clone())),
-            select => db = select[1][0] - b'0',
-        }
-    }
-    writes
-}
-
-/// Consumes a line such as `*3` or `$5`, and returns its number.
-fn take_size(bytes: &mut &[u8]) -> Option<usize> {
-    let end = bytes.iter().position(|byte| *byte == b'\r')?;
-    str::from_utf8(&bytes.split_off(..end + 2)?[1..end]).ok()?.parse().ok()
 }

@@ -90,13 +90,13 @@ impl World<'_> {
 
     /// Ends the fault. A leader that is still busy or frozen completes its turn.
     pub(super) fn end_fatal_request(&mut self, fault: usize) {
-        match self.fatal {
-            Fatal::Armed(armed) if armed == fault => self.fatal = Fatal::Harmless,
-            Fatal::Struck(Strike { leader, .. }) if self.is_kept_busy(leader, fault) => {
-                self.set_keepalive_paused(leader, false);
-                self.end_long_turn(leader, fault);
-            }
-            _ => {}
+        if matches!(self.fatal, Fatal::Armed(armed) if armed == fault) {
+            self.fatal = Fatal::Harmless;
+        }
+        // Another leader may have run the request meanwhile, so `self.fatal` need not name the one that hangs.
+        if let Some(leader) = (0..self.hosts.len()).find(|id| self.is_kept_busy(*id, fault)) {
+            self.set_keepalive_paused(leader, false);
+            self.end_long_turn(leader, fault);
         }
     }
 

@@ -29,6 +29,7 @@ pub mod serial;
 pub mod slowness;
 pub mod strings;
 pub mod thin_air;
+pub(crate) mod unmerged;
 pub mod version_monotonicity;
 pub mod wait;
 

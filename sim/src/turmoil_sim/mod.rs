@@ -27,6 +27,7 @@ use crate::{
     oracle::{
         self, DisasterLoss, Failure, Kind, Observed, Replica,
         convergence::{LEADERLESS, difference},
+        unmerged,
     },
     report::{Coverage, Report},
     trace::Trace,
@@ -203,8 +204,13 @@ impl Run {
     fn observe(&self, history: Vec<Entry>, settled: bool) -> Observed {
         let nodes = self.shared.nodes.borrow();
         let votes = |node: &usize| nodes[*node].as_ref().is_some_and(|node| node.borrow().votes());
+        let has_horizon = nodes.iter().flatten().any(|node| node.borrow().claims().horizon().0 > 0);
+        let saved =
+            self.shared.disks.iter().flat_map(|disk| unmerged::writes(disk.borrow().unmerged()));
+        let expiring = unmerged::expiring(&history).filter(|_| has_horizon);
         Observed {
             no_data_lost: true,
+            unmerged: saved.chain(expiring).collect(),
             settled,
             history,
             stops: None,

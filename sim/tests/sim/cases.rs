@@ -35,6 +35,18 @@ fn a_new_directory_that_moves_does_not_take_itself_for_a_copy() {
 }
 
 #[test]
+fn a_frozen_leader_wakes_after_another_has_run_its_request() {
+    let case = Case::from_json(include_str!("frozen_leader_wakes.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
+fn turmoil_accepts_a_missing_write_that_was_saved_as_unmerged() {
+    let case = Case::from_json(include_str!("unmerged_write.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
+}
+
+#[test]
 fn each_planted_bug_has_a_regression_case_and_a_line_in_the_kill_table() {
     let home = PathBuf::from(env!("CARGO_MANIFEST_DIR"));
     let table = fs::read_to_string(home.join("KILLS.md")).expect("the kill table");
