@@ -23,7 +23,7 @@ pub struct History(Vec<(u64, Seq)>);
 pub enum Shortfall {
     /// In this directory, the log of that incarnation ends earlier, at this frame.
     Frames(Seq),
-    /// That incarnation did not run on this directory.
+    /// The incarnation that the peer remembers did not run on this directory.
     Incarnation,
 }
 

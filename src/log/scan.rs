@@ -89,7 +89,7 @@ pub enum Fault {
         found: u32,
         ours: u32,
     },
-    /// So many bytes look like frames that the search for the next frame was abandoned.
+    /// The search for the next intact frame was abandoned, because too many bytes look like the start of one.
     TooMuch,
     /// The end of the checkpoint is missing.
     Unended,

@@ -68,7 +68,7 @@ impl Disk {
 
     /// Whether writes that add data will be refused once the data have grown by a tenth.
     pub(crate) fn is_low(&self, store: &Store) -> bool {
-        // That tenth takes its own size in the log, and more than that in a checkpoint.
+        // A tenth more data takes its own size in the log, and more than that in a checkpoint.
         self.space.fullness >= Fullness::Low
             || self.free() < room_kept(store) + records_size(store) / 4
     }
