@@ -25,8 +25,12 @@ impl Node {
         let Some(committed) = self.strong.committed_layout().cloned() else { return };
         self.with_strong(now, |strong, turn| {
             strong.change_layout(turn, |layout| {
-                let is_meant = |layout: &&Layout| layout.holding.levels == committed.holding.levels;
-                let mut layout = layout.filter(is_meant)?.clone();
+                // The change was decided from `committed`, and may be wrong under a later plan (S3).
+                let is_current = |layout: &&Layout| {
+                    layout.holding.levels == committed.holding.levels
+                        && layout.plan.number == committed.plan.number
+                };
+                let mut layout = layout.filter(is_current)?.clone();
                 layout.holding.levels = next;
                 Some(layout)
             });

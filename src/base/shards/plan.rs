@@ -1,8 +1,8 @@
 //! The plan: the list of shards, and the target assignment of slots to shards. Only the first shard changes it; the
 //! others keep a copy.
 //!
-//! The plan never decides who serves a request (S3). It only tells each shard which of its slots to give away, so an
-//! outdated plan can cause a needless move, but no harm.
+//! The plan never decides who serves a request (S3). It only tells each shard which of its slots to give away. A shard
+//! begins a move only under the newest plan in its own log, so the first shard knows when no more moves can begin.
 
 use super::{
     owners::{Owner, Owners, ShardId},
@@ -73,6 +73,12 @@ impl Phase {
 }
 
 impl Plan {
+    /// Whether these slots may now be moved to `shard`: all are assigned to it, and moves are not stopped.
+    #[must_use]
+    pub fn moves_to(&self, slots: &Slots, shard: ShardId) -> bool {
+        !self.is_stopped && self.targets.within(slots).all(|(_, target)| target.shard == shard)
+    }
+
     /// Returns the plan of a cluster with one shard.
     #[must_use]
     pub fn first(cluster: u64, slots: u32) -> Self {

@@ -310,7 +310,10 @@ impl Mover {
     fn next_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) -> Option<Move> {
         let (now, patience) = (bench.ctx.now.mono, bench.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
-            Attempt::Giving(giving) => giving.until <= now,
+            // Once the plan has changed, the other shard may be removed without waiting for this move (S3).
+            Attempt::Giving(Giving { until, moving, .. }) => {
+                *until <= now || !layout.plan.moves_to(&moving.slots, moving.to.shard)
+            }
             Attempt::Taking(taking) => taking.since + patience <= now,
         });
         let is_idle = self.attempt.is_none() && !self.is_settled;

@@ -139,7 +139,12 @@ impl Engine {
                 *stage = Stage::Broken;
                 self.put_off_move(turn.now.mono, to, (Obstacle::Misfit, false));
             }
-            Some(departure) if released.is_none() && !is_planned(&layout, &departure.release) => {
+            Some(departure)
+                if released.is_none()
+                    && !layout
+                        .plan
+                        .moves_to(&departure.release.slots, departure.release.to.shard) =>
+            {
                 departure.stage = Stage::Broken;
             }
             Some(_) => {}
@@ -374,11 +379,6 @@ impl Departure {
             }
         }
     }
-}
-
-fn is_planned(layout: &Layout, Release { slots, to }: &Release) -> bool {
-    !layout.plan.is_stopped
-        && layout.plan.targets.within(slots).all(|(_, target)| target.shard == to.shard)
 }
 
 /// Returns the first slots of this shard that the plan assigns to another shard which can take them.
