@@ -41,6 +41,12 @@ fn a_frozen_leader_wakes_after_another_has_run_its_request() {
 }
 
 #[test]
+fn a_leader_without_a_majority_counts_its_committed_keys() {
+    let case = Case::from_json(include_str!("cut_off_leader_counts_keys.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
+}
+
+#[test]
 fn turmoil_accepts_a_missing_write_that_was_saved_as_unmerged() {
     let case = Case::from_json(include_str!("unmerged_write.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);

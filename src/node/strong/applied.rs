@@ -131,7 +131,8 @@ impl Applied {
         })
     }
 
-    fn with_committed<T>(
+    /// Runs `work` on the tables as they are after the last committed entry.
+    pub(super) fn with_committed<T>(
         &mut self,
         raft: &Raft,
         tables: &mut Tables,

@@ -171,6 +171,9 @@ impl Engine {
             {
                 self.list_committed(turn, link, !is_local)
             }
+            Class::Keys | Class::Scan if leads && has_copy && has_waited => {
+                self.read_committed(turn, link, spent)
+            }
             _ if is_local && (has_copy || (self.is_new && self.content.is_whole())) => {
                 self.run_here(turn, link, Mode::Copy, spent)
             }
@@ -203,6 +206,17 @@ impl Engine {
         });
         spent.add(read(turn, session, (mode, leads), &mut self.lua, &self.limits), 0);
         self.work.is_left |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
+    }
+
+    /// Runs reads on a leader's committed keys, so that they don't wait for writes that lack a majority.
+    fn read_committed(&mut self, turn: &mut Turn<'_>, link: LinkId, spent: &mut Spent) {
+        self.propose(turn.tables);
+        let Some(session) = self.sessions.get_mut(link) else { return };
+        self.applied.with_committed(&self.raft, turn.tables, |tables| {
+            let turn = &mut Turn { tables, rng: turn.rng, ..*turn };
+            spent.add(read(turn, session, (Mode::Copy, None), &mut self.lua, &self.limits), 0);
+        });
+        self.work.is_left |= matches!(session.attempt, Attempt::Waiting);
     }
 
     /// Starts KEYS on a leader's committed keys. With `confirms`, the reply waits until a majority has confirmed the
