@@ -212,7 +212,7 @@ fn all_numbers_become_strong_only_if_no_key_is_hidden_by_that() {
     let mut client = nodes.client(0);
     assert_eq!(parameter(&mut client, "databases"), "16");
     assert_eq!(asked(&mut client, &["SELECT 1", "SET old 1"]), ["OK", "OK"]);
-    assert!(client.ask("INCR n").contains("--strong-databases all"));
+    assert!(client.ask("INCR n").contains("quorate strong-databases all"));
     nodes.kill(0);
     let mut command = program(&[]);
     command.args(nodes.args(0)).env("QUORATE_STRONG_DATABASES", "all");

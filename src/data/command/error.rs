@@ -71,7 +71,7 @@ pub enum CommandError<'a> {
 }
 
 pub(super) const STRINGS_ONLY: &str = "ERR this command needs a strong database: databases 1 and 2 keep strings \
-    only, and write without reading; use 0 or 3 to 15, or start all nodes with --strong-databases all";
+    only, and write without reading; use 0 or 3 to 15, or run quorate strong-databases all";
 
 impl<'a> CommandError<'a> {
     /// Whether the command is for a type that databases 1 and 2 don't have.

@@ -29,7 +29,7 @@ use base::{
 };
 
 const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
-    "ERR this needs two strong databases; use 0 or 3 to 15, or start all nodes with --strong-databases all",
+    "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all",
 );
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);

@@ -551,7 +551,7 @@ impl Executor<'_> {
         self.on_level_refusal();
         format!(
             "ERR {name} reads before it writes and needs the strong database (SELECT 0); use 0 or 3 to 15, \
-             or start all nodes with --strong-databases all"
+             or run quorate strong-databases all"
         )
     }
 

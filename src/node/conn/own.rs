@@ -21,8 +21,8 @@ pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of pre
 const OTHER_DB: &str = "ERR SELECT of another database is not supported between MULTI and EXEC: a \
     transaction is in one database";
 
-const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; use 0 or 3 to 15, or start all nodes \
-    with --strong-databases all";
+const OTHER_LEVEL: &str = "ERR a transaction can select only strong databases; use 0 or 3 to 15, or run \
+    quorate strong-databases all";
 
 /// Which requests are answered, as CLIENT REPLY sets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -16,7 +16,7 @@ use base::{
 use data::command::{CommandError, Selected, Spec, Subscribe, TrackingMode};
 
 pub(crate) const NO_TRACKING_HERE: &str = "ERR CLIENT TRACKING needs a strong database: no node sees all changes of \
-    databases 1 and 2 in time; use 0 or 3 to 15, or start all nodes with --strong-databases all";
+    databases 1 and 2 in time; use 0 or 3 to 15, or run quorate strong-databases all";
 const NO_CACHING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking \
     mode with OPTIN or OPTOUT mode enabled";
 const NO_OPT_IN: &str =
