@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::wire::{Contact, Frame, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_SHARDS};
+use crate::wire::{Contact, Frame};
 use base::{
     members::{MemberAddress, Members},
     record::NodeId,
@@ -56,28 +56,15 @@ impl Directory {
         self.own.get(&mode).map(|(port, _)| *port)
     }
 
-    /// Calls `say` with a frame for each port that this node advertises, skipping those that a peer with protocol
-    /// `version` does not understand.
-    pub(crate) fn introduce(
-        &self,
-        incarnation: u64,
-        version: u16,
-        mut say: impl FnMut(&Frame<'_>),
-    ) {
+    /// Calls `say` with a frame for each port that this node advertises.
+    pub(crate) fn introduce(&self, incarnation: u64, mut say: impl FnMut(&Frame<'_>)) {
         for (mode, (_, Door { port, advertise })) in &self.own {
             let address = advertise.as_ref().map(ToString::to_string).unwrap_or_default();
             let (port, address) = (*port, address.as_bytes());
-            let (since, frame) = match mode {
-                Mode::Cluster => {
-                    (PROTOCOL_WITH_SHARDS, Frame::ClusterPort { incarnation, port, address })
-                }
-                Mode::Sentinel => {
-                    (PROTOCOL_WITH_SENTINELS, Frame::Sentinel { incarnation, port, address })
-                }
-            };
-            if version >= since {
-                say(&frame);
-            }
+            say(&match mode {
+                Mode::Cluster => Frame::ClusterPort { incarnation, port, address },
+                Mode::Sentinel => Frame::Sentinel { incarnation, port, address },
+            });
         }
     }
 

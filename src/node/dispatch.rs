@@ -488,7 +488,7 @@ impl Node {
             self.links.say(link, &Frame::Undecided);
         }
         let incarnation = self.replica.incarnation();
-        self.directory.introduce(incarnation, greeting.newest, |frame| self.links.say(link, frame));
+        self.directory.introduce(incarnation, |frame| self.links.say(link, frame));
         self.capacity.eviction.current.retract(from);
         let outdated = caller.admit(&mut exchange!(self, now), &self.voting);
         outdated.inbound.into_iter().for_each(|older| self.drop_inbound(now, from, older));

@@ -39,7 +39,7 @@ macro_rules! outlook {
             is_cut_off: !$node.peers.have_quorum(),
             has_busy_member: $node.admin.observer.turn_at() < $node.peers.busy_until,
             obstacle: $node.levels.as_ref().and_then(|levels| levels.obstacle()),
-            all_know_shards: $node.peers.all_know_shards,
+
             trackers: &$node.clients.listeners.trackers,
         }
     }};

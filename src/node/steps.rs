@@ -244,9 +244,7 @@ impl Node {
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
         let (store, own) = (&self.replica.store, &self.admin.observer.settings);
-        if self.peers.all_are_newest
-            && let Some(limit) = self.capacity.lowest.poll_untold(now.mono, store, own)
-        {
+        if let Some(limit) = self.capacity.lowest.poll_untold(now.mono, store, own) {
             self.strong.tell_limit(limit, own.policy);
         }
         let settings = &self.capacity.lowest.applied_to(now.mono, own);
@@ -430,8 +428,7 @@ impl Node {
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
             || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
-        let has_types =
-            self.peers.all_know_types || self.replica.store.strong.has_had_collections();
+
         let is_mixed = !self.peers.all_have_keepalive
             || self.shards.as_ref().is_some_and(|shards| shards.has_old_guests());
         let limits = self.admin.observer.settings.requests;
@@ -443,9 +440,7 @@ impl Node {
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
             is_reluctant,
-            has_types,
-            all_are_upgraded: self.peers.all_are_upgraded,
-            all_know_shards: self.peers.all_know_shards,
+
             events: self.admin.observer.settings.events,
         };
         work(&mut self.strong, turn)

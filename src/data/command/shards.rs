@@ -11,7 +11,7 @@ use super::{
     spec::{Group, Parsed, Run::Function, specs},
     tuning::bytes,
 };
-use crate::tx::{NEEDS_UPGRADE, Tx};
+use crate::tx::Tx;
 use base::{
     members::MemberAddress,
     proto::{Args, integer, reply::ReplyWriter},
@@ -125,9 +125,6 @@ fn change<T>(
     tx: &mut Tx<'_>,
     edit: impl FnOnce(&mut Plan) -> Result<T, &'static str>,
 ) -> Result<T, String> {
-    if !tx.knows_shards {
-        return Err(NEEDS_UPGRADE.to_owned());
-    }
     let (held, slots) = (tx.tables().layout().cloned(), tx.tables().slots());
     let mut layout =
         held.unwrap_or_else(|| Layout::new(ShardId::FIRST, 0, Plan::first(tx.rng.bits(), slots)));

@@ -53,9 +53,9 @@ pub struct Spec {
     pub run: Run,
     /// Whether the command can change a key, publish a message or change the plan of shards.
     pub may_write: bool,
-    /// Whether the command is unknown to releases that support only strings.
+    /// Whether the command is for a type that only the strong databases have.
     pub needs_types: bool,
-    /// Whether this is a Pub/Sub command, which earlier releases don't know.
+    /// Whether this is a Pub/Sub command.
     pub is_about_messages: bool,
     /// Whether the command can block on a key.
     pub blocks: bool,

@@ -1,12 +1,7 @@
 //! Executes the commands of a script. A script calls the same functions as a client does, on any key that its user may
 //! use.
 
-use super::{
-    access::{NEEDS_UPGRADE, Tx},
-    judge::Judge,
-    requests::Requests,
-    route::Route,
-};
+use super::{access::Tx, judge::Judge, requests::Requests, route::Route};
 use crate::{
     command::{Command, Script, Spec, op::Answer, script, spec::Run},
     lua::{self, Call, Commands, Engine},
@@ -91,7 +86,6 @@ impl Commands for Caller<'_, '_> {
         is_resp3: bool,
     ) -> Result<Answer<'static>, String> {
         let function = match called.run {
-            _ if called.needs_types && !self.tx.has_types => return Err(NEEDS_UPGRADE.to_owned()),
             Run::Function(function) | Run::Inside(function)
                 if called.is_nestable() && !called.is("noscript") =>
             {

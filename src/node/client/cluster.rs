@@ -17,7 +17,6 @@ use base::{
 use data::{
     acl::User,
     command::{Fact, cluster::ClusterAsk, facts},
-    tx::NEEDS_UPGRADE,
 };
 
 impl Executor<'_> {
@@ -29,9 +28,6 @@ impl Executor<'_> {
         user: Option<&User>,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        if !self.peers.all_know_shards {
-            return fail(NEEDS_UPGRADE, reply);
-        }
         let ask = match ClusterAsk::parse(args, self.setup.slots) {
             Ok(ask) => ask,
             Err(error) => return fail(error, reply),

@@ -64,7 +64,6 @@ use data::{
         op::{Answer, Op},
     },
     store::{Key, strong::StrongDb},
-    tx::NEEDS_UPGRADE,
 };
 
 pub(super) const NO_ROOM_TO_SAVE: &str =
@@ -189,15 +188,6 @@ impl Host for Executor<'_> {
         self.submit_strong(request)
     }
 
-    #[inline]
-    fn all_are_upgraded(&self) -> bool {
-        self.peers.all_are_upgraded
-    }
-
-    fn all_are_newest(&self) -> bool {
-        self.peers.all_are_newest
-    }
-
     fn announce(&mut self, requests: &Stored, ticket: Ticket) -> bool {
         let until = listeners::deadline(self.now, self.strong, &self.setup.timing);
         self.listeners.announce(((self.link, ticket), until), requests, self.strong)
@@ -230,9 +220,6 @@ impl Host for Executor<'_> {
         counts: &mut [usize; 3],
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        if wish.is_on && !self.peers.all_are_upgraded {
-            return fail(NEEDS_UPGRADE, reply);
-        }
         let until = listeners::deadline(self.now, self.strong, &self.setup.timing);
         let done = self.listeners.subscribe(((self.link, ticket), until), wish, self.strong, reply);
         *counts = self.listeners.subscribers.counts_of(self.link);

@@ -190,7 +190,7 @@ impl Keeper<'_> {
         let letters = events.to_string();
         let op = match events {
             Events::NONE => Op::new(events::KEY, Action::Delete),
-            _ if !self.peers.all_are_upgraded => return Answer::Error(NEEDS_UPGRADE.into()),
+
             _ => Op::set(events::KEY, letters.as_bytes()),
         };
         match self.write(&op) {

@@ -43,9 +43,8 @@ impl Named {
     /// Asks the connected members for their named clients. `lines` holds the lines of this node's clients.
     pub(super) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
         self.last_id += 1;
-        let (id, mut missing, asks) =
-            (self.last_id, Votes::default(), copies.peers.all_are_upgraded);
-        for peer in copies.peers.iter_mut().filter(|peer| asks && peer.live) {
+        let (id, mut missing) = (self.last_id, Votes::default());
+        for peer in copies.peers.iter_mut().filter(|peer| peer.live) {
             peer.ask(&Frame::ListClients { id });
             missing.add(peer.id);
         }

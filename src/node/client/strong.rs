@@ -51,14 +51,6 @@ impl Executor<'_> {
         if self.strong.is_forgotten() {
             return Err(format!("NOREPLICAS {}", crate::strong::Setback::OF_THIS_CLUSTER));
         }
-        if !self.peers.all_are_upgraded && self.needs_upgrade(&request) {
-            return Err(tx::NEEDS_UPGRADE.to_owned());
-        }
-        if !self.peers.all_know_shards
-            && (request.called.changes_shards() || request.context.extent != tx::Extent::Cluster)
-        {
-            return Err(tx::NEEDS_UPGRADE.to_owned());
-        }
         if !self.peers.all_have_keepalive {
             while_mixed::check_request(&request)?;
         }
@@ -73,16 +65,6 @@ impl Executor<'_> {
         }
         self.strong.submit(self.now.mono, self.link, &request);
         Ok(())
-    }
-
-    /// Whether the leader, or a follower, might not know a command of a request.
-    #[cold]
-    fn needs_upgrade(&self, request: &Submission<'_>) -> bool {
-        let queued = request.transaction.into_iter().flat_map(|(commands, _)| commands.iter());
-        let mut all = queued.filter_map(|args| Spec::of(args).ok()).chain([request.called]);
-        let has_types =
-            self.peers.all_know_types || self.replica.store.strong.has_had_collections();
-        all.any(|called| called.is_about_messages || (called.needs_types && !has_types))
     }
 
     /// Submits a script, transaction or FLUSHALL. Attaches the text of scripts, which the leader may not know yet, and
@@ -137,7 +119,7 @@ impl Executor<'_> {
         let shortage = shortage.or_else(|| shortage_for(store, settings, request.args.size()));
         let shortage = shortage.map(Cow::Borrowed);
         let address = Address { member: self.members.me(), link: self.link };
-        let reader = (request.is_tracked && self.peers.all_are_newest).then(|| address.to_bits());
+        let reader = request.is_tracked.then(|| address.to_bits());
         let context = &Context { shortage, reader, ..request.context.clone() };
         let told = commands.filter(|_| request.after == After::Finish).map(|commands| {
             self.listeners.begin_transaction(

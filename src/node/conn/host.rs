@@ -104,18 +104,6 @@ pub trait Host {
         Err(self.refusal().unwrap_or_else(|| "ERR there are no strong databases here".to_owned()))
     }
 
-    /// Whether all members support collections and Pub/Sub. If not, each request that uses them is submitted
-    /// separately.
-    fn all_are_upgraded(&self) -> bool {
-        true
-    }
-
-    /// Whether every possible leader logs the keys that a script reads, and leaves requests such as SUBSCRIBE in a
-    /// transaction to the connection.
-    fn all_are_newest(&self) -> bool {
-        false
-    }
-
     /// Announces that these requests will be submitted as a transaction with [`After::Finish`]. Returns whether the
     /// transaction must wait until the ticket is answered. That answer is either empty or an error that ends the
     /// connection.

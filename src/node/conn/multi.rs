@@ -39,8 +39,7 @@ pub(super) enum NotQueued {
     Forbidden,
     /// The transaction would have too many bytes.
     Full,
-    /// The leader may run a release that would refuse the command.
-    NeedsUpgrade,
+
     /// quorate does not support the command in a transaction.
     NotOffered,
     /// The request selects another database, but the transaction is limited to one.

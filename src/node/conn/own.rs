@@ -14,7 +14,6 @@ use data::{
     acl::Login,
     command::{Ask, ClientAsk, Command, CommandError, Fact, Spec, about, cluster, facts, help},
     store::Key,
-    tx::NEEDS_UPGRADE,
 };
 
 pub(super) const ABORTED: &str = "EXECABORT Transaction discarded because of previous errors.";
@@ -262,9 +261,6 @@ impl Connection {
         let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
             let Ok(command) = command else { return Ok(()) };
             if self.is_in_engine() && multi::is_about_node(&command) {
-                if !host.all_are_newest() {
-                    return Err(NotQueued::NeedsUpgrade);
-                }
                 self.multi.leave_some();
                 return Ok(());
             }
@@ -279,7 +275,7 @@ impl Connection {
             Err(NotQueued::Full) => {
                 reply.error(RequestError::TransactionSize { max: limits.request_size_max });
             }
-            Err(NotQueued::NeedsUpgrade) => reply.error(NEEDS_UPGRADE),
+
             Err(NotQueued::NotOffered) => {
                 let name = String::from_utf8_lossy(args.get(0).unwrap_or_default());
                 let name = name.to_ascii_uppercase();

@@ -233,10 +233,7 @@ impl Connection {
         let all = queued.into_iter().flat_map(|all| all.iter()).chain(alone);
         for args in all.take_while(|_| is_tracked) {
             let Ok(called) = Spec::of(args) else { continue };
-            // A leader of an older release does not log what a script reads, so its declared keys are tracked instead.
-            let reads =
-                if called.runs_script() { !host.all_are_newest() } else { called.is("readonly") };
-            if reads {
+            if called.is("readonly") && !called.runs_script() {
                 let sees =
                     |key| self.login.limited().is_none_or(|user| user.sees(self.db_number(), key));
                 let keys = called.keys_of(args).into_iter().filter(|(key, _)| sees(key));

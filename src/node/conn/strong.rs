@@ -169,7 +169,6 @@ impl Connection {
             && taken + size <= size_max
             && let Some(called) = args.get(0).and_then(lookup)
             && called.is_plain
-            && (!(called.needs_types | called.is_about_messages) || host.all_are_upgraded())
             && called.takes(args.len())
             && self.is_allowed((called, args), host)
         {

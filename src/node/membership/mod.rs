@@ -12,10 +12,7 @@ use crate::{
     conn::Ticket,
     ctx::Exchange,
     replica::group_commit::GroupCommit,
-    wire::{
-        PROTOCOL, PROTOCOL_OLDEST, PROTOCOL_WITH_KEEPALIVE, PROTOCOL_WITH_LISTENING,
-        PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SHARDS, PROTOCOL_WITH_TYPES,
-    },
+    wire::{PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS},
 };
 use base::{
     members::{Change, Map, Members},
@@ -108,9 +105,9 @@ impl Membership {
         self.map(members).get(members.me()).is_none()
     }
 
-    /// Whether a member announced at least `PROTOCOL` in its last hello. Also true if its version is unknown.
+    /// Whether a member announced at least `PROTOCOL_PREVIOUS` in its last hello. Also true if its version is unknown.
     fn is_upgraded(&self, member: NodeId) -> bool {
-        self.protocols.get(&member).is_none_or(|version| *version >= PROTOCOL.into())
+        self.protocols.get(&member).is_none_or(|version| *version >= PROTOCOL_PREVIOUS.into())
     }
 
     /// Records the protocol version from a member's hello, and logs it if it has changed.
@@ -137,18 +134,13 @@ impl Membership {
         ctx.peers.iter_mut().for_each(|peer| peer.is_outdated = !self.is_upgraded(peer.id));
         let versions = ctx.members.peers().filter_map(|id| self.protocols.get(&id).copied());
         let oldest = versions.min().unwrap_or(u64::MAX);
-        ctx.peers.all_know_types = oldest >= PROTOCOL_WITH_TYPES.into();
-        ctx.peers.all_are_upgraded = oldest >= PROTOCOL_WITH_MESSAGES.into();
-        ctx.peers.all_are_newest = oldest >= PROTOCOL_WITH_LISTENING.into();
-        ctx.peers.all_know_shards = oldest >= PROTOCOL_WITH_SHARDS.into();
-        ctx.peers.all_have_keepalive = oldest >= PROTOCOL_WITH_KEEPALIVE.into();
+
+        ctx.peers.all_have_keepalive = oldest >= PROTOCOL_NEWEST.into();
     }
 
     /// Whether a member supports [`crate::Busy`] frames, according to its last hello.
     pub(crate) fn has_keepalive(&self, member: NodeId) -> bool {
-        self.protocols
-            .get(&member)
-            .is_some_and(|version| *version >= PROTOCOL_WITH_KEEPALIVE.into())
+        self.protocols.get(&member).is_some_and(|version| *version >= PROTOCOL_NEWEST.into())
     }
 
     /// Queues a client's request for a change. `place` identifies the reply, and `patience` is the timeout.

@@ -8,9 +8,7 @@ use crate::{
     membership::Membership,
     peers::{clock, hangup::Hangup},
     voting::Voting,
-    wire::{
-        Frame, Greeting, Hello, PROTOCOL, PROTOCOL_WITH_KEEPALIVE, PROTOCOL_WITH_TYPES, Welcome,
-    },
+    wire::{Frame, Greeting, Hello, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_PREVIOUS, Welcome},
 };
 use base::probe::{Flaw, flawed};
 use base::{members::MemberAddress, record::NodeId};
@@ -136,24 +134,20 @@ impl<'a> Caller<'a> {
     ) -> Option<String> {
         let Self { hello, greeting, name: caller, .. } = self;
         let own = ctx.members.own().name.clone();
-        if hello.protocol != PROTOCOL {
+        if hello.protocol != PROTOCOL || greeting.newest < PROTOCOL_PREVIOUS {
             let is_member = hello.cluster == ctx.members.cluster_id()
                 && ctx.members.peers().any(|id| id == hello.from);
-            if is_member && greeting.newest < PROTOCOL {
+            if is_member && greeting.newest < PROTOCOL_PREVIOUS {
                 membership.on_protocol(ctx, hello.from, greeting.newest.into());
             }
             return Some(format!(
-                "{caller} uses version {} of the protocol between nodes, and {own} uses version {PROTOCOL}; \
-                 upgrade the older one",
+                "{caller} uses version {} of the protocol between nodes, and {own} uses version \
+                 {PROTOCOL_NEWEST}; upgrade the older one",
                 greeting.newest
             ));
         }
-        if greeting.newest < PROTOCOL_WITH_TYPES && ctx.replica.store.strong.has_had_collections() {
-            return Some(format!(
-                "{caller} runs a release that knows only strings, and the cluster has other types; upgrade it"
-            ));
-        }
-        if greeting.newest < PROTOCOL_WITH_KEEPALIVE && ctx.peers.need_keepalive {
+
+        if greeting.newest < PROTOCOL_NEWEST && ctx.peers.need_keepalive {
             return Some(format!(
                 "{caller} runs a release that can't take the large requests in this cluster's log; upgrade it"
             ));

@@ -442,17 +442,9 @@ impl Peer {
 /// All other members, in the order of their ids.
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peers {
-    /// Whether no member is known to run a release that supports only strings.
-    pub(crate) all_know_types: bool,
-    /// Whether no member is known to lack Pub/Sub, and the notice that a leader holds up all requests.
-    pub(crate) all_are_upgraded: bool,
-    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_LISTENING`].
-    pub(crate) all_are_newest: bool,
-    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_SHARDS`].
-    pub(crate) all_know_shards: bool,
-    /// Whether no member is known to lack [`crate::wire::PROTOCOL_WITH_KEEPALIVE`].
+    /// Whether no member is known to lack [`crate::wire::PROTOCOL_NEWEST`].
     pub(crate) all_have_keepalive: bool,
-    /// Whether the log has contained pieces or large values, which need `PROTOCOL_WITH_KEEPALIVE`.
+    /// Whether the log has contained pieces or large values, which need `PROTOCOL_NEWEST`.
     pub(crate) need_keepalive: bool,
     /// Until when some peer counts as busy, according to its last [`crate::Busy`] frame.
     pub(crate) busy_until: Instant,
@@ -486,13 +478,11 @@ impl Peers {
             ids,
             quorums,
             service: Service::Full,
-            all_know_types: true,
-            all_are_newest: true,
-            all_know_shards: true,
+
             all_have_keepalive: true,
             need_keepalive: false,
             busy_until: Instant::ZERO,
-            all_are_upgraded: true,
+
             refuses_writes: false,
             has_shards: false,
             relays: Relays::default(),

@@ -103,7 +103,7 @@ pub(crate) struct State {
     /// The `max-memory` setting; 0 for no limit.
     pub(super) memory_max: u64,
     pub(super) all_are_strong: bool,
-    pub(super) all_know_shards: bool,
+
     /// A shard to which this one can't move slots, and why.
     pub(super) obstacle: Option<(ShardId, Obstacle)>,
 }
@@ -291,7 +291,8 @@ impl State {
             .u64(self.keys)
             .u64(self.bytes)
             .u64(self.memory_max);
-        let out = out.flag(self.all_are_strong).flag(self.all_know_shards).flag(obstacle.is_some());
+        // Protocol 18 expects a flag that says whether all members support shards.
+        let out = out.flag(self.all_are_strong).flag(true).flag(obstacle.is_some());
         let out = obstacle
             .iter()
             .fold(out, |out, (shard, obstacle)| out.u16(shard.0).u8(*obstacle as u8));
@@ -321,8 +322,7 @@ impl State {
             keys: fields.u64()?,
             bytes: fields.u64()?,
             memory_max: fields.u64()?,
-            all_are_strong: fields.flag()?,
-            all_know_shards: fields.flag()?,
+            all_are_strong: (fields.flag()?, fields.flag()?).0,
             obstacle: if fields.flag()? {
                 Some((ShardId(fields.u16()?), Obstacle::decode(fields)?))
             } else {

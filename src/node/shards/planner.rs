@@ -161,9 +161,7 @@ impl Planner<'_> {
                 state.keys
             ),
             0 if state.role.lacks_users => return is_late.then(|| INCOMPLETE.to_owned()),
-            0 if !state.all_know_shards => {
-                "some of its members run a release without shards; upgrade them".to_owned()
-            }
+
             0 if state.all_are_strong != self.own.all_are_strong => {
                 return is_late.then(|| OTHER_DATABASES.to_owned());
             }

@@ -167,7 +167,7 @@ impl Shards {
 
     /// Returns the first layout for a cluster that has forgotten that it is a shard, based on the last reminder.
     fn as_reminded(&self, own: &State) -> Option<Layout> {
-        let (_, plan) = self.review.reminder.as_ref().filter(|_| own.all_know_shards)?;
+        let (_, plan) = self.review.reminder.as_ref()?;
         let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
         Some(unsure(Layout::new(listed.id, listed.token, plan.clone())))
     }

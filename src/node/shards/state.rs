@@ -124,7 +124,7 @@ pub(crate) struct Outlook<'a> {
     pub(crate) has_busy_member: bool,
     /// A shard to which keys of databases 1 and 2 can't move, and why.
     pub(crate) obstacle: Option<(ShardId, Obstacle)>,
-    pub(crate) all_know_shards: bool,
+
     pub(crate) trackers: &'a Trackers,
 }
 
@@ -196,7 +196,7 @@ impl Outlook<'_> {
             bytes: self.bytes,
             memory_max: self.memory_max,
             all_are_strong: strong.all_are_strong,
-            all_know_shards: self.all_know_shards,
+
             obstacle: strong.obstacle().or(self.obstacle),
         }
     }

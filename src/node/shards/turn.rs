@@ -94,7 +94,6 @@ impl Shards {
         let mut to_renumber = Vec::new();
         let may_join = |(_, plan): &(ShardId, Plan)| {
             own.keys == 0
-                && own.all_know_shards
                 && !own.role.lacks_users
                 && plan.roster.is_whole()
                 && plan.targets.slots() == slots

@@ -135,11 +135,7 @@ pub(crate) struct Turn<'a> {
     pub(crate) rng: &'a mut Rng,
     /// Whether this node should avoid leading: it is stopping, or has a problem with its clock or disk.
     pub(crate) is_reluctant: bool,
-    /// Whether all members support collections, that is, none runs a release that has only strings.
-    pub(crate) has_types: bool,
-    /// Whether all members understand [`Message::Subscriptions`].
-    pub(crate) all_are_upgraded: bool,
-    pub(crate) all_know_shards: bool,
+
     /// Whether a member, or a node of another shard, runs protocol 18: see [`super::upgrade`].
     pub(crate) is_mixed: bool,
     pub(crate) limits: RequestLimits,
@@ -405,7 +401,7 @@ impl Engine {
         self.raft.advance();
         self.follow_log(turn);
         self.watch_parked();
-        self.share_subscriptions(turn);
+        self.share_subscriptions();
         self.serve(turn);
         let was_serving = self.is_serving();
         self.raft.end_turn(turn.now.mono, turn.rng);

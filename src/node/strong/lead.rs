@@ -60,10 +60,9 @@ pub(super) fn begin<'a>(
 ) -> Tx<'a> {
     let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
     (tx.audience, tx.events) = (Some(audience), turn.events);
-    (tx.waiters, tx.has_types) =
-        (Some(waiters).filter(|waiters| !waiters.is_empty()), turn.has_types);
+    tx.waiters = Some(waiters).filter(|waiters| !waiters.is_empty());
     (tx.limits, tx.clock) = (turn.limits, turn.clock);
-    tx.knows_shards = turn.all_know_shards;
+
     // `patience` is None for a blocking command that was forwarded by a member that does not support blocking.
     tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
     tx.memo = patience.and_then(|patience| patience.memo.as_deref());

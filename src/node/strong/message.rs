@@ -53,12 +53,12 @@ pub(super) enum Message<'a> {
     /// The number of the sender's clients that have [subscribed](super::subscriptions) to each channel or pattern.
     /// Covers all names if `is_whole`, and otherwise only the changed counts.
     Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] },
-    /// The memory limit that a follower exceeds, and the name of its eviction policy. Added in protocol 16.
+    /// The memory limit that a follower exceeds, and the name of its eviction policy.
     Limit { size: u64, policy: Policy },
 }
 
 /// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved when
-/// it blocked. A message that carries this has its own kind, added in protocol 14.
+/// it blocked. A message that carries this has its own kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Waited<'a> {
     pub(crate) ms: u64,

@@ -325,7 +325,7 @@ pub(super) fn read<'s>(
     }
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
     let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
-    (tx.has_types, tx.whole_size_max) = (turn.has_types, limits.reply_slice());
+    tx.whole_size_max = limits.reply_slice();
     (tx.limits, tx.clock, tx.events) = (turn.limits, turn.clock, turn.events);
     tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
     let stop =

@@ -74,8 +74,8 @@ impl Engine {
     /// Sends this node's subscription changes and, on a leader, logs those received. Runs before the requests of a
     /// turn.
     #[inline]
-    pub(super) fn share_subscriptions(&mut self, turn: &Turn<'_>) {
-        if self.subscriptions.has_untold() && turn.all_are_upgraded && self.is_started() {
+    pub(super) fn share_subscriptions(&mut self) {
+        if self.subscriptions.has_untold() && self.is_started() {
             let members = self.raft.map().those(|member| self.connected.contains(member.id));
             self.subscriptions.tell(members, &mut self.post);
         }

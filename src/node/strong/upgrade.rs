@@ -77,7 +77,7 @@ impl Engine {
             .filter(|notice| notice.term == term && now < notice.sent_at + heartbeat);
         let Some(span) = needed else {
             if fresh.is_none() && self.work.notice.take().is_some() {
-                self.announce(turn, term, Millis(0));
+                self.announce(term, Millis(0));
             }
             return true;
         };
@@ -85,7 +85,7 @@ impl Engine {
         let holds_from = enough.map_or(now + Millis(1), |notice| notice.holds_from);
         if enough.is_none_or(|notice| notice.sent_at + Millis(heartbeat.0 / 2) <= now) {
             self.work.notice = Some(Notice { term, span, sent_at: now, holds_from });
-            self.announce(turn, term, span);
+            self.announce(term, span);
         }
         holds_from <= now
     }
@@ -114,16 +114,9 @@ impl Engine {
         span
     }
 
-    fn announce(&mut self, turn: &Turn<'_>, term: Term, span: Millis) {
-        // Before protocol 15, a notice has a fixed span and can't be withdrawn.
-        let notice = if turn.all_are_upgraded {
-            Some(Message::Holds { term, span })
-        } else {
-            (span.0 > 0).then_some(Message::Busy { term })
-        };
-        if let Some(notice) = &notice {
-            self.raft.followers().for_each(|(member, ..)| self.post.send(member, notice));
-        }
+    fn announce(&mut self, term: Term, span: Millis) {
+        let notice = Message::Holds { term, span };
+        self.raft.followers().for_each(|(member, ..)| self.post.send(member, &notice));
         self.work.announced = Some(span);
     }
 }

@@ -16,24 +16,13 @@ use base::{
     record::fields::Fields,
 };
 
-/// The version that all members must speak.
+/// The number that every hello carries. It identifies the layout of a hello; the greeting announces the version.
 pub const PROTOCOL: u16 = 13;
-/// Adds collections and blocking commands. They are used only once all members speak this version.
-pub const PROTOCOL_WITH_TYPES: u16 = 14;
-/// Adds Pub/Sub, the clients of other nodes in CLIENT LIST, and the notice that a leader holds up all requests. They
-/// are used only once all members speak this version.
-pub const PROTOCOL_WITH_MESSAGES: u16 = 15;
-/// Adds the log notes of [`data::messages::Listening`], requests of a transaction that the leader leaves to the
-/// client's node, and a follower's memory limit. They are used only once all members speak this version.
-pub const PROTOCOL_WITH_LISTENING: u16 = 16;
-/// Adds [`super::Frame::Sentinel`], which is sent only to members that speak this version.
-pub const PROTOCOL_WITH_SENTINELS: u16 = 17;
-/// Adds shards, which are used only once all members speak this version, and [`super::Frame::ClusterPort`].
-pub const PROTOCOL_WITH_SHARDS: u16 = 18;
+/// The version of the previous release, which is the oldest that this one talks to.
+pub const PROTOCOL_PREVIOUS: u16 = 18;
 /// Adds [`crate::Busy`] frames, entries in pieces, and values above 16 MiB.
-pub const PROTOCOL_WITH_KEEPALIVE: u16 = 19;
-pub const PROTOCOL_NEWEST: u16 = PROTOCOL_WITH_KEEPALIVE;
-/// The version of the first release.
+pub const PROTOCOL_NEWEST: u16 = 19;
+/// The versions of the two releases before Raft. Their hellos are decoded only to explain the refusal.
 pub const PROTOCOL_OLDEST: u16 = 9;
 const PROTOCOL_WITH_MAPS: u16 = 10;
 

@@ -29,11 +29,7 @@ pub use frames::{Frame, Hello, Watermark, Welcome};
 pub(crate) use frames::{
     answers, horizon, identities, membership, notices, opening, questions, stream,
 };
-pub use greeting::{
-    Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_WITH_KEEPALIVE,
-    PROTOCOL_WITH_LISTENING, PROTOCOL_WITH_MESSAGES, PROTOCOL_WITH_SENTINELS, PROTOCOL_WITH_SHARDS,
-    PROTOCOL_WITH_TYPES,
-};
+pub use greeting::{Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS};
 pub use lists::{
     bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,
     push_key, push_mark, push_offer, push_record, push_state, records, set_bit, states,

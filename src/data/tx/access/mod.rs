@@ -102,10 +102,7 @@ pub struct Tx<'a> {
     pub may_wait: bool,
     pub wait: Option<Wait>,
     pub memo: Option<&'a [u8]>,
-    /// Whether all members run a release that has data types other than strings.
-    pub has_types: bool,
-    /// Whether all members run a release that supports shards.
-    pub knows_shards: bool,
+
     pub(crate) scope: ShardScope<'a>,
     /// The blocked clients, if there are any.
     pub waiters: Option<&'a mut Waiters>,
@@ -141,7 +138,7 @@ impl<'a> Tx<'a> {
             // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
             saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
             scope: ShardScope::new(tables.sharded().is_some()),
-            knows_shards: false,
+
             tables,
             changes,
             rng,
@@ -163,7 +160,7 @@ impl<'a> Tx<'a> {
             may_wait: true,
             wait: None,
             memo: None,
-            has_types: true,
+
             waiters: None,
             audience: None,
             has_seen_audience: false,

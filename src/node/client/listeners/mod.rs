@@ -161,15 +161,12 @@ impl Listeners {
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let has_gap = strong.news.poll_gap() && !flawed(Flaw::SilentGap);
-        // A leader of an earlier release would publish no events.
-        let is_outdated = !copies.peers.all_are_upgraded;
+
         self.gives_up_at = (!strong.follows_log())
             .then(|| self.gives_up_at.unwrap_or(now.mono + copies.timing.request));
         let is_cut_off = self.gives_up_at.is_some_and(|at| at <= now.mono);
-        if has_gap || is_cut_off || is_outdated {
-            self.subscribers.close_all(now, &mut strong.subscriptions, table);
-        }
         if has_gap || is_cut_off {
+            self.subscribers.close_all(now, &mut strong.subscriptions, table);
             self.trackers.on_gap(strong, table);
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
