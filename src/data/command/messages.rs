@@ -24,25 +24,25 @@ const _: () = assert!(CHANNEL_SIZE_MAX == 131_072 && PATTERN_SIZE_MAX == 4096);
 pub(super) const ROWS: &[Spec] = &specs! {
     "subscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
         "SUBSCRIBE channel [channel ...]" "Receive the messages of channels"
-        |_, a| subscribe(Topic::Channel, true, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "unsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
         "UNSUBSCRIBE [channel ...]" "Stop receiving the messages of these channels, or of all"
-        |_, a| subscribe(Topic::Channel, false, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "publish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "PUBLISH channel message" "Send a message, and return how many subscribers of all nodes get it"
         in_log => Function(|tx, a, reply| publish(Topic::Channel, tx, a, reply));
     "psubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
         "PSUBSCRIBE pattern [pattern ...]" "Receive the messages of the channels that match"
-        |_, a| subscribe(Topic::Pattern, true, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "punsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
         "PUNSUBSCRIBE [pattern ...]" "Stop receiving the messages of these patterns, or of all"
-        |_, a| subscribe(Topic::Pattern, false, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "ssubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
         "SSUBSCRIBE channel [channel ...]" "Receive the messages that SPUBLISH sends to channels"
-        |_, a| subscribe(Topic::Shard, true, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "sunsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
         "SUNSUBSCRIBE [channel ...]" "Stop receiving the messages of these shard channels, or of all"
-        |_, a| subscribe(Topic::Shard, false, a);
+        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
     "spublish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "SPUBLISH channel message" "Send a message to a shard channel, and return how many subscribers get it"
         in_log => Function(|tx, a, reply| publish(Topic::Shard, tx, a, reply));
@@ -72,7 +72,36 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         in_log => Function(|tx, a, reply| subscribers(Topic::Shard, tx, a, reply));
 };
 
+impl<'a> Subscribe<'a> {
+    /// Parses the request of a command for which [`Spec::changes_subscriptions`] holds.
+    ///
+    /// # Errors
+    /// If a channel or pattern is too long.
+    pub fn parse(called: &Spec, args: Args<'a>) -> Result<Self, CommandError<'a>> {
+        let topic = match called.name {
+            "psubscribe" | "punsubscribe" => Topic::Pattern,
+            "ssubscribe" | "sunsubscribe" => Topic::Shard,
+            _ => Topic::Channel,
+        };
+        let names = args.from(1);
+        names.iter().try_for_each(|name| checked(topic, name).map(drop))?;
+        Ok(Self { topic, is_on: !called.name.ends_with("unsubscribe"), names })
+    }
+
+    /// Returns the change of subscriptions that a request makes, or `None` if it makes none or is malformed.
+    #[must_use]
+    pub fn of(args: Args<'a>) -> Option<Self> {
+        Self::parse(Spec::of(args).ok().filter(|called| called.changes_subscriptions())?, args).ok()
+    }
+}
+
 impl Spec {
+    /// Whether this is SUBSCRIBE, UNSUBSCRIBE, or one of their variants.
+    #[must_use]
+    pub fn changes_subscriptions(&self) -> bool {
+        self.name.ends_with("subscribe")
+    }
+
     /// Returns the channels or patterns in `request` for which the user needs ACL permission.
     #[must_use]
     pub fn topics_of<'a>(&self, request: Args<'a>) -> (Topic, Args<'a>) {
@@ -101,12 +130,6 @@ const fn checked(topic: Topic, name: &[u8]) -> Result<&[u8], CommandError<'_>> {
         _ if name.len() > CHANNEL_SIZE_MAX => Err(Fixed(LONG_CHANNEL)),
         _ => Ok(name),
     }
-}
-
-fn subscribe(topic: Topic, is_on: bool, args: Args<'_>) -> Parsed<'_> {
-    let names = args.from(1);
-    names.iter().try_for_each(|name| checked(topic, name).map(drop))?;
-    Ok(Command::Subscribe(Subscribe { topic, is_on, names }))
 }
 
 fn publish<'a>(

@@ -36,6 +36,7 @@ pub(crate) mod types;
 pub use self::{
     error::{CommandError, ForPeople},
     failover::Failover,
+    parse::server::{ScanOptions, records_cursor, scan_options, snapshot_slots},
     request::{
         AclAsk, Ask, ClientAsk, ClientKind, Command, CommandAsk, Eval, Fact, Kill, List, Script,
         ScriptAsk, Subscribe, Track, TrackingMode,

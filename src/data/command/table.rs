@@ -12,7 +12,7 @@ use super::{
         arity, at_most_one, checked_key, connection, expiry, key, keys, number, server, several,
         strings, strong, value, word,
     },
-    request::{Ask, Command, CommandAsk, Fact, Script},
+    request::{Ask, Command, CommandAsk, Eval, Fact},
     run::{self, keys::read},
     shards,
     spec::{
@@ -233,22 +233,22 @@ const ROWS: &[Spec] = &specs! {
         |_, _| Ok(Command::Unwatch) => Inside(run::other::unwatch);
     "eval" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL script numkeys [key ...] [arg ...]" "Run a Lua script atomically"
-        |_, a| several::eval(a, Script::Text(word(a, 1)), false) => Run::Script;
+        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
     "evalsha" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
-        |_, a| several::eval(a, Script::Hash(word(a, 1)), false) => Run::Script;
+        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
-        |_, a| several::eval(a, Script::Text(word(a, 1)), true) => Run::Script;
+        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
-        |_, a| several::eval(a, Script::Hash(word(a, 1)), true) => Run::Script;
+        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"
-        |_, _| Err(NO_FUNCTIONS);
+        |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
     "fcall_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL_RO function numkeys ..." "Return an error: there are no functions"
-        |_, _| Err(NO_FUNCTIONS);
+        |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
     "script" -2 Data [] "" ""
         "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them"
         |s, _| Err(arity(s));
@@ -320,10 +320,10 @@ const ROWS: &[Spec] = &specs! {
         |_, _| Ok(Command::LastSave);
     "records" 4 Server [] "readonly" "keyspace dangerous"
         "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it"
-        |_, a| server::records(a);
+        |_, a| Ok(Command::Records { at: server::records_cursor(a)? });
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"
         "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup"
-        |_, a| server::snapshot(a);
+        |_, a| Ok(Command::Snapshot { slots: server::snapshot_slots(a)? });
     "config" -2 Server [] "" ""
         "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names"
         |s, _| Err(arity(s));
@@ -459,6 +459,14 @@ impl Spec {
         TABLE.iter().flat_map(|spec| std::iter::once(spec).chain(spec.subcommands()))
     }
 
+    /// Whether the arguments are valid, for a command that [is split](Spec::is_split) among shards.
+    pub(crate) fn is_fit_to_split(&self, args: Args<'_>) -> bool {
+        match self.name {
+            "mset" => strings::pairs(args, STRONG_VALUE_SIZE_MAX).is_ok(),
+            _ => keys(args).is_ok(),
+        }
+    }
+
     #[must_use]
     pub fn subcommands(&self) -> &'static [Self] {
         let (first, count) = self.subcommands;
@@ -510,15 +518,6 @@ impl<'a> Command<'a> {
     /// If the arguments are invalid.
     pub fn of(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
         (spec.parse)(spec, args)
-    }
-
-    /// Whether the strong databases accept the arguments of a command that is split among shards. Unlike
-    /// [`Command::of`], this allows values that are too long for databases 1 and 2.
-    pub(crate) fn is_fit_to_split(spec: &'static Spec, args: Args<'a>) -> bool {
-        match spec.name {
-            "mset" => strings::pairs(args, STRONG_VALUE_SIZE_MAX).is_ok(),
-            _ => Self::of(spec, args).is_ok(),
-        }
     }
 }
 

@@ -20,7 +20,7 @@ use std::{
 use crate::{
     acl::User,
     command::{
-        Command, Spec, Subscribe,
+        Spec, Subscribe,
         script::{self, HASH_SIZE},
         spec::Run,
     },
@@ -310,14 +310,7 @@ impl Requests {
 
     /// Returns the commands of a transaction that are SUBSCRIBE or a related command.
     pub(super) fn subscriptions(&self, at: usize) -> impl Iterator<Item = Subscribe<'_>> {
-        self.commands(at).filter_map(|args| {
-            let called = Spec::of(args).ok().filter(|called| matches!(called.run, Run::Never))?;
-            if let Ok(Command::Subscribe(wish)) = Command::of(called, args) {
-                Some(wish)
-            } else {
-                None
-            }
-        })
+        self.commands(at).filter_map(Subscribe::of)
     }
 
     /// Marks a transaction that subscribes as a write, because it must not run twice. For requests that a node forwards

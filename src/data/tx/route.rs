@@ -5,7 +5,7 @@
 
 use super::requests::{Extent, Requests};
 use crate::{
-    command::{Command, Spec, spec::Scope},
+    command::{ScanOptions, Spec, scan_options, spec::Scope},
     messages::Place,
     store::ScanCursor,
 };
@@ -88,8 +88,8 @@ impl Requests {
             "dbsize" | "flushall" | "flushdb" | "keys" | "randomkey" => Route::Every,
             "exec" => self.route_of_transaction(at, slots),
             "publish" | "spublish" => Route::Slot(Slot::of(args.get(1).unwrap_or_default(), slots)),
-            "scan" => match Command::of(called, args) {
-                Ok(Command::Scan { cursor, .. })
+            "scan" => match scan_options(args) {
+                Ok(ScanOptions { cursor, .. })
                     if !is_direct && ScanCursor(cursor).slot() < slots =>
                 {
                     Route::Slot(Slot(ScanCursor(cursor).slot()))
@@ -101,11 +101,7 @@ impl Requests {
                 Route::CrossSlot if !is_direct && called.is_split() => {
                     // A malformed request is not split: it fails before it looks at a key, and must not fail only in
                     // part.
-                    if Command::is_fit_to_split(called, args) {
-                        Route::Split
-                    } else {
-                        Route::Anywhere
-                    }
+                    if called.is_fit_to_split(args) { Route::Split } else { Route::Anywhere }
                 }
                 route => route,
             },

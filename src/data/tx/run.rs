@@ -9,7 +9,7 @@ use super::{
     script,
 };
 use crate::{
-    command::{Command, Spec, spec::Run},
+    command::{Spec, Subscribe, spec::Run},
     lua::Engine,
     store::strong::{Kind, Prefetched},
 };
@@ -339,10 +339,11 @@ fn leave_to_node(
     tx: &mut Tx<'_>,
     reply: &mut ReplyWriter<'_>,
 ) {
-    match Command::of(called, args) {
-        Ok(Command::Subscribe(wish)) => tx.subscribe(wish),
-        Ok(_) => {}
-        Err(error) => return error.write(reply),
+    if called.changes_subscriptions() {
+        match Subscribe::parse(called, args) {
+            Ok(change) => tx.subscribe(change),
+            Err(error) => return error.write(reply),
+        }
     }
     reply.simple("QUEUED");
 }

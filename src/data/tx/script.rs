@@ -3,7 +3,7 @@
 
 use super::{access::Tx, judge::Judge, requests::Requests, route::Route};
 use crate::{
-    command::{Command, Script, Spec, op::Answer, script, spec::Run},
+    command::{Eval, Script, Spec, op::Answer, script, spec::Run},
     lua::{self, Call, Commands, Engine},
 };
 use base::{
@@ -25,10 +25,10 @@ pub(super) fn run(
     lua: &mut Engine,
     reply: &mut ReplyWriter<'_>,
 ) -> bool {
-    let eval = match Command::of(called, args) {
-        Ok(Command::Eval(eval)) => eval,
-        other => {
-            other.err().into_iter().for_each(|error| error.write(reply));
+    let eval = match Eval::parse(called, args) {
+        Ok(eval) => eval,
+        Err(error) => {
+            error.write(reply);
             return false;
         }
     };

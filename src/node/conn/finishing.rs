@@ -7,7 +7,7 @@ use base::{
     proto::{Args, Stored, Style, lists::around_queued, reply::error_code},
 };
 use data::{
-    command::{Command, Spec, spec::Run},
+    command::{Spec, Subscribe, spec::Run},
     store::strong::StrongDb,
 };
 
@@ -38,8 +38,7 @@ impl Finishing {
         selects: Option<StrongDb>,
     ) -> Box<Self> {
         let left = || all.iter().filter(|args| is_left(*args));
-        let subscribes =
-            |args: &Args<'_>| matches!(Command::parse(*args), Ok(Command::Subscribe(_)));
+        let subscribes = |args: &Args<'_>| Subscribe::of(*args).is_some();
         let alone = |args| {
             let mut request = Stored::default();
             request.push(args);
@@ -108,6 +107,8 @@ impl Finishing {
 
 /// Whether the leader leaves a request of a transaction to the connection.
 fn is_left(args: Args<'_>) -> bool {
-    Spec::of(args)
-        .is_ok_and(|called| matches!(called.run, Run::Never) && Command::of(called, args).is_ok())
+    Spec::of(args).is_ok_and(|called| {
+        let is_refused = called.changes_subscriptions() && Subscribe::of(args).is_none();
+        matches!(called.run, Run::Never) && !is_refused
+    })
 }

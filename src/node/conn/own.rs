@@ -259,12 +259,11 @@ impl Connection {
             return host.refuse(Some(called), self.replies.last().failed);
         }
         let allowed = self.may_queue_strong(args).unwrap_or_else(|| {
-            let Ok(command) = command else { return Ok(()) };
-            if self.is_in_engine() && multi::is_about_node(&command) {
+            if self.is_in_engine() && command.as_ref().map_or(true, multi::is_about_node) {
                 self.multi.leave_some();
                 return Ok(());
             }
-            multi::may_queue(&command, self.db)
+            command.map_or(Ok(()), |command| multi::may_queue(&command, self.db))
         });
         let queued = self.multi.queue(args, allowed, self.transaction_room(limits));
         self.replies.say(style, |reply| match queued {

@@ -22,7 +22,19 @@ use base::{
     record::Version,
     shards::{Layout, Slots},
 };
-use data::{command::Command, store::strong::Tables};
+use data::{
+    command::{records_cursor, snapshot_slots},
+    store::strong::Tables,
+};
+
+/// A request for a part of a backup.
+#[derive(Clone, Copy, Debug)]
+enum Export {
+    /// RECORDS, with its cursor.
+    Records { at: [u64; 3] },
+    /// SNAPSHOT, with its first and last slot, or `None` for all.
+    Snapshot { slots: Option<[u16; 2]> },
+}
 use raft::{Raft, Round};
 use std::sync::Arc;
 
@@ -62,17 +74,22 @@ impl Engine {
         let (context, mut out) = (&batch.requests.context, OutBuf::new());
         let reply = &mut ReplyWriter::new(&mut out, context.style);
         session.attempt = Attempt::Over(Outcome::Answered);
-        match Command::parse(batch.requests.args(batch.first)) {
+        let args = batch.requests.args(batch.first);
+        let export = match batch.requests.called(batch.first).name {
+            "records" => records_cursor(args).map(|at| Export::Records { at }),
+            _ => snapshot_slots(args).map(|slots| Export::Snapshot { slots }),
+        };
+        match export {
             Err(error) => error.write(reply),
             Ok(_) if context.style == Style::Plain => reply.error(records::NO_TEXT),
-            Ok(Command::Records { .. }) if is_sharded => reply.error(ONE_OF_SEVERAL),
-            Ok(Command::Snapshot { slots: None }) if is_sharded && session.export.is_none() => {
+            Ok(Export::Records { .. }) if is_sharded => reply.error(ONE_OF_SEVERAL),
+            Ok(Export::Snapshot { slots: None }) if is_sharded && session.export.is_none() => {
                 reply.error(ONE_OF_SEVERAL);
             }
-            Ok(Command::Snapshot { slots: Some([_, last]) }) if u32::from(last) >= all => {
+            Ok(Export::Snapshot { slots: Some([_, last]) }) if u32::from(last) >= all => {
                 reply.error(format_args!("ERR the last slot is {}", all - 1));
             }
-            Ok(Command::Records { at }) => {
+            Ok(Export::Records { at }) => {
                 let show = |slot, page, visit: records::Visit<'_>| {
                     turn.tables.page(context.db, slot, page, visit)
                 };
@@ -90,7 +107,7 @@ impl Engine {
                     "ERR {IMAGES_MAX} connections already run SNAPSHOT, the limit; try again later"
                 ));
             }
-            Ok(Command::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
+            Ok(Export::Snapshot { slots: Some([first, last]) }) if session.export.is_none() => {
                 let slots = first.into()..u32::from(last) + 1;
                 let (image, layout) =
                     begin((&mut self.applied, &self.raft), turn.tables, (slots, whole_value_max));

@@ -17,7 +17,7 @@ use base::{
     time::{Instant, Millis},
 };
 use data::{
-    command::{Command, spec::Scope},
+    command::{Subscribe, spec::Scope},
     tx::{Excerpt, Extent, Listing, Replies, Requests},
 };
 use raft::{Position, Question, Round, Term};
@@ -276,7 +276,7 @@ impl Batch {
 
     /// Whether the batch is a transaction that contains SUBSCRIBE or a related command.
     pub(super) fn subscribes(&self) -> bool {
-        let subscribes = |args| matches!(Command::parse(args), Ok(Command::Subscribe(_)));
+        let subscribes = |args| Subscribe::of(args).is_some();
         self.after == After::Finish && self.requests.commands(self.first).any(subscribes)
     }
 }

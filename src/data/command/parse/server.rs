@@ -13,13 +13,16 @@ use base::proto::{Args, integer};
 const SCAN_COUNT: u64 = 10;
 const INVALID_CURSOR: CommandError<'_> = CommandError::Fixed("ERR invalid cursor");
 
-/// See [`Command::Scan`].
-pub(in crate::command) struct ScanOptions<'a> {
-    pub(in crate::command) cursor: u64,
-    pub(in crate::command) pattern: Option<&'a [u8]>,
-    pub(in crate::command) count: u64,
+/// The arguments of SCAN.
+#[derive(Clone, Copy, Debug)]
+pub struct ScanOptions<'a> {
+    /// 0, or the cursor from the previous reply.
+    pub cursor: u64,
+    pub pattern: Option<&'a [u8]>,
+    /// Approximate number of records to examine.
+    pub count: u64,
     /// The TYPE option: the name of the only type to return.
-    pub(in crate::command) kind: Option<&'a [u8]>,
+    pub kind: Option<&'a [u8]>,
 }
 
 pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
@@ -28,9 +31,11 @@ pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
     Ok(Command::Scan { cursor, pattern, count, nothing })
 }
 
-pub(in crate::command) fn scan_options(
-    args: Args<'_>,
-) -> Result<ScanOptions<'_>, CommandError<'_>> {
+/// Parses SCAN.
+///
+/// # Errors
+/// If the cursor or an option is invalid.
+pub fn scan_options(args: Args<'_>) -> Result<ScanOptions<'_>, CommandError<'_>> {
     let cursor = cursor(word(args, 1))?;
     let (mut pattern, mut count, mut kind) = (None, SCAN_COUNT, None);
     let mut options = args.from(2).iter();
@@ -55,19 +60,25 @@ pub(in crate::command) fn cursor<'a>(text: &[u8]) -> Result<u64, CommandError<'a
     if text.is_empty() { Ok(0) } else { unsigned(text).ok_or(INVALID_CURSOR) }
 }
 
-pub(in crate::command) fn records(args: Args<'_>) -> Parsed<'_> {
+/// Parses the cursor of RECORDS: a slot, and two numbers for the position in that slot.
+///
+/// # Errors
+/// If one of them is not a number.
+pub fn records_cursor(args: Args<'_>) -> Result<[u64; 3], CommandError<'_>> {
     let at = [1, 2, 3].map(|index| unsigned(word(args, index)));
     let [Some(slot), Some(layout), Some(place)] = at else { return Err(INVALID_CURSOR) };
-    Ok(Command::Records { at: [slot, layout, place] })
+    Ok([slot, layout, place])
 }
 
-pub(in crate::command) fn snapshot(args: Args<'_>) -> Parsed<'_> {
+/// Parses the first and the last slot of SNAPSHOT. `None` stands for all slots.
+///
+/// # Errors
+/// If the arguments are not such a range.
+pub fn snapshot_slots(args: Args<'_>) -> Result<Option<[u16; 2]>, CommandError<'_>> {
     let slot = |index| u16::try_from(unsigned(word(args, index))?).ok();
     match (args.len(), slot(1), slot(2)) {
-        (1, ..) => Ok(Command::Snapshot { slots: None }),
-        (3, Some(first), Some(last)) if first <= last => {
-            Ok(Command::Snapshot { slots: Some([first, last]) })
-        }
+        (1, ..) => Ok(None),
+        (3, Some(first), Some(last)) if first <= last => Ok(Some([first, last])),
         _ => Err(CommandError::Syntax),
     }
 }

@@ -90,19 +90,22 @@ pub(in crate::command) fn lcs_options(args: Args<'_>) -> Checked<'_, LcsAsk> {
     Ok(ask)
 }
 
-pub(in crate::command) fn eval<'a>(
-    args: Args<'a>,
-    script: Script<'a>,
-    read_only: bool,
-) -> Parsed<'a> {
-    let (count, operands) = (number(args, 2)?, args.from(3));
-    if count > operands.len() as i64 {
-        let error = "ERR Number of keys can't be greater than number of args";
-        return Err(CommandError::Fixed(error));
+impl<'a> Eval<'a> {
+    /// Parses EVAL, EVALSHA or one of their read-only forms.
+    ///
+    /// # Errors
+    /// If the number of keys is wrong, or a key is too long.
+    pub fn parse(called: &Spec, args: Args<'a>) -> Checked<'a, Self> {
+        let (count, operands) = (number(args, 2)?, args.from(3));
+        if count > operands.len() as i64 {
+            let error = "ERR Number of keys can't be greater than number of args";
+            return Err(CommandError::Fixed(error));
+        }
+        let key_count = usize::try_from(count)
+            .map_err(|_| CommandError::Fixed("ERR Number of keys can't be negative"))?;
+        operands.first(key_count).iter().try_for_each(|key| checked_key(key).map(drop))?;
+        let script = if called.name.starts_with("evalsha") { Script::Hash } else { Script::Text };
+        let read_only = called.name.ends_with("_ro");
+        Ok(Self { script: script(word(args, 1)), operands, key_count, read_only })
     }
-    let count = usize::try_from(count);
-    let count = count.map_err(|_| CommandError::Fixed("ERR Number of keys can't be negative"))?;
-    let keys = operands.first(count);
-    keys.iter().try_for_each(|key| checked_key(key).map(drop))?;
-    Ok(Command::Eval(Eval { script, operands, key_count: count, read_only }))
 }

@@ -3,7 +3,7 @@
 
 use crate::conn::Submission;
 use base::proto::Args;
-use data::command::{Command, Eval, Script, ScriptAsk};
+use data::command::Spec;
 
 const ARGS_MAX: usize = 65_536;
 const REQUEST_SIZE_MAX: usize = 32 * 1024 * 1024;
@@ -34,13 +34,12 @@ pub(crate) fn check_script(text: &[u8]) -> Result<(), String> {
 fn check_command(args: Args<'_>) -> Result<(), String> {
     check(args.len(), ARGS_MAX, "arguments")?;
     check(args.size(), REQUEST_SIZE_MAX, "bytes")?;
-    match (args.size() > SCRIPT_SIZE_MAX).then(|| Command::parse(args)) {
-        Some(Ok(
-            Command::Eval(Eval { script: Script::Text(text), .. })
-            | Command::Script(ScriptAsk::Load { text }),
-        )) => check_script(text),
-        _ => Ok(()),
-    }
+    let script = match Spec::of(args).map(|called| called.name) {
+        Ok("eval" | "eval_ro") => args.get(1),
+        Ok("script|load") => args.get(2),
+        _ => None,
+    };
+    script.map_or(Ok(()), check_script)
 }
 
 fn check(count: usize, max: usize, what: &str) -> Result<(), String> {
