@@ -20,7 +20,7 @@
 //!                 4. poll_action               -> dial, close
 //! ```
 //!
-//! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/keepalive/`) sends
+//! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/network/keepalive/`) sends
 //! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/busy.rs`). The reactor also
 //! lends the node a clock, which it reads to stop a script or a transaction at `script-timeout`.
 //!

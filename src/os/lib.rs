@@ -11,50 +11,28 @@ pub mod config;
 pub mod text_file;
 pub mod tls;
 
-mod access;
-mod cgroup;
-mod clock;
-mod data;
-mod directory;
 mod disk;
-mod early_clients;
-mod encryption;
-mod handshakes;
 mod inbox;
-mod join;
-mod keepalive;
-mod lingering;
-mod listener;
-mod loading;
-mod log_end;
-mod log_thread;
-mod memory;
-mod notices;
-mod open_files;
-mod own_address;
-mod pace;
-mod page_cache;
+mod network;
+mod process;
 mod reactor;
-mod reports;
-mod resolver;
-mod room;
-mod routes;
-mod seeds;
-mod service;
-mod socket;
-mod sockets;
-mod stop;
+mod startup;
 mod tokens;
-mod unmerged;
 
-pub use access::AccessOptions;
-pub use data::{DataOptions, NodeError, Recovered, Recovering};
-pub use directory::{Directory, PRIVATE_FILE, PRIVATE_FOLDER};
-pub use join::{JoinAnswer, ask_to_join};
-pub use listener::{BindError, Listeners};
-pub use memory::avoid_huge_pages;
-pub use open_files::links_max;
-pub use own_address::{ListenError, OwnMembers, listen_addresses, own_members};
+pub use disk::directory::{Directory, PRIVATE_FILE, PRIVATE_FOLDER};
+pub use network::{
+    join::{JoinAnswer, ask_to_join},
+    listener::{BindError, Listeners},
+    own_address::{ListenError, OwnMembers, listen_addresses, own_members},
+};
+pub use process::{
+    memory::avoid_huge_pages,
+    open_files::links_max,
+    service::Configuration,
+    stop::{Stopper, defer_hang_up, end_on_signals, on_signals_caught},
+};
 pub use reactor::Reactor;
-pub use service::Configuration;
-pub use stop::{Stopper, defer_hang_up, end_on_signals, on_signals_caught};
+pub use startup::{
+    access::AccessOptions,
+    recovery::{DataOptions, NodeError, Recovered, Recovering},
+};

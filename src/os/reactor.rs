@@ -17,26 +17,32 @@ use mio::{Events, Poll, Token};
 use tracing::{debug, info, warn};
 
 use super::{
-    access::AccessOptions,
-    clock::{self, Clock},
-    data::{self, DataOptions, NodeError, Recovered, Recovering},
-    disk::DiskThreads,
-    early_clients::{EarlyClients, EarlyLinks},
-    encryption::Encryption,
+    config::Fsync,
+    disk::{DiskThreads, reports::Done},
     inbox::Inbox,
-    keepalive::{self, Keepalive},
-    listener::{ACCEPTS_MAX, Listeners, refuse},
-    loading::Loading,
-    memory,
-    open_files::clients_max,
-    reports::Done,
-    seeds::Seeds,
-    service::{Configuration, Service},
-    sockets::{Change, Read, Sockets},
-    stop::{StopSignals, Stopper},
+    network::{
+        encryption::Encryption,
+        keepalive::{self, Keepalive},
+        listener::{ACCEPTS_MAX, Listeners, refuse},
+        seeds::Seeds,
+        sockets::{Change, Read, Sockets},
+    },
+    process::{
+        clock::{self, Clock},
+        memory,
+        open_files::clients_max,
+        service::{Configuration, Service},
+        stop::{StopSignals, Stopper},
+    },
+    startup::{
+        access::AccessOptions,
+        early_clients::{EarlyClients, EarlyLinks},
+        loading::Loading,
+        recovery::{self, DataOptions, NodeError, Recovered, Recovering},
+    },
+    tls::TlsOptions,
     tokens::{LISTENERS, RESERVED, SIGNALS, WAKER},
 };
-use crate::{config::Fsync, tls::TlsOptions};
 use base::{
     limits::{Limits, Timing},
     members::{MemberAddress, Members},
@@ -141,7 +147,7 @@ impl Reactor {
         };
         let recover = || {
             let mut note = loading.note_and(say);
-            data::open(options, &members, SLOTS, now, &mut node, &mut note)
+            recovery::open(options, &members, SLOTS, now, &mut node, &mut note)
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;

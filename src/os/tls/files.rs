@@ -13,8 +13,8 @@ use rustls::{
 };
 
 use super::{
-    cause,
     error::{Problem, TlsError},
+    explain,
     x509::X509,
 };
 use crate::text_file::{self, FileError};
@@ -128,7 +128,7 @@ fn unreadable(error: FileError, path: &Path) -> TlsError {
 
 fn flawed(at: usize, error: &Error) -> Problem {
     let flaw = match error {
-        Error::InvalidCertificate(problem) => cause::flaw(problem),
+        Error::InvalidCertificate(problem) => explain::flaw(problem),
         other => format!("can't be used: {other}"),
     };
     Problem::Flawed { number: at + 1, flaw }

@@ -13,8 +13,8 @@ use rustls::{
 };
 
 use super::{
-    cause::{self, Side},
-    holder::Holder,
+    client_certificate::Holder,
+    explain::{self, Side},
     nodes::{Failed, NodeTls},
     setup::{PEER_PROTOCOL, Tls},
     verifier::NodeVerifier,
@@ -102,7 +102,9 @@ impl Link {
         }
         self.has_rest = false;
         let side = Side { by_secret: tls.has_secret, is_node: self.is_node };
-        outcome.and_then(|()| self.maybe_open(tls)).map_err(|error| Failed(cause::of(&error, side)))
+        outcome
+            .and_then(|()| self.maybe_open(tls))
+            .map_err(|error| Failed(explain::of(&error, side)))
     }
 
     /// Opens the link if its handshake has just ended.

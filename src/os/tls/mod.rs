@@ -9,10 +9,10 @@
 //! The certificates are either derived from the cluster's [`Secret`], or provided by the operator.
 
 mod authority;
-mod cause;
+mod client_certificate;
 mod error;
+mod explain;
 pub mod files;
-mod holder;
 mod identity;
 mod link;
 mod names;
@@ -25,9 +25,9 @@ mod verifier;
 mod x509;
 
 pub use authority::{authorities, client_certificate};
-pub use cause::flaw;
+pub use client_certificate::{ExpiryWarnings, Holder};
 pub use error::TlsError;
-pub use holder::{ExpiryWarnings, Holder};
+pub use explain::flaw;
 pub use link::{Link, NO_TLS, TLS_BYTE};
 pub use names::HostName;
 pub use nodes::Failed;

@@ -9,8 +9,8 @@ use rustls::{
 };
 
 use super::{
-    cause::{self, Side},
     error::{Problem, TlsError},
+    explain::{self, Side},
     files::{self, Authorities},
     verifier::{NodeVerifier, names_of},
     x509::{X509, date},
@@ -47,7 +47,7 @@ impl<'a> Own<'a> {
         let Err(error) = verifier.check(certificate, intermediates, &names, UnixTime::now()) else {
             return Ok(());
         };
-        let cause = self.cause_in_chain(&error).unwrap_or_else(|| cause::of(&error, Side::OWN));
+        let cause = self.cause_in_chain(&error).unwrap_or_else(|| explain::of(&error, Side::OWN));
         if members.len() > 1 {
             return Err(Problem::Unfit(cause).of(self.certificate_path));
         }
@@ -63,7 +63,7 @@ impl<'a> Own<'a> {
         let blame = |is_it: &dyn Fn(&X509) -> bool| {
             let subject =
                 chain.iter().position(is_it).filter(|at| *at > 0).map(|at| chain[at].subject())?;
-            Some(format!("the intermediate {subject} {}", cause::flaw(problem)))
+            Some(format!("the intermediate {subject} {}", explain::flaw(problem)))
         };
         match problem {
             CertificateError::ExpiredContext { not_after, .. } => {
@@ -84,7 +84,7 @@ impl<'a> Own<'a> {
                 } else {
                     format!("{path} lacks {issuer}")
                 };
-                Some(format!("{}: {found}", cause::of(error, Side::OWN)))
+                Some(format!("{}: {found}", explain::of(error, Side::OWN)))
             }
             _ => None,
         }

@@ -1,0 +1,310 @@
+//! A data directory on a real [`Disk`], and the lock that keeps a second process out of it.
+
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions, TryLockError},
+    io::{self, ErrorKind, IoSlice},
+    os::unix::fs::{DirBuilderExt as _, FileExt as _, OpenOptionsExt as _},
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{free_space::Room, page_cache::Cached};
+use log::{Disk, DiskError};
+
+/// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
+/// lock on a removed file would keep nobody out.
+const LOCK: &str = "lock";
+/// The mode of a new file with keys, values or passwords: only its owner may use it.
+pub const PRIVATE_FILE: u32 = 0o600;
+/// The mode of a new directory for such private files: only its owner may use it.
+pub const PRIVATE_FOLDER: u32 = 0o700;
+
+/// The files of one data directory. Clones share its lock.
+#[derive(Clone, Debug)]
+pub struct Directory {
+    path: PathBuf,
+    /// The lock, held until the last clone is dropped or the process ends. `None` if the directory is opened read-only.
+    _lock: Option<Arc<File>>,
+    /// Makes writes wait for space while the disk is full. If `None`, they fail instead.
+    room: Option<Arc<Room>>,
+}
+
+/// An open file, with its name for errors.
+#[derive(Clone, Debug)]
+pub struct OpenFile {
+    name: String,
+    file: Arc<File>,
+    cached: Arc<Cached>,
+}
+
+impl Directory {
+    /// Opens and locks a directory, creating it if it does not exist.
+    pub fn own(path: &Path) -> Result<Self, DiskError> {
+        let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
+        let made = folders_above(path).take_while(|folder| !folder.exists()).count();
+        create_private(path).map_err(|e| directory.error("create", "", &e))?;
+        sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
+        let mut options = OpenOptions::new();
+        options.mode(PRIVATE_FILE);
+        let lock = options.create(true).truncate(false).write(true).open(path.join(LOCK));
+        let lock = lock.map_err(|e| directory.error("open", LOCK, &e))?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => {
+                let reason = "another process uses this data directory; stop that one first";
+                let reason = reason.to_owned();
+                let error = io::Error::from(ErrorKind::WouldBlock);
+                return Err(DiskError { reason, ..directory.error("lock", "", &error) });
+            }
+            Err(TryLockError::Error(e)) => return Err(directory.error("lock", LOCK, &e)),
+        }
+        directory._lock = Some(Arc::new(lock));
+        Ok(directory)
+    }
+
+    /// Opens a directory read-only, without taking the lock.
+    pub fn look(path: &Path) -> Result<Self, DiskError> {
+        let directory = Self { path: path.to_owned(), _lock: None, room: None };
+        fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
+        Ok(directory)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns a clone whose writes wait for space while the disk is full.
+    pub(crate) fn waiting_for(&self, room: &Arc<Room>) -> Self {
+        Self { room: Some(Arc::clone(room)), ..self.clone() }
+    }
+
+    fn with_room<T>(&self, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match &self.room {
+            Some(room) => room.insist(act),
+            None => act(),
+        }
+    }
+
+    fn error(&self, action: &'static str, name: &str, error: &io::Error) -> DiskError {
+        DiskError {
+            action,
+            file: match name {
+                "" => self.path.display().to_string(),
+                name => self.path.join(name).display().to_string(),
+            },
+            reason: error.to_string(),
+            full: matches!(
+                error.kind(),
+                ErrorKind::FileTooLarge | ErrorKind::QuotaExceeded | ErrorKind::StorageFull
+            ),
+        }
+    }
+}
+
+/// Returns the ancestors of `path`, nearest first. Each holds the directory entry of the previous one, so all must be
+/// synced to make a new directory durable.
+fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
+    let above = path.ancestors().skip(1);
+    above.map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder })
+}
+
+/// Creates a directory that only its owner may use, if it does not exist. Its ancestors get the default mode.
+fn create_private(path: &Path) -> io::Result<()> {
+    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    DirBuilder::new().recursive(true).mode(PRIVATE_FOLDER).create(path)
+}
+
+/// Makes the directory entry of `path` durable, and those of its `made` newly created ancestors.
+///
+/// An earlier start may have created more ancestors and ended before it synced them, so all are synced. It is not a
+/// disk failure if this user may not read an ancestor, or if its file system cannot sync directories: that is common
+/// above the volume of a container.
+fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
+    let is_refusal = |error: &io::Error| {
+        use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+        matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported)
+    };
+    let mut is_refused = false;
+    for (index, folder) in folders_above(path).enumerate() {
+        match sync_directory(folder) {
+            Err(error) if index <= made && is_refusal(&error) => is_refused = true,
+            Err(error) if index <= made => return Err(error),
+            Ok(()) | Err(_) => {}
+        }
+    }
+    // Syncing the whole file system can be slow. If the lock file exists, an earlier start has already done it.
+    if is_refused && !path.join(LOCK).exists() {
+        return sync_file_system(path)
+            .or_else(|error| if is_refusal(&error) { Ok(()) } else { Err(error) });
+    }
+    Ok(())
+}
+
+/// Syncs the whole file system that contains `path`. This needs no permissions on other directories.
+fn sync_file_system(path: &Path) -> io::Result<()> {
+    let directory = File::open(path)?;
+    #[cfg(target_os = "linux")]
+    rustix::fs::syncfs(&directory)?;
+    directory.sync_all()
+}
+
+fn sync_directory(path: &Path) -> io::Result<()> {
+    File::open(path)?.sync_all()
+}
+
+fn write_all_at(file: &File, mut offset: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
+    while parts.iter().any(|part| !part.is_empty()) {
+        let count = rustix::io::retry_on_intr(|| rustix::io::pwritev(file, parts, offset))?;
+        if count == 0 {
+            return Err(ErrorKind::WriteZero.into());
+        }
+        IoSlice::advance_slices(&mut parts, count);
+        offset += count as u64;
+    }
+    Ok(())
+}
+
+impl Disk for Directory {
+    type File = OpenFile;
+
+    fn names(&mut self) -> Result<Vec<String>, DiskError> {
+        let entries = fs::read_dir(&self.path).map_err(|e| self.error("read", "", &e))?;
+        let mut names = Vec::new();
+        for entry in entries {
+            let entry = entry.map_err(|e| self.error("read", "", &e))?;
+            // A name that is not UTF-8 is not one of ours.
+            if let Ok(name) = entry.file_name().into_string()
+                && name != LOCK
+            {
+                names.push(name);
+            }
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
+        let path = self.path.join(name);
+        let mut options = OpenOptions::new();
+        options.read(true).write(true).create_new(true).mode(PRIVATE_FILE);
+        let file = self.with_room(|| options.open(&path));
+        let file = file.map_err(|e| self.error("create", name, &e))?;
+        Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
+    }
+
+    fn open(&mut self, name: &str) -> Result<OpenFile, DiskError> {
+        let path = self.path.join(name);
+        // Without the lock we only read, and may have no right to write.
+        let owned = self._lock.is_some();
+        let file = OpenOptions::new().read(true).write(owned).open(path);
+        let file = file.map_err(|e| self.error("open", name, &e))?;
+        Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
+    }
+
+    fn size(&mut self, file: &OpenFile) -> Result<u64, DiskError> {
+        let metadata = file.file.metadata();
+        let metadata = metadata.map_err(|e| self.error("read the size of", &file.name, &e))?;
+        Ok(metadata.len())
+    }
+
+    fn read(&mut self, file: &OpenFile, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
+        let mut filled = 0;
+        while let Some(rest) = into.get_mut(filled..).filter(|rest| !rest.is_empty()) {
+            match file.file.read_at(rest, offset + filled as u64) {
+                Ok(0) => break,
+                Ok(count) => filled += count,
+                Err(e) if e.kind() == ErrorKind::Interrupted => {}
+                Err(e) => return Err(self.error("read", &file.name, &e)),
+            }
+        }
+        Ok(filled)
+    }
+
+    fn write(&mut self, file: &OpenFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
+        self.write_parts(file, offset, [bytes])
+    }
+
+    fn write_parts<const N: usize>(
+        &mut self,
+        file: &OpenFile,
+        offset: u64,
+        parts: [&[u8]; N],
+    ) -> Result<(), DiskError> {
+        file.cached.on_written(offset);
+        self.with_room(|| write_all_at(&file.file, offset, &mut parts.map(IoSlice::new)))
+            .map_err(|e| self.error("write", &file.name, &e))
+    }
+
+    fn truncate(&mut self, file: &OpenFile, size: u64) -> Result<(), DiskError> {
+        file.file.set_len(size).map_err(|e| self.error("truncate", &file.name, &e))
+    }
+
+    fn sync(&mut self, file: &OpenFile) -> Result<(), DiskError> {
+        file.cached.sync(&file.file).map_err(|e| self.error("sync", &file.name, &e))
+    }
+
+    fn rename(&mut self, from: &str, to: &str) -> Result<(), DiskError> {
+        fs::rename(self.path.join(from), self.path.join(to))
+            .map_err(|e| self.error("rename", from, &e))
+    }
+
+    fn remove(&mut self, name: &str) -> Result<(), DiskError> {
+        fs::remove_file(self.path.join(name)).map_err(|e| self.error("remove", name, &e))
+    }
+
+    fn sync_names(&mut self) -> Result<(), DiskError> {
+        sync_directory(&self.path).map_err(|e| self.error("sync", "", &e))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_owner_is_kept_out_until_the_first_is_gone() {
+        let parent = tempfile::tempdir().expect("a place for tests");
+        let path = parent.path().join("data");
+        let first = Directory::own(&path).expect("nobody has it");
+        let error = Directory::own(&path).expect_err("it is taken").to_string();
+        assert!(error.contains("another process uses this data directory"), "{error}");
+        assert!(error.contains("data"), "{error}");
+        drop(first.clone());
+        Directory::own(&path).expect_err("one clone is still there");
+        drop(first);
+        Directory::own(&path).expect("nobody has it any more");
+    }
+
+    #[test]
+    fn a_new_directory_lasts_with_all_folders_above_it() {
+        let above = |path| folders_above(Path::new(path)).map(|f| f.display().to_string());
+        assert!(above("/a/b/c").eq(["/a/b", "/a", "/"]));
+        assert!(above("a/b").eq(["a", "."]) && above("a").eq(["."]));
+        let parent = tempfile::tempdir().expect("a place for tests");
+        Directory::own(&parent.path().join("a/b/c")).expect("all of them are made");
+    }
+
+    #[test]
+    fn files_do_what_a_disk_promises() {
+        let parent = tempfile::tempdir().expect("a place for tests");
+        let mut disk = Directory::own(parent.path()).expect("nobody has it");
+        let file = disk.create("b").expect("new");
+        disk.create("b").expect_err("there is one");
+        disk.write(&file, 0, b"hello").expect("room");
+        disk.write(&file, 3, b"p!").expect("room");
+        disk.sync(&file).expect("a disk");
+        let mut bytes = [0; 9];
+        assert_eq!(disk.read(&file, 1, &mut bytes).expect("a disk"), 4);
+        assert_eq!(&bytes[..4], b"elp!");
+        disk.truncate(&file, 2).expect("a disk");
+        assert_eq!(disk.size(&file).expect("a disk"), 2);
+        disk.create("a").expect("new");
+        assert_eq!(disk.names().expect("a disk"), ["a", "b"]);
+        disk.rename("b", "a").expect("a disk");
+        disk.sync_names().expect("a disk");
+        assert_eq!(disk.names().expect("a disk"), ["a"]);
+        disk.remove("a").expect("a disk");
+        let error = disk.open("a").expect_err("it is gone").to_string();
+        assert!(error.starts_with("can't open ") && error.contains("No such file"), "{error}");
+    }
+}

@@ -1,0 +1,187 @@
+//! Monitors free disk space, and handles a full disk.
+//!
+//! A node refuses writes while less than a reserve is free. Another program may use up the reserve, so the same amount
+//! again is held in a ballast file, which is released when a write runs out of space. If that is used up as well, the
+//! write is retried until it succeeds. Retrying is safe for a write, unlike for a sync.
+
+use std::{
+    fs::File,
+    path::{Path, PathBuf},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
+    thread,
+    time::Duration,
+};
+
+use rustix::{fs::FallocateFlags, io::Errno};
+
+use crate::process::stop::Stopper;
+use node::{Fullness, Space};
+
+/// Space is low when less than a tenth is left, and less than [`LOW_MAX`].
+const LOW_PART: u64 = 10;
+const LOW_MAX: u64 = 4 << 30;
+/// The reserve is 1/`RESERVE_PART` of the disk, up to `RESERVE_MAX`. It fits the largest batch, unless the disk is
+/// small.
+const RESERVE_PART: u64 = 32;
+const RESERVE_MAX: u64 = 64 << 20;
+/// The pause between retries of a write to a full disk. The system has no event for space becoming free.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Monitors the free space on the disk that holds a directory. Shared by the event loop and the disk threads.
+#[derive(Debug)]
+pub(crate) struct Room {
+    path: PathBuf,
+    state: Mutex<State>,
+    /// Whether the loop should call [`Room::look`].
+    has_changed: AtomicBool,
+    waker: Stopper,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The ballast file. It has no name, so the system frees it when the process ends.
+    ballast: Option<File>,
+    fullness: Fullness,
+    /// Number of bytes that can be written before free space must be checked again.
+    unwatched: u64,
+    /// Number of writes that are waiting for space.
+    waiting: usize,
+    gives_up: bool,
+}
+
+impl Room {
+    pub(super) fn new(path: &Path, waker: &Stopper) -> Self {
+        let (path, waker) = (path.to_owned(), waker.clone());
+        Self { path, state: Mutex::default(), has_changed: AtomicBool::new(false), waker }
+    }
+
+    pub(crate) fn has_changed(&self) -> bool {
+        self.has_changed.load(Ordering::Relaxed)
+    }
+
+    /// Measures the free space, and allocates the ballast file if it is missing and there is room for it.
+    pub(super) fn look(&self) -> Space {
+        self.has_changed.store(false, Ordering::Relaxed);
+        let found = rustix::fs::statvfs(&self.path).ok().filter(|found| found.f_blocks > 0);
+        let bytes =
+            found.map(|found| (found.f_bavail * found.f_frsize, found.f_blocks * found.f_frsize));
+        let (mut free, total) = bytes.unwrap_or((u64::MAX, u64::MAX));
+        let (mut state, reserve) = (self.lock(), reserve(total));
+        let mut lacks_ballast = state.ballast.is_none();
+        if lacks_ballast && state.waiting == 0 && free >= 2 * reserve {
+            let taken = self.take_ballast(reserve);
+            lacks_ballast = matches!(taken, Err(Some(Errno::NOSPC | Errno::DQUOT)));
+            free -= if taken.is_ok() { reserve } else { 0 };
+            state.ballast = taken.ok();
+        }
+        state.unwatched = free.saturating_sub(reserve) / 2;
+        state.fullness = match state.waiting {
+            0 if lacks_ballast => Fullness::Full,
+            0 => judge(state.fullness, free, total),
+            _ => Fullness::Stalled,
+        };
+        Space { fullness: state.fullness, bytes }
+    }
+
+    /// Records that the log has grown, so that a fast writer cannot run past the reserve between two checks.
+    pub(super) fn on_written(&self, bytes: usize) {
+        let mut state = self.lock();
+        state.unwatched = state.unwatched.saturating_sub(bytes as u64);
+        if state.unwatched == 0 && state.fullness < Fullness::Full {
+            self.has_changed.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Whether this many bytes can be written without coming close to filling the disk.
+    pub(super) fn has_spare(&self, bytes: u64) -> bool {
+        self.lock().unwatched > 4 * bytes
+    }
+
+    /// Runs `act`, and retries it while the disk is full, until it succeeds, fails for another reason, or the node
+    /// stops.
+    pub(super) fn insist<T>(
+        &self,
+        mut act: impl FnMut() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        let is_full = |outcome: &std::io::Result<T>| {
+            matches!(
+                outcome.as_ref().err().and_then(Errno::from_io_error),
+                Some(Errno::NOSPC | Errno::DQUOT)
+            )
+        };
+        let mut outcome = act();
+        if !is_full(&outcome) {
+            return outcome;
+        }
+        self.change(|state| (state.ballast, state.waiting) = (None, state.waiting + 1));
+        outcome = act();
+        while is_full(&outcome) && !self.lock().gives_up {
+            thread::sleep(RETRY_PAUSE);
+            outcome = act();
+        }
+        self.change(|state| state.waiting -= 1);
+        outcome
+    }
+
+    /// Stops all writes from waiting for space, because the node is shutting down.
+    pub(super) fn give_up(&self) {
+        self.lock().gives_up = true;
+    }
+
+    fn change(&self, change: impl FnOnce(&mut State)) {
+        change(&mut self.lock());
+        self.has_changed.store(true, Ordering::Relaxed);
+        self.waker.wake();
+    }
+
+    fn take_ballast(&self, size: u64) -> Result<File, Option<Errno>> {
+        let file =
+            tempfile::tempfile_in(&self.path).map_err(|error| Errno::from_io_error(&error))?;
+        // Exceeding the limit on file size would kill the process.
+        let allowed = rlimit::getrlimit(rlimit::Resource::FSIZE).map_or(size, |(soft, _)| soft);
+        match rustix::fs::fallocate(&file, FallocateFlags::empty(), 0, size.min(allowed)) {
+            Err(error @ (Errno::NOSPC | Errno::DQUOT)) => Err(Some(error)),
+            // Not all file systems can preallocate space.
+            Ok(()) | Err(_) => Ok(file),
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn reserve(total: u64) -> u64 {
+    RESERVE_MAX.min(total / RESERVE_PART)
+}
+
+/// Classifies the free space, with hysteresis: a state is left only at 1.5 times the free space at which it is entered.
+fn judge(was: Fullness, free: u64, total: u64) -> Fullness {
+    let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, LOW_MAX.min(total / LOW_PART))];
+    let holds =
+        |(state, bound): &(Fullness, u64)| free < bound + if was >= *state { bound / 2 } else { 0 };
+    bounds.into_iter().find(holds).map_or(Fullness::Fine, |(state, _)| state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{
+        Fullness::{Fine, Full, Low},
+        judge,
+    };
+
+    #[test]
+    fn a_state_lasts_until_there_is_clearly_more_room() {
+        let mut state = Fine;
+        let states = [500, 101, 99, 120, 31, 45, 48, 149, 151, 101].map(|mib: u64| {
+            state = judge(state, mib << 20, 1000 << 20);
+            state
+        });
+        assert_eq!(states, [Fine, Fine, Low, Low, Full, Full, Low, Low, Fine, Fine]);
+        let large = [5000, 4000, 65, 63].map(|mib: u64| judge(Fine, mib << 20, 10_000 << 30));
+        assert_eq!(large, [Fine, Low, Low, Full]);
+    }
+}

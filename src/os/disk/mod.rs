@@ -1,0 +1,457 @@
+//! The disk of a running node. Two threads do the writing, so that the event loop never waits.
+//!
+//! ```text
+//!   loop                      log thread                       checkpoint thread
+//!    | append(batch) ----------> write, sync                     |
+//!    | (collects the next batch)    |                            |
+//!    | <---- done + wake ----------'                             |
+//!    | write_image(part) ------------------------------------> write
+//!    | <---- done + wake ---------------------------------------'
+//! ```
+//!
+//! [`log_thread`] describes the log thread, and when the loop writes the log itself. Checkpoints (`image` in
+//! identifiers) have their own thread, so that the log never waits for one.
+//!
+//! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
+//! not count as a failure ([`free_space`]).
+
+pub(crate) mod directory;
+mod free_space;
+pub(crate) mod log_end;
+mod log_thread;
+mod pacing;
+mod page_cache;
+pub(crate) mod reports;
+mod unmerged;
+
+use std::{
+    io,
+    sync::{
+        Arc, Mutex, TryLockError,
+        mpsc::{self, Receiver, Sender},
+    },
+    thread::{self, JoinHandle},
+    time::Instant,
+};
+
+use tracing::{debug, info};
+
+use super::{config::Fsync, process::stop::Stopper};
+use base::members::Map;
+use directory::Directory;
+use free_space::Room;
+use log::{Appender, CheckpointWriter, DiskError, Seq};
+use log_thread::{AtOnce, LogJob, LogWriter, SyncTimes};
+use node::{
+    Append, ImagePart, LogRead, Measured,
+    turn::{Appended, Storage},
+};
+use pacing::Pace;
+use reports::{Done, Report, Reporter, ReportsPanic};
+use unmerged::UnmergedFile;
+
+/// Maximum number of checkpoint parts in flight: enough that the thread never waits for the loop.
+const IMAGE_PARTS_MAX: usize = 8;
+
+/// The event loop's handle to the log thread and the checkpoint thread.
+pub(super) struct DiskThreads {
+    log: Option<Sender<LogJob>>,
+    writer: Arc<Mutex<LogWriter>>,
+    image: Option<Sender<ImageJob>>,
+    reports: Receiver<Result<Report, DiskError>>,
+    reporter: Reporter,
+    threads: Vec<JoinHandle<()>>,
+    /// Whether the log thread is working on a batch.
+    is_busy: bool,
+    /// A buffer to reuse for the next batch.
+    spare: Vec<u8>,
+    /// The first frame of the segment that the latest requested rotation started.
+    segment: Option<Seq>,
+    /// Number of jobs, mostly checkpoint parts, that the checkpoint thread has not finished.
+    parts: usize,
+    syncs: Arc<SyncTimes>,
+    pub(super) room: Arc<Room>,
+    unmerged: UnmergedFile,
+    /// Whether saving unmerged writes has failed. The log must then not record their removal.
+    has_failed: bool,
+}
+
+#[derive(Debug)]
+enum ImageJob {
+    Begin {
+        start: Seq,
+        is_urgent: bool,
+    },
+    Entries(Vec<u8>),
+    End,
+    /// Records that the node has recovered. This and the next three jobs are not part of a checkpoint, but run on this
+    /// thread because nothing waits for them either.
+    Recovered,
+    /// Records a new data format.
+    Format(log::Format),
+    /// Saves the cluster configuration.
+    Map(Map),
+    /// Records a new incarnation number.
+    Incarnation(u64),
+    /// Reads a part of the log, for a follower that is far behind.
+    ReadLog(LogRead),
+}
+
+impl DiskThreads {
+    /// Starts both threads. They wake the loop through `waker`.
+    pub(super) fn start(
+        directory: &Directory,
+        appender: Appender<Directory>,
+        fsync: Fsync,
+        waker: &Stopper,
+    ) -> io::Result<Self> {
+        let (log, log_jobs) = mpsc::channel();
+        let (image, image_jobs) = mpsc::channel();
+        let (sender, reports) = mpsc::channel();
+        let reporter = Reporter { sender, waker: waker.clone() };
+        let owner = appender.owner();
+        let syncs = Arc::new(SyncTimes::default());
+        let room = Arc::new(Room::new(directory.path(), waker));
+        let writer = LogWriter::new(
+            directory.clone(),
+            Arc::clone(&room),
+            appender,
+            fsync,
+            Arc::clone(&syncs),
+        );
+        let writer = Arc::new(Mutex::new(writer));
+        let log_thread = thread::Builder::new().name("log".to_owned());
+        let panics = ReportsPanic(reporter.clone());
+        let log_writer = Arc::clone(&writer);
+        let log_thread = log_thread.spawn(move || {
+            log_thread::run(&log_writer, &log_jobs, &panics.0);
+        })?;
+        let disks = (directory.clone(), directory.waiting_for(&room));
+        let image_thread = thread::Builder::new().name("checkpoint".to_owned());
+        let panics = ReportsPanic(reporter.clone());
+        let image_thread = image_thread.spawn(move || {
+            if let Err(error) = run_image(disks, owner, &image_jobs, &panics.0) {
+                panics.0.send(Err(error));
+            }
+        })?;
+        Ok(Self {
+            log: Some(log),
+            writer,
+            image: Some(image),
+            reports,
+            reporter,
+            threads: vec![log_thread, image_thread],
+            is_busy: false,
+            spare: Vec::new(),
+            segment: None,
+            parts: 0,
+            syncs,
+            room,
+            unmerged: UnmergedFile::new(directory.path()),
+            has_failed: false,
+        })
+    }
+
+    pub(super) fn measure(&self, measured: &mut Measured) {
+        let syncs = *log_thread::lock(&self.syncs);
+        (measured.log_syncs, measured.running_sync) = (syncs.durations, syncs.running);
+        measured.space = self.room.look();
+    }
+
+    /// Returns the next completed disk operation, if there is one.
+    pub(super) fn poll(&mut self) -> Result<Option<Done>, DiskError> {
+        let Ok(report) = self.reports.try_recv() else { return Ok(None) };
+        Ok(Some(match report? {
+            Report::Durable { batch, spare, segment } => {
+                self.is_busy = false;
+                self.spare = spare;
+                self.segment = segment.or(self.segment);
+                Done::Durable(batch)
+            }
+            Report::Image(done) => {
+                self.parts -= 1;
+                done
+            }
+        }))
+    }
+
+    /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
+    pub(super) fn close(mut self) -> Result<(), DiskError> {
+        self.room.give_up();
+        self.ask_log(LogJob::Close);
+        self.log = None;
+        self.image = None;
+        for thread in self.threads.drain(..) {
+            if let Err(panicked) = thread.join() {
+                std::panic::resume_unwind(panicked);
+            }
+        }
+        while let Ok(report) = self.reports.try_recv() {
+            report?;
+        }
+        log_thread::lock(&self.writer).end();
+        Ok(())
+    }
+
+    /// Writes a batch on the calling thread, if that is possible without waiting.
+    fn write_at_once(&self, append: &mut Append<'_>) -> Result<AtOnce, DiskError> {
+        match self.writer.try_lock() {
+            Ok(mut writer) => writer.write_at_once(append),
+            // A thread that panicked reports that itself.
+            Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => Ok(AtOnce::NotNow),
+        }
+    }
+
+    fn ask_log(&self, job: LogJob) {
+        if let Some(log) = &self.log {
+            // If the thread has ended, it has reported why.
+            let _ = log.send(job);
+        }
+    }
+
+    fn send_image(&mut self, job: ImageJob) {
+        self.parts += 1;
+        if let Some(image) = &self.image {
+            let _ = image.send(job);
+        }
+    }
+}
+
+impl Storage for DiskThreads {
+    fn is_idle(&self) -> bool {
+        !self.is_busy && !self.has_failed
+    }
+
+    fn append(&mut self, mut append: Append<'_>) -> Appended {
+        match self.write_at_once(&mut append) {
+            Ok(AtOnce::Written { sooner }) => {
+                if sooner {
+                    self.ask_log(LogJob::Written);
+                }
+                return Appended::Durable;
+            }
+            Ok(AtOnce::NotNow) => {}
+            Err(error) => {
+                self.is_busy = true;
+                self.reporter.send(Err(error));
+                return Appended::UnderWay;
+            }
+        }
+        let Append { batch, entries, sync, rotate } = append;
+        let entries = std::mem::replace(entries, std::mem::take(&mut self.spare));
+        self.is_busy = true;
+        self.ask_log(LogJob::Append { batch, entries, sync, rotate });
+        Appended::UnderWay
+    }
+
+    fn has_image_room(&self) -> bool {
+        self.parts < IMAGE_PARTS_MAX && !self.has_failed
+    }
+
+    fn write_image(&mut self, part: ImagePart<'_>) {
+        match part {
+            ImagePart::Begin { is_urgent } => {
+                let start = self.segment.expect("a checkpoint begins after its segment");
+                self.send_image(ImageJob::Begin { start, is_urgent });
+            }
+            ImagePart::Entries(entries) => self.send_image(ImageJob::Entries(entries.to_vec())),
+            ImagePart::End => self.send_image(ImageJob::End),
+        }
+    }
+
+    fn save_format(&mut self, format: log::Format) {
+        self.send_image(ImageJob::Format(format));
+    }
+
+    fn save_incarnation(&mut self, incarnation: u64) {
+        self.send_image(ImageJob::Incarnation(incarnation));
+    }
+
+    fn save_unmerged(&mut self, commands: &[u8]) {
+        if let Err(error) = self.unmerged.append(commands) {
+            self.has_failed = true;
+            self.reporter.send(Err(error));
+        }
+    }
+
+    fn save_map(&mut self, map: &Map) {
+        self.send_image(ImageJob::Map(map.clone()));
+    }
+
+    fn read_log(&mut self, read: LogRead) -> bool {
+        self.send_image(ImageJob::ReadLog(read));
+        true
+    }
+
+    fn set_recovered(&mut self) {
+        self.send_image(ImageJob::Recovered);
+    }
+}
+
+/// Writes checkpoints until the event loop ends. A checkpoint that runs out of disk space is abandoned, because the log
+/// needs the space more.
+fn run_image(
+    (mut disk, mut waiting_disk): (Directory, Directory),
+    owner: log::Owner,
+    jobs: &Receiver<ImageJob>,
+    reporter: &Reporter,
+) -> Result<(), DiskError> {
+    let (mut writer, disk, mut pace) = (None, &mut disk, Pace::new(false));
+    while let Ok(job) = jobs.recv() {
+        let started = Instant::now();
+        let mut done = if matches!(job, ImageJob::End) { Done::NotSaved } else { Done::Written };
+        let outcome = match job {
+            ImageJob::Begin { start, is_urgent } => {
+                pace = Pace::new(is_urgent);
+                let begun = CheckpointWriter::begin(disk, owner, start);
+                begun.and_then(|begun| sync_if_due(writer.insert(begun), disk, &mut pace))
+            }
+            ImageJob::Entries(entries) => writer.as_mut().map_or(Ok(()), |writer| {
+                writer.write(disk, &entries)?;
+                sync_if_due(writer, disk, &mut pace)
+            }),
+            ImageJob::ReadLog(LogRead { from, size }) => {
+                done = Done::LogRead(log::read_chunk(disk, from, size));
+                Ok(())
+            }
+            ImageJob::End => writer.take().map_or(Ok(()), |writer| {
+                let saved = writer.finish(disk)?;
+                debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
+                done = Done::Saved;
+                Ok(())
+            }),
+            ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
+            ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
+            ImageJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
+            ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
+        };
+        match outcome {
+            Err(error) if error.full => {
+                info!("checkpoint given up: {}", error.reason);
+                writer = None;
+                CheckpointWriter::discard(disk)?;
+            }
+            outcome => outcome?,
+        }
+        if matches!(done, Done::Written) {
+            thread::sleep(pace.sleep_after(started.elapsed()));
+        }
+        reporter.send(Ok(Report::Image(done)));
+    }
+    Ok(())
+}
+
+fn sync_if_due(
+    writer: &mut CheckpointWriter<Directory>,
+    disk: &mut Directory,
+    pace: &mut Pace,
+) -> Result<(), DiskError> {
+    if pace.wants_sync(writer.unsynced()) {
+        let began = Instant::now();
+        writer.sync(disk)?;
+        pace.on_synced(began.elapsed());
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use mio::{Events, Poll, Token};
+
+    use super::*;
+    use base::record::NodeId;
+    use log::{Entry, Home, Mode, Opened};
+
+    fn open(path: &std::path::Path) -> (Directory, Opened<Directory>, u64) {
+        let mut directory = Directory::own(path).expect("it is ours");
+        let members = vec!["a:1".to_owned()];
+        let home = Home { cluster: 1, node: NodeId(0), slots: 8, map: None, members };
+        let mut found = 0;
+        let mut replay =
+            |entry: Entry<'_>| found += u64::from(matches!(entry, Entry::Known { .. }));
+        let opened = log::open(
+            &mut directory,
+            (&home, &log::RunInfo::default()),
+            0,
+            &Mode::Normal,
+            &mut replay,
+            &mut |_| {},
+        );
+        (directory, opened.expect("it opens"), found)
+    }
+
+    /// Waits until the log thread has written a batch.
+    fn wait_for(disk: &mut DiskThreads, events: &mut (Poll, Events)) {
+        for _ in 0..200 {
+            if matches!(disk.poll().expect("the disk is sound"), Some(Done::Durable(_))) {
+                return;
+            }
+            let step = Duration::from_millis(100);
+            events.0.poll(&mut events.1, Some(step)).expect("an event queue");
+        }
+        panic!("the batch was not done within 20 s");
+    }
+
+    #[test]
+    fn the_loop_writes_what_is_small_and_needs_no_sync() {
+        let place = tempfile::tempdir().expect("a place for tests");
+        let (directory, opened, _) = open(place.path());
+        let poll = Poll::new().expect("an event queue");
+        let waker = Stopper::new(poll.registry(), Token(0)).expect("a waker");
+        let mut events = (poll, Events::with_capacity(1));
+        let start = DiskThreads::start(&directory, opened.appender, Fsync::EverySec, &waker);
+        let mut disk = start.expect("two threads");
+        let mut entry = Vec::new();
+        Entry::Known { member: NodeId(0), incarnation: 1 }.encode(&mut entry);
+        let mut batch = 0;
+        let mut append = |disk: &mut DiskThreads, times: usize, sync: bool, rotate: bool| {
+            batch += 1;
+            let mut entries = entry.repeat(times);
+            let append = Append { batch: log::Batch(batch), entries: &mut entries, sync, rotate };
+            let appended = disk.append(append);
+            assert!(entries.is_empty(), "the disk has them");
+            appended
+        };
+        let large = 100_000;
+        for (times, sync, rotate) in [(1, false, false), (1, true, false), (1, false, true)] {
+            // The first batch starts a segment.
+            assert_eq!(append(&mut disk, times, sync, rotate), Appended::UnderWay);
+            assert!(!disk.is_idle());
+            wait_for(&mut disk, &mut events);
+        }
+        assert_eq!(append(&mut disk, 1, false, false), Appended::Durable);
+        assert!(disk.is_idle(), "nothing is under way");
+        assert_eq!(append(&mut disk, large, false, false), Appended::UnderWay);
+        wait_for(&mut disk, &mut events);
+        // Hold the lock, as the log thread does while it syncs.
+        let writer = Arc::clone(&disk.writer);
+        let held = log_thread::lock(&writer);
+        assert_eq!(append(&mut disk, 1, false, false), Appended::UnderWay);
+        drop(held);
+        wait_for(&mut disk, &mut events);
+        disk.close().expect("the disk is sound");
+        drop((directory, writer));
+        assert_eq!(open(place.path()).2, 3 + 1 + large as u64 + 1, "all of them, each once");
+    }
+
+    #[test]
+    fn a_thread_that_panics_ends_the_node() {
+        let mut poll = Poll::new().expect("an event queue");
+        let waker = Stopper::new(poll.registry(), Token(0)).expect("a waker");
+        let (sender, reports) = mpsc::channel();
+        // The clone keeps the waker, and with it the event, after the thread has ended.
+        let panics = ReportsPanic(Reporter { sender, waker: waker.clone() });
+        let thread = thread::spawn(move || {
+            let _reports_when_dropped = panics;
+            panic!("a bug, as this test wants it");
+        });
+        thread.join().expect_err("it panicked");
+        let error = reports.recv().expect("a report").expect_err("an error");
+        assert!(error.to_string().starts_with("can't go on writing to the data"), "{error}");
+        let mut events = Events::with_capacity(1);
+        poll.poll(&mut events, Some(Duration::from_secs(20))).expect("an event queue");
+        assert!(!events.is_empty(), "the loop was woken");
+    }
+}

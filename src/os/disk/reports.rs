@@ -1,0 +1,65 @@
+//! What the disk threads report to the event loop.
+
+use std::{sync::mpsc::Sender, thread};
+
+use crate::process::stop::Stopper;
+use log::{Batch, Chunk, DiskError, Seq};
+
+/// A completed disk operation.
+#[derive(Debug)]
+pub(crate) enum Done {
+    /// This batch and all before it are durable.
+    Durable(Batch),
+    /// A checkpoint is complete.
+    Saved,
+    /// A checkpoint was abandoned for lack of disk space.
+    NotSaved,
+    /// A part of a checkpoint is written, so another can be queued.
+    Written,
+    /// The result of a read of the log.
+    LogRead(Result<Chunk, DiskError>),
+}
+
+/// What a thread reports to the loop.
+#[derive(Debug)]
+pub(crate) enum Report {
+    Durable {
+        batch: Batch,
+        spare: Vec<u8>,
+        segment: Option<Seq>,
+    },
+    /// The checkpoint thread has finished a job.
+    Image(Done),
+}
+
+/// Sends a thread's reports to the loop.
+#[derive(Clone, Debug)]
+pub(crate) struct Reporter {
+    pub(crate) sender: Sender<Result<Report, DiskError>>,
+    pub(crate) waker: Stopper,
+}
+
+impl Reporter {
+    pub(crate) fn send(&self, report: Result<Report, DiskError>) {
+        // The loop may have ended already.
+        if self.sender.send(report).is_ok() {
+            self.waker.wake();
+        }
+    }
+}
+
+/// A guard that reports a panic of its thread when it is dropped. Otherwise the loop would wait forever.
+pub(crate) struct ReportsPanic(pub(crate) Reporter);
+
+impl Drop for ReportsPanic {
+    fn drop(&mut self) {
+        if thread::panicking() {
+            self.0.send(Err(DiskError {
+                action: "go on writing to",
+                file: "the data directory".to_owned(),
+                reason: "a bug ended the thread that writes; see the message above".to_owned(),
+                full: false,
+            }));
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! The keepalive thread, which tells other nodes that this one is busy and not dead (`docs/protocol.md#busy-nodes`).
+//!
+//! The reactor sends nothing while a turn lasts, and its links may be in the middle of a frame. So the thread has
+//! connections of its own, which carry only [`Busy`] frames, in both directions. It holds no state of the node.
+//!
+//! | file | owns |
+//! |---|---|
+//! | this one | the reactor's end: what it publishes, and the frames that it takes |
+//! | [`commands`] | what the reactor and its sockets ask of the thread |
+//! | [`turn`] | the reactor's current turn as the thread sees it, and whether to send a frame |
+//! | [`connection`] | the bytes of one connection |
+//! | [`worker`] | the thread's event loop, and dialing |
+
+use std::{
+    io,
+    sync::{Arc, mpsc},
+    thread::{self, JoinHandle},
+};
+
+use mio::{Poll, Waker};
+
+use crate::{
+    process::{clock::Clock, stop::Stopper},
+    tokens::WAKER,
+};
+use base::{
+    limits::Timing,
+    record::NodeId,
+    time::{Instant, Millis},
+};
+pub(crate) use commands::{Dial, Order, Orders};
+use node::Busy;
+pub(crate) use turn::watch_request;
+use worker::{Shared, Worker};
+
+mod commands;
+mod connection;
+#[cfg(test)]
+mod tests;
+mod turn;
+mod worker;
+
+/// Maximum number of queued commands for the thread. The thread blocks on nothing else, so a full queue drains at once.
+const ORDERS_MAX: usize = 1024;
+
+/// The reactor's handle to the keepalive thread. Dropping it ends the thread and closes its connections.
+pub(crate) struct Keepalive {
+    shared: Arc<Shared>,
+    orders: Orders,
+    /// The arguments of the last call of [`Keepalive::set_frame`].
+    frame: Option<(Busy, Millis)>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Keepalive {
+    /// Starts the thread. It wakes `reactor` whenever a frame arrives.
+    pub(crate) fn start(clock: Clock, timing: Timing, reactor: &Stopper) -> io::Result<Self> {
+        let (poll, shared) = (Poll::new()?, Arc::new(Shared::default()));
+        let (sender, receiver) = mpsc::sync_channel(ORDERS_MAX);
+        let orders = Orders::new(sender, Waker::new(poll.registry(), WAKER)?);
+        let worker = Worker::new(poll, (clock, timing), Arc::clone(&shared), reactor.clone());
+        let thread = thread::Builder::new().name("keepalive".to_owned());
+        let thread = thread.spawn(move || worker.run(&receiver))?;
+        Ok(Self { shared, orders, frame: None, thread: Some(thread) })
+    }
+
+    pub(crate) fn orders(&self) -> Orders {
+        self.orders.clone()
+    }
+
+    /// Declares the calling thread to be the one that runs the turns and calls [`watch_request`].
+    pub(crate) fn watch_this_thread(&self) {
+        self.shared.turn.attach_this_thread();
+    }
+
+    pub(crate) fn begin_turn(&self, now: Instant) {
+        self.shared.turn.begin(now);
+    }
+
+    pub(crate) fn end_turn(&self) {
+        self.shared.turn.end();
+    }
+
+    /// Sets the frame to send during long turns, and the length of a turn after which no more are sent.
+    pub(crate) fn set_frame(&mut self, frame: Busy, busy_max: Millis) {
+        if self.frame != Some((frame, busy_max)) {
+            self.frame = Some((frame, busy_max));
+            self.orders.give(Order::SetFrame(frame, busy_max));
+        }
+    }
+
+    /// Calls `handle` with the newest frame that each connection has received since the last call, and with the
+    /// connection's route if this node dialed it.
+    pub(crate) fn take_frames(&self, handle: impl FnMut(Option<NodeId>, &Busy)) {
+        self.shared.take_frames(handle);
+    }
+
+    /// How many file descriptors the thread's connections need.
+    pub(crate) fn connections(&self) -> usize {
+        self.shared.connections()
+    }
+}
+
+impl Drop for Keepalive {
+    fn drop(&mut self) {
+        self.orders.give(Order::Stop);
+        // The panic hook has reported a panic of the thread already.
+        _ = self.thread.take().map(JoinHandle::join);
+    }
+}

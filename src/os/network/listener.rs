@@ -1,0 +1,332 @@
+//! The listening sockets of a node: one port on every loopback address, and other addresses if configured.
+//!
+//! IPv4 loopback is mandatory; IPv6 loopback is skipped if the machine has none. But if another program holds the port
+//! on IPv6, startup fails, because `localhost` would lead some clients to that program.
+//!
+//! When the system is out of descriptors or memory, accepting pauses briefly. Connections wait in the backlog in the
+//! meantime, and the loop neither spins nor floods the log.
+
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, Shutdown, SocketAddr};
+use std::time::Duration;
+
+use mio::{
+    Interest, Registry, Token,
+    net::{TcpListener, TcpStream},
+};
+use socket2::{Domain, Socket, TcpKeepalive, Type};
+use tracing::{debug, warn};
+
+use crate::tokens::LISTENERS_MAX;
+use base::time::{Instant, Millis};
+
+/// Maximum number of connections accepted in one turn: enough for a burst, and few enough not to delay other clients.
+pub(crate) const ACCEPTS_MAX: usize = 64;
+/// How long accepting pauses after a failure that an immediate retry would hit too.
+const PAUSE: Millis = Millis(100);
+/// Minimum time between two warnings about failures to accept.
+const WARNING_PAUSE: Millis = Millis(1000);
+/// Number of connections that the system queues until they are accepted.
+const BACKLOG: i32 = 128;
+/// TCP keepalive settings for clients on other machines: the idle time before the first probe, the interval between
+/// probes, and their number. These are Redis' values.
+pub(crate) const KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(300))
+    .with_interval(Duration::from_secs(100))
+    .with_retries(3);
+
+/// The sockets that a node listens on.
+#[derive(Debug)]
+pub struct Listeners {
+    listeners: Vec<Listener>,
+    /// The node's main port, on which it listens at localhost.
+    port: u16,
+    /// A spare descriptor. It is closed briefly when no descriptor is left, so that a client can be accepted and
+    /// refused with an error.
+    spare: Option<File>,
+    paused_until: Option<Instant>,
+    warned_at: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Listener {
+    socket: TcpListener,
+    address: SocketAddr,
+    /// Whether connections may be waiting. Events are edge-triggered, so this stays set until `accept` finds none.
+    ready: bool,
+}
+
+impl Listeners {
+    /// Listens on `port` of 127.0.0.1, on `more` addresses, and on `port` of `[::1]` where there is one. With
+    /// port 0 the system picks one. Port 0 in `more` is the same as `port`.
+    ///
+    /// # Errors
+    /// If an address can't be listened on.
+    pub fn bind(port: u16, more: &[SocketAddr]) -> Result<Self, BindError> {
+        let is_wildcard =
+            |ip: &SocketAddr| ip.ip().is_unspecified() && [0, port].contains(&ip.port());
+        // A wildcard address occupies its port on all addresses of its family.
+        let all_v4 = more.iter().any(|address| address.is_ipv4() && is_wildcard(address));
+        let all_v6 = more.iter().any(|address| address.is_ipv6() && is_wildcard(address));
+        let v4 = if all_v4 { Ipv4Addr::UNSPECIFIED } else { Ipv4Addr::LOCALHOST };
+        let first = Listener::bind(SocketAddr::new(v4.into(), port))?;
+        let port = first.address.port();
+        let mut listeners = vec![first];
+        let mut more = more.to_vec();
+        more.sort_by_key(|address| !address.ip().is_unspecified());
+        for address in more {
+            let own_port = if address.port() == 0 { port } else { address.port() };
+            let address = SocketAddr::new(address.ip(), own_port);
+            let has = |other: &Listener| {
+                let (has, wanted) = (other.address, address);
+                let all = has.ip().is_unspecified() && has.is_ipv4() == wanted.is_ipv4();
+                has.port() == wanted.port() && (has.ip() == wanted.ip() || all)
+            };
+            if !listeners.iter().any(has) {
+                listeners.push(Listener::bind(address)?);
+            }
+        }
+        if !all_v6 && !listeners.iter().any(|listener| listener.address.ip() == Ipv6Addr::LOCALHOST)
+        {
+            match Listener::bind(SocketAddr::new(Ipv6Addr::LOCALHOST.into(), port)) {
+                Ok(listener) => listeners.push(listener),
+                Err(error) if error.error.kind() == io::ErrorKind::AddrInUse => return Err(error),
+                Err(error) => debug!("not listening on [::1]:{port}: {}", error.error),
+            }
+        }
+        // Each address may also get a sentinel port and a cluster port, and one more listener is for HTTP.
+        let most = (LISTENERS_MAX - 1) / 3;
+        if let Some(Listener { address, .. }) = listeners.get(most) {
+            let error = io::Error::other(format!("a node has at most {most} addresses"));
+            return Err(BindError { address: *address, error });
+        }
+        let spare = File::open("/dev/null").ok();
+        Ok(Self { listeners, port, spare, paused_until: None, warned_at: None })
+    }
+
+    /// Listens on an additional port at all current addresses, and returns that port. With port 0 the system picks one.
+    ///
+    /// # Errors
+    ///
+    /// If the port is taken at any of the addresses. Nothing is added in that case.
+    pub fn add_port(&mut self, mut port: u16) -> Result<u16, BindError> {
+        let mut ips: Vec<IpAddr> = self.addresses().map(|address| address.ip()).collect();
+        ips.sort_by_key(|ip| !ip.is_unspecified());
+        let mut added: Vec<Listener> = Vec::new();
+        for ip in ips {
+            let covers =
+                |has: IpAddr| has == ip || (has.is_unspecified() && has.is_ipv4() == ip.is_ipv4());
+            if !added.iter().any(|other| covers(other.address.ip())) {
+                let listener = Listener::bind(SocketAddr::new(ip, port))?;
+                port = listener.address.port();
+                added.push(listener);
+            }
+        }
+        self.listeners.append(&mut added);
+        assert!(self.listeners.len() < LISTENERS_MAX, "there are two such ports");
+        Ok(port)
+    }
+
+    /// Adds the listener for HTTP. Returns its address with the actual port.
+    ///
+    /// # Errors
+    ///
+    /// If the address can't be listened on, or if its port is already a client port on any address. Only the port
+    /// distinguishes HTTP from clients.
+    pub fn add(&mut self, address: SocketAddr) -> Result<SocketAddr, BindError> {
+        assert!(self.listeners.len() < LISTENERS_MAX, "there is one such address");
+        let listener = Listener::bind(address)?;
+        let address = listener.address;
+        if self.addresses().any(|other| other.port() == address.port()) {
+            return Err(BindError { address, error: io::ErrorKind::AddrInUse.into() });
+        }
+        self.listeners.push(listener);
+        Ok(address)
+    }
+
+    pub const fn port(&self) -> u16 {
+        self.port
+    }
+
+    pub fn addresses(&self) -> impl Iterator<Item = SocketAddr> {
+        self.listeners.iter().map(|listener| listener.address)
+    }
+
+    /// Registers the first socket with token `first` and each further one with the next lower token.
+    pub(crate) fn register(&mut self, registry: &Registry, first: Token) -> io::Result<()> {
+        for (at, listener) in self.listeners.iter_mut().enumerate() {
+            let token = Token(first.0 - at);
+            registry.register(&mut listener.socket, token, Interest::READABLE)?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn on_event(&mut self, at: usize) {
+        if let Some(listener) = self.listeners.get_mut(at) {
+            listener.ready = true;
+        }
+    }
+
+    /// Returns the next waiting connection, unless accepting is paused.
+    pub(crate) fn accept(&mut self, now: Instant) -> Option<TcpStream> {
+        if self.paused_until.is_some_and(|until| now < until) {
+            return None;
+        }
+        self.paused_until = None;
+        while let Some(listener) = self.listeners.iter_mut().find(|listener| listener.ready) {
+            match listener.socket.accept() {
+                Ok((stream, _)) => return Some(stream),
+                Err(error) => match error.kind() {
+                    io::ErrorKind::WouldBlock => listener.ready = false,
+                    // This connection is gone; there may be others.
+                    io::ErrorKind::ConnectionAborted | io::ErrorKind::Interrupted => {}
+                    _ if is_out_of_files(&error) && self.spare.take().is_some() => {
+                        if let Ok((stream, _)) = listener.socket.accept() {
+                            refuse(&stream);
+                        }
+                        self.spare = File::open("/dev/null").ok();
+                        self.warn(
+                            now,
+                            format_args!(
+                                "new clients are refused: {error}; raise the limit on open files \
+                                 (ulimit -n)"
+                            ),
+                        );
+                    }
+                    // Out of memory, or another thread has taken the last descriptor.
+                    _ => {
+                        self.pause(now, format_args!("{error}"));
+                        return None;
+                    }
+                },
+            }
+        }
+        None
+    }
+
+    /// Pauses accepting briefly. Connections wait in the backlog.
+    pub(crate) fn pause(&mut self, now: Instant, reason: std::fmt::Arguments<'_>) {
+        self.paused_until = Some(now + PAUSE);
+        self.warn(now, format_args!("new connections wait: {reason}"));
+    }
+
+    fn warn(&mut self, now: Instant, what: std::fmt::Arguments<'_>) {
+        if self.warned_at.is_none_or(|at| now >= at + WARNING_PAUSE) {
+            self.warned_at = Some(now);
+            warn!("{what}");
+        }
+    }
+
+    /// When [`Listeners::accept`] should be called again, even without another event.
+    pub(crate) fn due_at(&self) -> Option<Instant> {
+        let waiting = self.listeners.iter().any(|listener| listener.ready);
+        waiting.then(|| self.paused_until.unwrap_or(Instant::ZERO))
+    }
+}
+
+/// Whether this process or the machine has no descriptor left.
+fn is_out_of_files(error: &io::Error) -> bool {
+    const ENFILE: i32 = 23;
+    const EMFILE: i32 = 24;
+    matches!(error.raw_os_error(), Some(ENFILE | EMFILE))
+}
+
+/// Sends an error to a client that exceeds the limit, and keeps no state for it. Bytes that the client has already sent
+/// may turn the close into a reset, but the error is sent before that.
+pub(crate) fn refuse(mut stream: &TcpStream) {
+    if let Err(error) = stream.write(b"-ERR max number of clients reached\r\n") {
+        debug!("can't tell a client that it is refused: {error}");
+    }
+    let _ = stream.shutdown(Shutdown::Write);
+}
+
+impl Listener {
+    fn bind(address: SocketAddr) -> Result<Self, BindError> {
+        let open = || {
+            let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
+            // On systems other than Unix this would let two programs bind the same port.
+            #[cfg(unix)]
+            socket.set_reuse_address(true)?;
+            if address.is_ipv6() {
+                // Otherwise `[::]` would occupy the IPv4 port too.
+                socket.set_only_v6(true)?;
+            }
+            if !address.ip().is_loopback() {
+                // Accepted connections inherit this option.
+                socket.set_tcp_keepalive(&KEEPALIVE)?;
+            }
+            socket.set_nonblocking(true)?;
+            socket.bind(&address.into())?;
+            socket.listen(BACKLOG)?;
+            let socket = TcpListener::from_std(socket.into());
+            let address = socket.local_addr()?;
+            Ok(Self { socket, address, ready: false })
+        };
+        open().map_err(|error| BindError { address, error })
+    }
+}
+
+/// Why a node can't listen on an address.
+#[derive(Debug)]
+pub struct BindError {
+    pub address: SocketAddr,
+    pub error: io::Error,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_addresses_share_one_port_that_is_then_taken() {
+        let listeners = Listeners::bind(0, &[]).expect("some port is free");
+        assert_ne!(listeners.port(), 0);
+        assert!(listeners.addresses().all(|address| address.port() == listeners.port()));
+        let again = Listeners::bind(listeners.port(), &[]).map(|_| ()).map_err(|e| e.error.kind());
+        assert_eq!(again, Err(io::ErrorKind::AddrInUse));
+    }
+
+    #[test]
+    fn one_address_is_listened_on_once() {
+        let at = |text: &str| text.parse::<SocketAddr>().expect("valid");
+        let more = ["127.0.0.5:0", "127.0.0.1:0", "127.0.0.5:0", "[::1]:0"].map(at);
+        let listeners = Listeners::bind(0, &more).expect("some port is free");
+        let v4 = listeners.addresses().filter(SocketAddr::is_ipv4);
+        let v4: Vec<String> = v4.map(|address| address.ip().to_string()).collect();
+        assert_eq!(v4, ["127.0.0.1", "127.0.0.5"]);
+        assert_eq!(listeners.addresses().filter(SocketAddr::is_ipv6).count(), 1);
+    }
+
+    #[test]
+    fn a_second_port_is_at_all_addresses_or_at_none() {
+        let more = ["127.0.0.5:0".parse().expect("valid")];
+        let mut listeners = Listeners::bind(0, &more).expect("some port is free");
+        let before: Vec<IpAddr> = listeners.addresses().map(|address| address.ip()).collect();
+        let taken = std::net::TcpListener::bind(more[0]).expect("some port is free");
+        listeners
+            .add_port(taken.local_addr().expect("it listens").port())
+            .expect_err("it is taken");
+        assert_eq!(listeners.addresses().count(), before.len());
+        let port = listeners.add_port(0).expect("some port is free");
+        let added = listeners.addresses().filter(|address| address.port() == port);
+        assert_eq!(added.map(|address| address.ip()).collect::<Vec<_>>(), before);
+    }
+
+    #[test]
+    fn a_pause_lets_connections_wait_and_ends() {
+        let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
+        let address = listeners.addresses().next().expect("IPv4 loopback");
+        let _client = std::net::TcpStream::connect(address).expect("the backlog takes it");
+        assert_eq!(listeners.due_at(), None);
+        listeners.on_event(0);
+        assert_eq!(listeners.due_at(), Some(Instant::ZERO));
+        let now = Instant::from_micros(5);
+        listeners.pause(now, format_args!("a test wants it"));
+        assert_eq!(listeners.due_at(), Some(now + PAUSE));
+        assert!(listeners.accept(now).is_none());
+        assert!(listeners.accept(now + PAUSE).is_some());
+        assert!(listeners.accept(now + PAUSE).is_none());
+        assert_eq!(listeners.due_at(), None);
+    }
+}

@@ -1,0 +1,15 @@
+//! The sockets of a node: listening, dialing, reading and writing, with or without TLS.
+
+pub(crate) mod encryption;
+mod handshakes;
+pub(crate) mod join;
+pub(crate) mod keepalive;
+mod lingering;
+pub(crate) mod listener;
+pub(crate) mod own_address;
+mod resolver;
+mod routes;
+pub(crate) mod seeds;
+mod socket;
+pub(crate) mod sockets;
+mod warnings;

@@ -1,0 +1,62 @@
+//! What the sockets pass to the keepalive thread: the connections to dial, and those that other nodes have dialed.
+
+use std::sync::Arc;
+
+use super::{Sockets, key};
+use crate::{
+    network::{
+        keepalive::{Dial, Order, Orders},
+        socket::{Keepalive, Layer, Socket, State},
+    },
+    tls::NodeTls,
+};
+use base::record::NodeId;
+use node::LinkId;
+
+impl Sockets {
+    /// Connects the sockets to the keepalive thread. Until this is called, no keepalive connection is dialed, and those
+    /// from other nodes are closed.
+    pub(crate) fn set_keepalive(&mut self, orders: Orders) {
+        self.keepalive = Some(orders);
+        self.share_tls();
+    }
+
+    /// Gives the keepalive thread the most recently loaded TLS settings.
+    pub(super) fn share_tls(&self) {
+        if let Some((orders, encryption)) = self.keepalive.as_ref().zip(self.encryption.as_ref()) {
+            orders.give(Order::SetTls(NodeTls::of(&encryption.tls)));
+        }
+    }
+
+    /// Tells the keepalive thread to keep a connection to the other end of a dialed link, until the link's socket is
+    /// dropped.
+    pub(super) fn order_dial(&mut self, link: LinkId, route: NodeId) {
+        let Some((orders, socket)) = self.keepalive.as_ref().zip(self.slab.get_mut(key(link)))
+        else {
+            return;
+        };
+        if socket.state == State::Open
+            && matches!(socket.keepalive, Keepalive::None)
+            && let Ok(address) = socket.stream.peer_addr()
+        {
+            let (name, lease) = (self.routes.address(route).clone(), Arc::new(()));
+            orders.give(Order::Dial(Dial { route, address, name, link: Arc::downgrade(&lease) }));
+            socket.keepalive = Keepalive::Dialed { _lease: lease };
+        }
+    }
+
+    /// Passes the socket of a freed link to the keepalive thread, if it is an accepted keepalive connection.
+    pub(super) fn maybe_pass_on(&self, socket: Socket) {
+        let (Some(orders), Keepalive::Accepted) = (&self.keepalive, socket.keepalive) else {
+            return;
+        };
+        match socket.layer {
+            Layer::Plain | Layer::Unknown => orders.give(Order::Adopt(socket.stream, None)),
+            Layer::Tls(link) => {
+                if let Some(tls) = link.into_node_connection() {
+                    orders.give(Order::Adopt(socket.stream, Some(Box::new(tls))));
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,8 @@
+//! What the system gives this process, and expects of it: clocks, memory, open files, signals and systemd.
+
+mod cgroup;
+pub(crate) mod clock;
+pub(crate) mod memory;
+pub(crate) mod open_files;
+pub(crate) mod service;
+pub(crate) mod stop;

@@ -1,0 +1,161 @@
+//! The two ways to stop a reactor: signals, and a [`Stopper`]. Both only set a flag and wake the loop.
+//!
+//! SIGHUP makes a node reload its configuration. Only the demo, which has no configuration, exits when its terminal
+//! closes, unless it was started with SIGHUP ignored, as by nohup.
+//!
+//! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`end_on_signals`].
+
+use std::fmt;
+use std::io;
+use std::sync::{
+    Arc, LazyLock,
+    atomic::{AtomicBool, Ordering},
+};
+
+use mio::{Interest, Registry, Token, Waker};
+use signal_hook::{
+    consts::{SIGHUP, SIGINT, SIGTERM},
+    flag,
+    low_level::raise,
+};
+use signal_hook_mio::v1_0::Signals;
+use tracing::{error, info};
+
+/// True until something takes over SIGTERM and SIGINT.
+static UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
+/// Whether a SIGHUP has arrived. See [`defer_hang_up`].
+static HUNG_UP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+
+/// Makes SIGTERM and SIGINT end the first process of a container, as they end any other process. The system drops
+/// signals for process 1 unless it has a handler. The exit code is the one that a shell shows for a killed process.
+pub fn end_on_signals() -> io::Result<()> {
+    if std::process::id() == 1 {
+        for signal in [SIGTERM, SIGINT] {
+            flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&UNCAUGHT))?;
+        }
+    }
+    Ok(())
+}
+
+/// Declares that the caller handles SIGTERM and SIGINT from now on, to shut down gracefully.
+pub fn on_signals_caught() {
+    UNCAUGHT.store(false, Ordering::SeqCst);
+}
+
+/// Defers a SIGHUP until the reactor catches signals. It must not be dropped, because the files that it asks to reload
+/// may have been read before it arrived.
+pub fn defer_hang_up() -> io::Result<()> {
+    flag::register(SIGHUP, Arc::clone(&HUNG_UP)).map(drop)
+}
+
+/// Stops one reactor, from any thread. Clones stop the same one.
+#[derive(Clone)]
+pub struct Stopper(Arc<Shared>);
+
+struct Shared {
+    asked: AtomicBool,
+    waker: Waker,
+}
+
+impl Stopper {
+    pub(crate) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
+        let waker = Waker::new(registry, token)?;
+        Ok(Self(Arc::new(Shared { asked: AtomicBool::new(false), waker })))
+    }
+
+    /// Stops the reactor as SIGTERM does. Further calls change nothing.
+    pub fn stop(&self) {
+        self.0.asked.store(true, Ordering::Release);
+        self.wake();
+    }
+
+    /// Wakes the loop.
+    pub(crate) fn wake(&self) {
+        if let Err(error) = self.0.waker.wake() {
+            error!("can't wake the event loop: {error}");
+        }
+    }
+
+    pub(crate) fn is_asked(&self) -> bool {
+        self.0.asked.load(Ordering::Acquire)
+    }
+}
+
+impl fmt::Debug for Stopper {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Stopper").field(&self.is_asked()).finish()
+    }
+}
+
+/// SIGTERM, SIGINT and SIGHUP as an event source. Each reactor of a process has its own, and each sees
+/// every signal.
+pub(crate) struct StopSignals(Signals);
+
+/// Which signals have been received.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Signalled {
+    /// SIGTERM or SIGINT.
+    pub(crate) stop: bool,
+    /// SIGHUP.
+    pub(crate) hang_up: bool,
+}
+
+impl StopSignals {
+    /// Starts catching signals. If `reloads` is set, SIGHUP reloads the node's files instead of stopping it.
+    pub(crate) fn catch(registry: &Registry, token: Token, reloads: bool) -> io::Result<Self> {
+        let mut signals = Signals::new([SIGTERM, SIGINT])?;
+        on_signals_caught();
+        if reloads || !ignores_hang_up() {
+            signals.add_signal(SIGHUP)?;
+        }
+        registry.register(&mut signals, token, Interest::READABLE)?;
+        if HUNG_UP.load(Ordering::SeqCst) {
+            raise(SIGHUP)?;
+        }
+        Ok(Self(signals))
+    }
+
+    /// Returns the signals received since the last call.
+    pub(crate) fn take(&mut self) -> Signalled {
+        let mut signalled = Signalled::default();
+        for signal in self.0.pending() {
+            info!("received {}", name_of(signal));
+            signalled.hang_up |= signal == SIGHUP;
+            signalled.stop |= signal != SIGHUP;
+        }
+        signalled
+    }
+}
+
+/// Whether the process was started with SIGHUP ignored, as far as the system tells.
+fn ignores_hang_up() -> bool {
+    std::fs::read_to_string("/proc/self/status").is_ok_and(|status| is_ignored(&status, SIGHUP))
+}
+
+/// Whether `signal` is in the `SigIgn` mask of `status`: a hexadecimal number whose lowest bit is signal 1.
+fn is_ignored(status: &str, signal: i32) -> bool {
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|set| u64::from_str_radix(set.trim(), 16).ok());
+    ignored.is_some_and(|set| set >> (signal - 1) & 1 == 1)
+}
+
+const fn name_of(signal: i32) -> &'static str {
+    match signal {
+        SIGHUP => "SIGHUP",
+        SIGINT => "SIGINT",
+        SIGTERM => "SIGTERM",
+        _ => "a signal",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ignored_signals_are_read_from_the_set() {
+        let status = "Name:\tquorate\nSigBlk:\t0000000000000001\nSigIgn:\t0000000000001001\n";
+        assert!(is_ignored(status, SIGHUP) && is_ignored(status, 13));
+        assert!(!is_ignored(status, SIGINT) && !is_ignored("", SIGHUP));
+    }
+}

@@ -1,0 +1,46 @@
+//! Who may connect to a node, and how they prove who they are.
+
+use crate::{config::Password, tls::TlsOptions};
+use node::{Access, ClusterOptions, Node, SentinelOptions};
+
+#[derive(Debug, Default)]
+pub struct AccessOptions {
+    pub access: Access,
+    /// The password of the user `default`.
+    pub password: Option<Password>,
+    /// See [`Node::reset_default_user`].
+    pub resets_default_user: bool,
+    /// The TLS options. With TLS, a node must prove that it is a member ([`Access::members_prove`]).
+    pub tls: Option<TlsOptions>,
+    /// The options of the Sentinel port. The listeners must include that port.
+    pub sentinel: Option<SentinelOptions>,
+    /// The options of the cluster port. The listeners must include that port.
+    pub cluster: Option<ClusterOptions>,
+}
+
+impl AccessOptions {
+    /// Gives the node its credentials and its additional ports, before the log is replayed.
+    pub(crate) fn prepare(&self, node: &mut Node, seed: [u8; 32]) {
+        node.set_credentials(self.password.as_ref().map(Password::as_bytes), seed);
+        if self.resets_default_user {
+            node.reset_default_user();
+        }
+        self.sentinel.iter().for_each(|options| node.set_sentinel(options.clone()));
+        self.cluster.iter().for_each(|options| node.set_cluster_port(options.clone()));
+    }
+
+    pub(crate) fn sentinel_port(&self) -> Option<u16> {
+        self.sentinel.as_ref().map(|options| options.port)
+    }
+
+    pub(crate) fn cluster_port(&self) -> Option<u16> {
+        self.cluster.as_ref().map(|options| options.port)
+    }
+
+    /// Returns the access settings that the node needs, including those that TLS implies.
+    pub(crate) fn of_node(&self) -> Access {
+        let members_prove = self.access.members_prove || self.tls.is_some();
+        let asks_certificates = self.tls.as_ref().is_some_and(TlsOptions::asks_clients);
+        Access { members_prove, asks_certificates, ..self.access }
+    }
+}

@@ -1,0 +1,145 @@
+//! The progress of a recovery, and the replies to clients meanwhile. One thread recovers, another replies.
+
+use std::{
+    fmt::Write as _,
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use super::recovery::Recovering;
+use crate::process::clock::Clock;
+use base::time::{Instant, Millis};
+use data::command::{Command, about::REDIS_VERSION};
+use node::conn::{Done, Host, Request};
+
+/// How often a long recovery prints its progress.
+const SAY_EVERY: Millis = Millis(1000);
+
+/// The state of a recovery in progress.
+#[derive(Debug)]
+pub(crate) struct Loading {
+    clock: Clock,
+    since: Instant,
+    /// When the recovery started, in seconds since 1970.
+    since_s: u64,
+    bytes: AtomicU64,
+    bytes_total: AtomicU64,
+    is_over: AtomicBool,
+}
+
+impl Loading {
+    pub(crate) fn begin(clock: Clock) -> Self {
+        let since_s =
+            SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
+        Self {
+            since: clock.mono(),
+            clock,
+            since_s,
+            bytes: AtomicU64::new(0),
+            bytes_total: AtomicU64::new(0),
+            is_over: AtomicBool::new(false),
+        }
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.clock.mono()
+    }
+
+    pub(crate) fn took(&self) -> Duration {
+        Duration::from_millis(self.now().since(self.since).0)
+    }
+
+    /// Returns a function that records the progress, and passes it to `say` once a second.
+    pub(crate) fn note_and<'a>(
+        &'a self,
+        say: &'a mut dyn FnMut(Recovering),
+    ) -> impl FnMut(Recovering) + 'a {
+        let mut said = self.since;
+        move |recovering| {
+            self.bytes.store(recovering.progress.bytes, Ordering::Relaxed);
+            self.bytes_total.store(recovering.progress.bytes_total, Ordering::Relaxed);
+            let now = self.now();
+            if now.since(said) >= SAY_EVERY {
+                said = now;
+                say(recovering);
+            }
+        }
+    }
+
+    pub(crate) fn end(&self) {
+        self.is_over.store(true, Ordering::Release);
+    }
+
+    pub(crate) fn is_over(&self) -> bool {
+        self.is_over.load(Ordering::Acquire)
+    }
+
+    /// Returns the number of bytes read so far, and the total.
+    fn progress(&self) -> (u64, u64) {
+        let total = self.bytes_total.load(Ordering::Relaxed);
+        (self.bytes.load(Ordering::Relaxed).min(total), total)
+    }
+
+    /// The text of INFO, with the field names of Redis.
+    fn info(&self) -> String {
+        let (bytes, total) = self.progress();
+        let took = self.took().as_secs_f64();
+        let left = (total - bytes) as f64 * took / bytes.max(1) as f64;
+        let (version, since, percent) =
+            (env!("CARGO_PKG_VERSION"), self.since_s, percent(bytes, total));
+        let mut text = String::new();
+        // Writing to a string can't fail.
+        let _ = write!(
+            text,
+            "# Server\r\nredis_version:{REDIS_VERSION}\r\nquorate_version:{version}\r\n\r\n\
+             # Persistence\r\nloading:1\r\nloading_start_time:{since}\r\n\
+             loading_total_bytes:{total}\r\nloading_loaded_bytes:{bytes}\r\n\
+             loading_loaded_perc:{percent}\r\nloading_eta_seconds:{left:.0}\r\n"
+        );
+        text
+    }
+}
+
+impl Host for &Loading {
+    fn execute(&mut self, request: Request<'_>) -> Done {
+        let Request { command, mut reply, .. } = request;
+        match command {
+            Command::Info { .. } => reply.lines(&self.info()),
+            other => unreachable!("{other:?} is refused"),
+        }
+        Done::Now(None)
+    }
+
+    fn refusal(&self) -> Option<String> {
+        let (bytes, total) = self.progress();
+        let percent = percent(bytes, total);
+        Some(format!("LOADING quorate is loading its data ({percent} %); try again soon"))
+    }
+}
+
+const fn percent(bytes: u64, total: u64) -> u64 {
+    let total = if total == 0 { 1 } else { total };
+    bytes * 100 / total
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use log::Progress;
+
+    #[test]
+    fn info_tells_how_far_it_is() {
+        let loading = Loading::begin(Clock::start());
+        assert!(loading.info().contains("loading_loaded_perc:0\r\n"));
+        let progress = Progress { bytes: 30, bytes_total: 120, records: 1 };
+        let mut said = 0;
+        let mut say = |_: Recovering| said += 1;
+        loading.note_and(&mut say)(Recovering { progress, took: Duration::ZERO });
+        assert_eq!(said, 0, "it has just begun");
+        let info = loading.info();
+        for line in ["loading:1", "loading_total_bytes:120", "loading_loaded_perc:25"] {
+            assert!(info.lines().any(|said| said == line), "{line} in {info}");
+        }
+        assert_eq!((&loading).refusal().map(|text| text.contains("(25 %)")), Some(true));
+    }
+}

@@ -1,0 +1,211 @@
+//! Loads a node's data at startup: opens the data directory and replays everything in it to the node.
+
+use std::{
+    fmt, io,
+    path::PathBuf,
+    time::{Duration, Instant},
+};
+
+use tracing::{info, warn};
+
+use crate::{
+    config::Fsync,
+    disk::{directory::Directory, log_end::LogEnd},
+    tls::TlsError,
+};
+use base::{members::Members, time::Now};
+use log::{
+    Appender, Cut, Disk as _, DiskError, Entry, Home, Loss, Mode, OpenError, Opened, Progress,
+    Report, RunInfo, header::Kind,
+};
+use node::{Found, Node};
+
+/// Maximum length of a boot id. A longer one is truncated.
+const BOOT_SIZE_MAX: usize = 64;
+
+/// Where a node keeps its data, and how.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DataOptions {
+    /// The data directory. It is created if it does not exist.
+    pub path: PathBuf,
+    pub fsync: Fsync,
+    /// Whether to set damaged files aside and continue with the intact data.
+    pub repair: bool,
+    /// Whether to take part in a disaster recovery start. The node then does not vote until that has happened, or until
+    /// it has recovered.
+    pub disaster_start: bool,
+    pub strong_databases: node::StrongDatabases,
+}
+
+/// What startup found in the data directory, and how long loading took.
+#[derive(Clone, Debug)]
+pub struct Recovered {
+    pub report: Report,
+    pub took: Duration,
+}
+
+/// The progress of a recovery.
+#[derive(Clone, Copy, Debug)]
+pub struct Recovering {
+    pub progress: Progress,
+    /// Time elapsed so far.
+    pub took: Duration,
+}
+
+/// A recovery of at least this many bytes uses huge pages. They speed up the recovery, and every later access to the
+/// loaded data.
+const HUGE_PAGES_FROM: u64 = 64 << 20;
+
+/// An open directory and its log.
+pub(crate) struct Data {
+    pub(crate) directory: Directory,
+    pub(crate) appender: Appender<Directory>,
+    pub(crate) recovered: Recovered,
+}
+
+/// Why a node can't start, or why it stopped.
+#[derive(Debug)]
+pub enum NodeError {
+    /// The data directory can't be used.
+    Data { path: PathBuf, error: OpenError },
+    /// The disk failed while the node ran.
+    Disk(DiskError),
+    /// The data is intact, but is incompatible with this node's settings.
+    Unfit { path: PathBuf, why: &'static str },
+    /// Another system call failed.
+    System(io::Error),
+    /// The TLS files can't be used.
+    Tls(TlsError),
+}
+
+impl fmt::Display for NodeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            // A disk error already names the file or the directory.
+            Self::Data { error: OpenError::Disk(error), .. } => error.fmt(f),
+            Self::Data { path, error } => write!(f, "data directory {}: {error}", path.display()),
+            Self::Disk(error) => write!(f, "the disk failed: {error}"),
+            Self::System(error) => write!(f, "a system call failed: {error}"),
+            Self::Tls(error) => error.fmt(f),
+            Self::Unfit { path, why } => write!(f, "data directory {}: {why}", path.display()),
+        }
+    }
+}
+
+impl std::error::Error for NodeError {}
+
+impl From<io::Error> for NodeError {
+    fn from(error: io::Error) -> Self {
+        Self::System(error)
+    }
+}
+
+impl From<TlsError> for NodeError {
+    fn from(error: TlsError) -> Self {
+        Self::Tls(error)
+    }
+}
+
+impl From<DiskError> for NodeError {
+    fn from(error: DiskError) -> Self {
+        Self::Disk(error)
+    }
+}
+
+/// Opens the directory and recovers `node` from it. Calls `note` with the progress.
+pub(crate) fn open(
+    options: &DataOptions,
+    members: &Members,
+    slots: u32,
+    now: Now,
+    node: &mut Node,
+    note: &mut dyn FnMut(Recovering),
+) -> Result<Data, NodeError> {
+    let failed = |error| NodeError::Data { path: options.path.clone(), error };
+    if options.disaster_start && !options.path.exists() {
+        return Err(failed(OpenError::Empty));
+    }
+    let mut directory = Directory::own(&options.path).map_err(|e| failed(OpenError::Disk(e)))?;
+    let home = Home::of(members, slots);
+    let mode = if options.repair {
+        Mode::Repair { suffix: now.wall_ms.to_string() }
+    } else {
+        Mode::Normal
+    };
+    node.set_strong_databases(options.strong_databases);
+    let started = Instant::now();
+    let mut replay = |entry: Entry<'_>| node.recover(entry);
+    let mut huge_pages = Some(crate::process::memory::allow_huge_pages);
+    let mut progress = |progress: Progress| {
+        if let Some(allow) = huge_pages.take_if(|_| progress.bytes_total >= HUGE_PAGES_FROM) {
+            allow();
+        }
+        note(Recovering { progress, took: started.elapsed() })
+    };
+    let (everysec, disaster) = (options.fsync == Fsync::EverySec, options.disaster_start);
+    let run_info =
+        RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::recall(directory.path()) };
+    let who = (&home, &run_info);
+    let opened = log::open(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
+    let opened = opened.map_err(failed)?;
+    let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
+    if let Some(why) = node.objection_to_data().or(of_losses) {
+        return Err(NodeError::Unfit { path: options.path.clone(), why });
+    }
+    let found = Found::of(&opened, disaster);
+    let Opened { appender, report, .. } = opened;
+    log_report(&report);
+    let checkpoint_size = checkpoint_size(&mut directory, &report).map_err(|e| failed(e.into()))?;
+    let log_size = report.bytes.saturating_sub(checkpoint_size);
+    node.recovered(now, Found { checkpoint_size, log_size, ..found });
+    Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
+}
+
+/// Returns the id that Linux gives each boot of the machine, or an empty string on other systems.
+fn boot_id() -> String {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    boot.trim().chars().filter(|c| c.is_ascii_graphic()).take(BOOT_SIZE_MAX).collect()
+}
+
+/// Returns the size of the newest checkpoint, or 0 if there is none. The next checkpoint is due when the log has grown
+/// by that much.
+fn checkpoint_size(directory: &mut Directory, report: &Report) -> Result<u64, DiskError> {
+    let Some(start) = report.checkpoint else { return Ok(0) };
+    let file = directory.open(&Kind::Checkpoint.name(start))?;
+    directory.size(&file)
+}
+
+fn log_report(report: &Report) {
+    if let Some(Cut { file, offset, bytes, .. }) = &report.cut {
+        info!(%file, offset, bytes, "cut off the end of the log, which is padding or was not written completely");
+    }
+    if let Some(salvaged) = &report.salvaged {
+        for finding in &salvaged.findings {
+            warn!("damage: {finding}");
+        }
+        warn!(
+            aside = ?salvaged.aside,
+            records = salvaged.records,
+            "set the damaged files aside and kept the intact records"
+        );
+    }
+    match report.lacks {
+        Loss::None => {}
+        Loss::Tail => warn!(
+            "this node ended before it had synced its log (--fsync everysec), and nothing shows that the \
+             system wrote the rest: acknowledged writes may be missing"
+        ),
+        Loss::More => {
+            warn!("the log was longer once: its end is gone, and acknowledged writes with it");
+        }
+    }
+    if report.lost() {
+        warn!("this node may lack data: it recovers from its peers what they have");
+    }
+    if report.fresh {
+        info!("data directory created");
+    } else {
+        let Report { records, bytes, clean, .. } = report;
+        info!(records, bytes, clean, "data recovered");
+    }
+}
