@@ -1,59 +1,41 @@
-//! The command line, one file per subcommand. A port in place of a subcommand runs a node ([`serve`]).
+//! The command line. A port in place of a subcommand runs a node.
+//!
+//! Each folder uses only those below it in this table, and the single files for errors, output and logs.
+//!
+//! | folder | has |
+//! |---|---|
+//! | [`server`] | `quorate PORT` and `demo`: starting a node |
+//! | [`settings`] | a node's flags, variables and configuration file; `config` |
+//! | [`restore`], [`import`] | the subcommands that write a backup or Redis data to a cluster |
+//! | [`loader`] | their pipelined, resumable writing of keys |
+//! | [`backup`] | `backup`, `verify`, and reading backups and data directories |
+//! | [`admin`] | `status`, `top`, `members`, `shards`, `failover` and the other subcommands for operators |
+//! | [`shell`], [`bench`](mod@bench), [`check`] | `cli`, the benchmark, and the linearizability check |
+//! | [`client`] | connections to nodes: addresses, login, TLS and replies |
+//! | [`files`] | paths, and input and output files |
 //!
 //! Results go to stdout, errors and logs to stderr. A separate thread writes the logs; it drops lines rather than make
 //! a node wait.
 
+mod admin;
 mod arguments;
 mod backup;
-mod backup_file;
-mod backup_from;
-mod backup_output;
-mod backup_shards;
 mod bench;
-mod can_stop;
 mod check;
-mod cluster_flags;
+mod client;
 mod completions;
-mod demo;
-mod destination;
-mod failover;
 mod failure;
-mod families;
-mod image_values;
+mod files;
 mod import;
-mod input_file;
-mod level;
 mod loader;
-mod login;
 mod logs;
 mod manual;
-mod members;
-mod merged_copy;
-mod misfits;
-mod network;
-mod node_flags;
 mod output;
-mod output_file;
-mod paths;
-mod pieces;
-mod pipeline;
-mod place;
 mod progress;
-mod request;
-mod resp;
 mod restore;
-mod secret;
-mod sentinel_flags;
-mod serve;
+mod server;
 mod settings;
-mod shard_part;
-mod shards;
 mod shell;
-mod status;
-mod strong_databases;
-mod tls_flags;
-mod top;
-mod verify;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::ErrorKind};
 
@@ -100,11 +82,11 @@ enum Command {
     /// Measures throughput and latency of a running cluster, alone or against another server
     Bench(bench::Bench),
     /// Prints the certificates that clients need to trust a cluster with a secret
-    Ca(secret::Ca),
+    Ca(admin::certificates::Ca),
     /// Says whether a node can be stopped now without an outage
-    CanStop(can_stop::CanStop),
+    CanStop(admin::can_stop::CanStop),
     /// Makes a certificate with which a client authenticates as a user
-    Certificate(secret::Certificate),
+    Certificate(admin::certificates::Certificate),
     /// Sends test traffic to a running cluster and checks that database 0 is linearizable
     Check(check::Check),
     /// Sends commands to a node: typed in a session, as arguments, or from a file
@@ -114,29 +96,29 @@ enum Command {
     /// Prints the settings that a node would have, each with its origin, and checks them
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
-    Demo(demo::Demo),
+    Demo(server::demo::Demo),
     /// Moves the leadership to another member while the cluster serves
-    Failover(failover::Failover),
+    Failover(admin::failover::Failover),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
     /// Shows the members of a cluster, or adds, replaces or removes one while it serves
-    Members(members::Members),
+    Members(admin::members::Members),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
     /// Makes a new secret for a cluster, so that its links are encrypted
-    Secret(secret::NewSecret),
+    Secret(admin::certificates::NewSecret),
     /// Shows the shards of a cluster, or adds or removes one while it serves
-    Shards(shards::Shards),
+    Shards(admin::shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
-    Status(status::Status),
+    Status(admin::status::Status),
     /// Makes databases 1 and 2 of a running cluster strong, or gives them their weaker levels again
-    StrongDatabases(strong_databases::Switch),
+    StrongDatabases(admin::strong_databases::Switch),
     /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
-    Top(top::Top),
+    Top(admin::top::Top),
     /// Checks a data directory or a backup for damage and changes nothing
-    Verify(verify::Verify),
+    Verify(backup::verify::Verify),
 }
 
 /// Returns the clap definition of the subcommands and of the flags of a node.
@@ -165,7 +147,7 @@ pub(crate) fn run() -> Result<(), Failure> {
         Err(error) if is_node => return Err(settings::refusal(error)),
         Err(error) => return Err(arguments::refusal(error)),
     };
-    let Some(command) = command else { return serve::run(&arguments[1..]) };
+    let Some(command) = command else { return server::run(&arguments[1..]) };
     // The demo prints what to try, which the logs of three nodes would hide.
     let level = if matches!(command, Command::Demo(_)) { "warn" } else { "info" };
     let _flushes_logs_when_dropped = Logs::start(&LogFlags::of_variable(level)?)?;

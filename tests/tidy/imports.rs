@@ -18,7 +18,6 @@ const CYCLES: &[(&str, usize)] = &[
     ("sim/src/event_sim", 14),
     ("sim/src/oracle", 6),
     ("sim/src/page", 3),
-    ("src/cli/settings", 2),
     ("src/data/lua", 10),
     ("src/node/conn", 9),
     ("src/node/recovery", 3),

@@ -7,7 +7,11 @@ use std::{
 
 use clap::Args;
 
-use super::{failure::Failure, login::Login, output::say, resp::Targets};
+use crate::cli::{
+    client::{Login, Targets},
+    failure::Failure,
+    output::say,
+};
 
 /// How long the node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(5);

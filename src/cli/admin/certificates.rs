@@ -8,8 +8,8 @@ use clap::Args;
 use os::tls::{Secret, authorities, client_certificate};
 use rustix::fs::{FileType, Mode, fchmod, fstat};
 
-use super::{
-    Failure,
+use crate::cli::{
+    failure::Failure,
     output::{print, say},
 };
 

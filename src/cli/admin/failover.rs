@@ -3,12 +3,11 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::{
+use super::request::{TIMEOUT, ask, ask_json};
+use crate::cli::{
+    client::{Login, Targets},
     failure::Failure,
-    login::Login,
     output::say,
-    request::{TIMEOUT, ask, ask_json},
-    resp::Targets,
 };
 
 const EXAMPLES: &str = "\

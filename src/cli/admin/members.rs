@@ -9,12 +9,11 @@ use base::members::MemberAddress;
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
-use super::{
+use super::request::{TIMEOUT, ask, ask_json};
+use crate::cli::{
+    client::{Access, Login, Target, Targets},
     failure::Failure,
-    login::Login,
     output::say,
-    request::{TIMEOUT, ask, ask_json},
-    resp::{Access, Target, Targets},
 };
 
 /// The intervals of `--wait`: how often it polls, how often it prints progress, and how long all members may stay

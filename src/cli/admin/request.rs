@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::{
+use crate::cli::{
+    client::{Access, Connection, Target, Value},
     failure::Failure,
-    resp::{Access, Connection, Target, Value},
 };
 
 /// How long a node may take to answer.

@@ -3,12 +3,11 @@
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use super::{
+use super::request::{TIMEOUT, ask};
+use crate::cli::{
+    client::{Connection, Login, Target, Targets, Value},
     failure::Failure,
-    login::Login,
     output::say,
-    request::{TIMEOUT, ask},
-    resp::{Connection, Target, Targets, Value},
 };
 
 const EXAMPLES: &str = "\

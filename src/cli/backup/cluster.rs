@@ -1,6 +1,6 @@
 //! `quorate backup --from`: requests the data for a backup from the nodes of a running cluster ([`node::backup`]). One
 //! node provides a snapshot of the strong databases, and several nodes provide the records of the other databases. With
-//! several shards, their snapshots are combined into one ([`super::backup_shards`]).
+//! several shards, their snapshots are combined into one ([`super::shards`]).
 
 use std::{
     hash::{BuildHasher as _, RandomState},
@@ -21,12 +21,14 @@ use log::Entry;
 use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Next, Piece};
 
 use super::{
-    Failure,
-    backup_output::Output,
-    backup_shards::{PAUSE, Shards, no_backup},
+    shards::{PAUSE, Shards, no_backup},
+    sink::Output,
+};
+use crate::cli::{
+    admin::top::Sample,
+    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value},
+    failure::Failure,
     output::plain,
-    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value},
-    top::Sample,
 };
 
 /// A voting node that data is copied from.

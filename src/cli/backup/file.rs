@@ -19,7 +19,8 @@ use log::{
 use node::backup::{BackupReader, Piece};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::{failure::Failure, input_file::InputFile, progress::Progress, shard_part::ShardPart};
+use super::shard_part::ShardPart;
+use crate::cli::{failure::Failure, files::InputFile, progress::Progress};
 
 /// A backup in format 1 is a checkpoint file. It is read under this name, and begins with `CHECKPOINT_MAGIC`.
 const NAME: &str = "checkpoint-0000000000000001";
@@ -30,19 +31,19 @@ type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 
 /// A summary of what a backup contains, collected entry by entry.
 #[derive(Debug, Default)]
-pub(super) struct Contents {
+pub(crate) struct Contents {
     /// Number of records outside the snapshot of the strong databases, tombstones included.
     records: u64,
-    pub(super) tombstones: u64,
+    pub(crate) tombstones: u64,
     /// Number of records outside the snapshot that have a value, by database.
     keys: [u64; Db::STORED_COUNT],
     /// The version of the latest flush of each database. Records up to this version are deleted, wherever in the file
     /// they are.
-    pub(super) flushed: [Option<Version>; Db::STORED_COUNT],
+    pub(crate) flushed: [Option<Version>; Db::STORED_COUNT],
     /// A hash of all keys and their versions, in file order.
-    pub(super) digest: u64,
+    pub(crate) digest: u64,
     /// The version of the snapshot of the strong databases, if the backup has one.
-    pub(super) image: Option<Version>,
+    pub(crate) image: Option<Version>,
     /// Number of keys in the snapshot, by database.
     image_keys: [u64; StrongDb::COUNT],
     /// Whether the cluster ran with `--strong-databases all`.
@@ -56,7 +57,7 @@ pub(super) struct Contents {
 }
 
 impl Contents {
-    pub(super) fn note(&mut self, entry: Entry<'_>) -> io::Result<()> {
+    pub(crate) fn note(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
             Entry::Record(record) => {
                 self.records += 1;
@@ -75,7 +76,7 @@ impl Contents {
     }
 
     /// Runs the checks that are possible only after the last entry.
-    pub(super) fn finish(&self) -> io::Result<()> {
+    pub(crate) fn finish(&self) -> io::Result<()> {
         if self.has_old_table && self.image.is_some() {
             return Err(invalid("it has database 0 twice, as records and as an image"));
         }
@@ -83,21 +84,21 @@ impl Contents {
     }
 
     /// Whether some values are split into pieces, which earlier releases can't read.
-    pub(super) const fn has_pieces(&self) -> bool {
+    pub(crate) const fn has_pieces(&self) -> bool {
         self.reader.has_pieces()
     }
 
-    pub(super) fn records(&self) -> u64 {
+    pub(crate) fn records(&self) -> u64 {
         self.records + self.image_keys.iter().sum::<u64>()
     }
 
     /// Returns the number of records with a value in a database. [`Db::STRONG`] stands for all strong databases.
-    pub(super) fn keys(&self, db: Db) -> u64 {
+    pub(crate) fn keys(&self, db: Db) -> u64 {
         if db == Db::STRONG { self.strong_keys().iter().sum() } else { self.keys[db.index()] }
     }
 
     /// Returns the number of keys in each strong database.
-    pub(super) fn strong_keys(&self) -> [u64; StrongDb::COUNT] {
+    pub(crate) fn strong_keys(&self) -> [u64; StrongDb::COUNT] {
         let mut keys = self.image_keys;
         keys[0] += self.keys[Db::STRONG.index()];
         keys
@@ -105,7 +106,7 @@ impl Contents {
 
     /// Whether databases 1 and 2 are strong in this backup, so that the quorum and eventual levels are addressed by
     /// name.
-    pub(super) fn are_all_strong(&self) -> bool {
+    pub(crate) fn are_all_strong(&self) -> bool {
         self.all_are_strong
             || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.image_keys[db.index()] > 0)
     }
@@ -139,24 +140,24 @@ fn invalid(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> io::Erro
 
 /// A backup file that has been checked and found intact.
 #[derive(Debug)]
-pub(super) struct BackupFile {
-    pub(super) input: InputFile,
-    pub(super) contents: Contents,
-    pub(super) header: Header,
+pub(crate) struct BackupFile {
+    pub(crate) input: InputFile,
+    pub(crate) contents: Contents,
+    pub(crate) header: Header,
 }
 
 #[derive(Debug)]
-pub(super) struct Header {
-    pub(super) format: u16,
+pub(crate) struct Header {
+    pub(crate) format: u16,
     /// When the backup began, in Unix milliseconds. `None` in format 1.
-    pub(super) begun_ms: Option<u64>,
+    pub(crate) begun_ms: Option<u64>,
     /// The shard's state, if this is the backup of one of several shards.
     layout: Option<Layout>,
 }
 
 impl BackupFile {
     /// Opens a backup and checks it by reading it to the end.
-    pub(super) fn check(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn check(path: &Path) -> Result<Self, Failure> {
         let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
@@ -174,13 +175,13 @@ impl BackupFile {
 
     /// Returns the part of a sharded cluster that the backup covers. `None` if it covers a whole cluster, or if its
     /// format is too old to record that.
-    pub(super) fn part(&self) -> Option<ShardPart<'_>> {
+    pub(crate) fn part(&self) -> Option<ShardPart<'_>> {
         self.header.layout.as_ref().map(ShardPart)
     }
 
     /// Calls `visit` with every entry, except the parts of aborted snapshots. Calls `progress` periodically with the
     /// number of bytes read.
-    pub(super) fn walk(
+    pub(crate) fn walk(
         &self,
         visit: &mut Visit<'_>,
         progress: &mut dyn FnMut(u64),

@@ -1,25 +1,33 @@
 //! `quorate backup`: writes the data of a running cluster, or of one node, to one file.
 //!
-//! With `--from` the data is requested from the nodes ([`super::backup_from`]). With DIR the checkpoint and the log are
+//! With `--from` the data is requested from the nodes ([`cluster`]). With DIR the checkpoint and the log are
 //! read from disk, up to some frame of the log: the backup is the state of the node at that moment, whatever the node
 //! writes meanwhile. Either way the file contains the keys with their versions. Deleted keys of databases 1 and 2 are
 //! included as tombstones.
 
+mod cluster;
+mod databases;
+mod directory;
+mod file;
+mod key_groups;
+mod mismatches;
+mod replay;
+mod shard_part;
+mod shards;
+mod sink;
+pub(crate) mod verify;
+
 use super::{
-    Failure,
-    backup_file::Contents,
-    backup_from,
-    login::Login,
-    merged_copy::{MEMORY_MAX, MergedCopy, Strong},
+    client::{Login, Targets},
+    failure::Failure,
+    files::OutputFile,
     output::{count, duration, now_ms, say, size, warn},
-    output_file::OutputFile,
     progress::Progress,
-    resp::Targets,
-    restore::DbFlag,
-    shard_part::ShardPart,
-    verify::{DirectoryRead, Item, read_directory},
 };
 use clap::Args;
+pub(crate) use databases::DbFlag;
+use directory::{DirectoryRead, Item, read_directory};
+pub(crate) use file::{BackupFile, Contents};
 use log::{
     Entry,
     archive::{self, Sizes, Writer},
@@ -28,7 +36,9 @@ use node::{
     backup::{BackupWriter, Keys, MalformedPart},
     hlc_ms,
 };
+use replay::{MEMORY_MAX, MergedCopy, Strong};
 use serde_json::json;
+pub(crate) use shard_part::ShardPart;
 use std::{
     io::{self, Write as _},
     os::unix::fs::FileExt as _,
@@ -168,7 +178,7 @@ impl Backup {
                  that one alone"
             ));
         }
-        match backup_from::gather(&from, &self.login.access()?, &DbFlag::wanted(&self.db), push) {
+        match cluster::gather(&from, &self.login.access()?, &DbFlag::wanted(&self.db), push) {
             Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
             // A node reports only the first missing permission, so list them all.
             Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(

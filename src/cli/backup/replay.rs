@@ -6,7 +6,7 @@
 //!
 //! Copying a large collection (`Change::Copy`) needs the state of another key, so that change goes to every file too.
 //! The changes of all keys linked by such copies are then gathered from the files and replayed separately. In that
-//! replay a [family](super::families) of keys is partitioned like one key. A single key or family can't be split, and
+//! replay a [family](super::key_groups) of keys is partitioned like one key. A single key or family can't be split, and
 //! is held in memory whatever its size.
 
 use std::{
@@ -33,7 +33,7 @@ use log::{
 use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::families::Families;
+use super::key_groups::Families;
 
 /// Maximum bytes of records in memory, unless they all belong to one key or family.
 pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;

@@ -14,12 +14,12 @@ use serde_json::{Value as Json, json};
 
 /// The slots of one shard, according to the last shard state that its directory knows to be committed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ShardPart<'a>(pub(super) &'a Layout);
+pub(crate) struct ShardPart<'a>(pub(crate) &'a Layout);
 
 impl ShardPart<'_> {
     /// Returns whether a key belongs to this shard. Slots that are being moved count, because this may be their only
     /// complete copy.
-    pub(super) fn has(self, db: Db, key: &[u8]) -> bool {
+    pub(crate) fn has(self, db: Db, key: &[u8]) -> bool {
         let Layout { me, holding: Holding { owners, levels, .. }, .. } = self.0;
         let slot = Slot::of(key, owners.slots()).0;
         if db == Db::STRONG {
@@ -30,13 +30,13 @@ impl ShardPart<'_> {
     }
 
     /// Encodes the shard state for the header of a backup. The users are left out, because a backup has none.
-    pub(super) fn encode(self) -> Vec<u8> {
+    pub(crate) fn encode(self) -> Vec<u8> {
         let mut layout = self.0.clone();
         layout.plan.roster = Arc::default();
         layout.encode()
     }
 
-    pub(super) fn json(self) -> Json {
+    pub(crate) fn json(self) -> Json {
         let Layout { me, holding, .. } = self.0;
         let [owned, of_levels] =
             [&holding.owners, &holding.levels.owners].map(|all| all.slots_of(*me));

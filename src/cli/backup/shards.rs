@@ -22,11 +22,11 @@ use data::store::strong::Change;
 use log::Entry;
 use node::backup::{BackupReader, BackupWriter, Piece};
 
-use super::{
-    Failure,
-    backup_output::Output,
+use super::sink::Output;
+use crate::cli::{
+    client::{Access, BUSY_TIMEOUT, Connection, Target, Value},
+    failure::Failure,
     output::{now_ms, plain},
-    resp::{Access, BUSY_TIMEOUT, Connection, Target, Value},
 };
 
 /// Maximum number of attempts, if nodes fail in the middle of the copy.

@@ -1,6 +1,6 @@
 //! The destination of the entries that `quorate backup --from` receives, with its progress display.
 
-use super::{output::keys, progress::Progress};
+use crate::cli::{output::keys, progress::Progress};
 
 pub(super) struct Output<V> {
     /// Called with each entry.

@@ -11,20 +11,20 @@ use std::{
 
 use base::record::{Db, Version};
 use clap::Args;
-use data::store::strong::Change;
-use log::{Entry, Home, Verified};
+use log::{Entry, Verified};
 use node::backup::{ChangeCounts, MalformedPart, Replay};
-use os::Directory;
 use serde_json::{Value as Json, json};
 
 use super::{
-    backup_file::{BackupFile, Header},
-    failure::Failure,
-    input_file::STANDARD,
-    misfits::Misfits,
-    output::{count, duration, keys, now_ms, say, size},
-    progress::Progress,
+    directory::{DirectoryRead, Item, read_directory},
+    file::{BackupFile, Header},
+    mismatches::Misfits,
     shard_part::ShardPart,
+};
+use crate::cli::{
+    failure::Failure,
+    files::STANDARD,
+    output::{count, duration, keys, now_ms, say, size},
 };
 
 const EXAMPLES: &str = "\
@@ -85,81 +85,6 @@ impl Verify {
         }
         Ok(())
     }
-}
-
-/// An item that is read from a data directory.
-#[derive(Clone, Copy)]
-pub(super) enum Item<'a> {
-    /// A committed change to the strong databases, or a key from their snapshot.
-    Change(Change<'a>),
-    Entry(Entry<'a>),
-}
-
-/// The result of reading a data directory to its end.
-pub(super) struct DirectoryRead {
-    pub(super) verified: Verified,
-    pub(super) strong: Replay,
-    /// What is wrong with the data of the strong databases, although its checksums are right.
-    malformed: Option<MalformedPart>,
-}
-
-impl DirectoryRead {
-    /// Returns the number of faults found, including those that did not fit in the list of findings.
-    pub(super) fn faults(&self) -> u64 {
-        let Verified { findings, findings_more, .. } = &self.verified;
-        findings.len() as u64 + findings_more + u64::from(self.malformed.is_some())
-    }
-
-    /// Whether a repair has dropped data that the node has not recovered yet.
-    pub(super) const fn has_lost(&self) -> bool {
-        self.verified.lost || self.strong.has_gap()
-    }
-
-    /// Returns the part of the cluster that the directory covers, or `None` if its node does not belong to one of
-    /// several shards.
-    pub(super) fn part(&self) -> Option<ShardPart<'_>> {
-        self.strong.sharded().map(ShardPart)
-    }
-
-    /// Whether the directory's node has no peers.
-    pub(super) fn is_alone(&self) -> bool {
-        is_alone(self.verified.home.as_ref())
-    }
-}
-
-fn is_alone(home: Option<&Home>) -> bool {
-    home.is_none_or(|home| home.others() == 0)
-}
-
-/// Reads a data directory, even one that a node is using, and passes each item to `visit`. Refuses a directory without
-/// data, because a wrong path is more likely than an empty node.
-pub(super) fn read_directory(
-    path: &Path,
-    visit: &mut dyn FnMut(Item<'_>),
-) -> Result<DirectoryRead, Failure> {
-    let mut directory = Directory::look(path).map_err(Failure::refused)?;
-    let (mut strong, mut malformed) =
-        (Replay::new(is_alone(Home::read(&mut directory).as_ref())), None);
-    let mut take = |entry: Entry<'_>| match entry {
-        Entry::Strong(_) if malformed.is_some() => {}
-        Entry::Strong(part) => {
-            malformed = strong.take(part, &mut |change| visit(Item::Change(change))).err();
-        }
-        _ => visit(Item::Entry(entry)),
-    };
-    let mut progress = Progress::new("reading");
-    let mut show = |read: log::Progress| progress.bytes(read.bytes, read.bytes_total);
-    let verified = log::verify(&mut directory, &mut take, &mut show)?;
-    let is_there =
-        verified.checkpoint.is_some() || verified.segments > 0 || verified.home.is_some();
-    let read = DirectoryRead { verified, strong, malformed };
-    if is_there || read.faults() > 0 {
-        return Ok(read);
-    }
-    let shown = path.display();
-    Err(Failure::Refused(format!(
-        "{shown} is no data directory of quorate: it has no identity, checkpoint or log"
-    )))
 }
 
 /// Adds the changes to the strong databases to the count of records, and their deletions to the count of tombstones.

@@ -16,11 +16,11 @@ use std::{
 use mio::{Events, Interest, Poll, Token, event::Event, net::TcpStream};
 
 use super::{
-    plan::{Kind, Plan, Requests},
     replies::{self, Reply},
-    tally::Tally,
+    stats::Tally,
+    workload::{Kind, Plan, Requests},
 };
-use crate::cli::resp::{Access, Stream, append_request};
+use crate::cli::client::{Access, Stream, append_request};
 
 /// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -5,27 +5,25 @@
 //! Errors are counted by their text, and never as successes.
 
 mod load;
-mod plan;
 mod replies;
 mod report;
-mod tally;
+mod stats;
+mod workload;
 
 use std::{net::SocketAddr, time::Duration};
 
 use clap::Args;
 
 use super::{
+    client::{Access, Connection, Level, Login, Target, Targets},
     failure::Failure,
-    level::Level,
-    login::Login,
     output::{count, say, warn},
     progress::Progress,
-    resp::{Access, Connection, Target, Targets},
 };
 use load::{End, Pressure};
-use plan::Plan;
 use report::Measured;
-use tally::Tally;
+use stats::Tally;
+use workload::Plan;
 
 /// The minimum pipeline depth while the keys get their initial values.
 const FILL_PIPELINE: usize = 16;
@@ -121,8 +119,8 @@ pub(crate) struct Bench {
     wait: Option<u8>,
 
     /// Use this command for the writes
-    #[arg(long, value_enum, default_value_t = plan::Write::Set)]
-    write: plan::Write,
+    #[arg(long, value_enum, default_value_t = workload::Write::Set)]
+    write: workload::Write,
 
     /// Use this many different keys
     #[arg(short, long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]

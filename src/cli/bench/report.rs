@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use hdrhistogram::Histogram;
 use serde_json::{Value as Json, json};
 
-use super::tally::Tally;
+use super::stats::Tally;
 
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
 
@@ -193,7 +193,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::cli::bench::plan::Kind;
+    use crate::cli::bench::workload::Kind;
 
     fn round(reads: u64, took_us: u64) -> Tally {
         let mut tally = Tally::new();

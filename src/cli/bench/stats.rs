@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
 
-use super::plan::Kind;
+use super::workload::Kind;
 
 /// The highest latency that can be recorded, in microseconds. Longer ones are recorded as this.
 const LATENCY_MAX_US: u64 = 120_000_000;

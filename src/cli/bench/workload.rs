@@ -7,7 +7,7 @@ use rand::{
 };
 use rand_distr::{Distribution as _, Zipf};
 
-use crate::cli::resp::append_request;
+use crate::cli::client::append_request;
 
 /// Values are slices of one longer text. This is the number of offsets at which they can start.
 const VALUE_OFFSETS: usize = 1024;

@@ -16,7 +16,7 @@ use data::{
 };
 
 use super::workload::{Keys, Workload};
-use crate::cli::resp::{Access, Connection, Target, Value, append_request};
+use crate::cli::client::{Access, Connection, Target, Value, append_request};
 
 /// How long a node may take to answer: longer than nodes let an operation wait.
 const TIMEOUT: Duration = Duration::from_secs(5);

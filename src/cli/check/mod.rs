@@ -26,11 +26,10 @@ use data::check::{
 use serde_json::{Value as Json, json};
 
 use super::{
+    client::{Access, Connection, Login, Target, Targets, Value},
     failure::Failure,
-    login::Login,
     output::{plain, say},
     progress::Progress,
-    resp::{Access, Connection, Target, Targets, Value},
 };
 use client::Client;
 use workload::Keys;

@@ -10,7 +10,7 @@ use crate::cli::failure::Failure;
 
 /// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
-pub(in crate::cli) struct Access {
+pub(crate) struct Access {
     login: Option<Credentials>,
     flags: TlsFlags,
     /// Whether to use TLS for an address that is not a URL.
@@ -24,39 +24,39 @@ pub(in crate::cli) struct Access {
 }
 
 impl Access {
-    pub(in crate::cli) fn with(user: Option<String>, password: String) -> Self {
+    pub(crate) fn with(user: Option<String>, password: String) -> Self {
         let mut access = Self::default();
         access.log_in_as(user, password);
         access
     }
 
     /// Sets the TLS flags. If any of them is given, TLS is used by default.
-    pub(in crate::cli) fn with_tls(self, flags: TlsFlags) -> Self {
+    pub(crate) fn with_tls(self, flags: TlsFlags) -> Self {
         Self { by_default: flags.are_set(), flags, ..self }
     }
 
     /// Sets the TLS flags, but uses TLS only for URLs that begin with `rediss://`.
-    pub(in crate::cli) fn with_tls_in_urls(self, mut flags: TlsFlags) -> Self {
+    pub(crate) fn with_tls_in_urls(self, mut flags: TlsFlags) -> Self {
         flags.tls = false;
         Self { flags, ..self }
     }
 
-    pub(in crate::cli) fn with_timeout(self, timeout: Option<Duration>) -> Self {
+    pub(crate) fn with_timeout(self, timeout: Option<Duration>) -> Self {
         Self { timeout, ..self }
     }
 
     /// Returns a copy that records whether the subcommand depends on this particular server.
-    pub(in crate::cli) fn needed(&self, is_needed: bool) -> Self {
+    pub(crate) fn needed(&self, is_needed: bool) -> Self {
         Self { is_needed, ..self.clone() }
     }
 
-    pub(in crate::cli) const fn is_needed(&self) -> bool {
+    pub(crate) const fn is_needed(&self) -> bool {
         self.is_needed
     }
 
     /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
     /// not URLs.
-    pub(in crate::cli) fn to_all<'t>(
+    pub(crate) fn to_all<'t>(
         &self,
         targets: impl IntoIterator<Item = &'t Target>,
     ) -> Result<Self, Failure> {
@@ -64,7 +64,7 @@ impl Access {
     }
 
     /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
-    pub(in crate::cli) fn to(&self, target: &Target) -> Result<Self, Failure> {
+    pub(crate) fn to(&self, target: &Target) -> Result<Self, Failure> {
         let login = target.login.clone().or_else(|| self.login.clone());
         let wanted = self.flags.tls || target.tls.unwrap_or(self.by_default);
         let tls = match &self.tls {
@@ -83,21 +83,21 @@ impl Access {
     }
 
     /// Sets the credentials for later logins.
-    pub(in crate::cli) fn log_in_as(&mut self, user: Option<String>, password: String) {
+    pub(crate) fn log_in_as(&mut self, user: Option<String>, password: String) {
         self.login = Some(Credentials { user, password });
     }
 
     /// Returns the AUTH request, if there is a password.
-    pub(in crate::cli) fn login(&self) -> Option<Vec<&str>> {
+    pub(crate) fn login(&self) -> Option<Vec<&str>> {
         let Credentials { user, password } = self.login.as_ref()?;
         Some(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect())
     }
 
-    pub(in crate::cli) const fn timeout(&self) -> Option<Duration> {
+    pub(crate) const fn timeout(&self) -> Option<Duration> {
         self.timeout
     }
 
-    pub(in crate::cli) const fn tls(&self) -> Option<&Tls> {
+    pub(crate) const fn tls(&self) -> Option<&Tls> {
         self.tls.as_ref()
     }
 }

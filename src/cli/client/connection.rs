@@ -25,20 +25,20 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const TURNED_AWAY: [&str; 3] =
     ["DENIED ", "ERR max number of clients reached", "ERR this node speaks TLS only"];
 
-pub(in crate::cli) struct Connection {
+pub(crate) struct Connection {
     reader: BufReader<Stream<TcpStream>>,
     /// The timeout of each read and write.
     timeout: Duration,
     /// The server's name, from its reply to HELLO.
-    pub(in crate::cli) server: Option<String>,
+    pub(crate) server: Option<String>,
     /// A message for the user, if the server refused the password or requires one.
-    pub(in crate::cli) refusal: Option<String>,
+    pub(crate) refusal: Option<String>,
 }
 
 impl Connection {
     /// Connects and logs in. `patience` is the timeout of each later read and write, unless `access` has a timeout. It
     /// is also the login timeout for a server that is [needed](Access::needed).
-    pub(in crate::cli) fn open(
+    pub(crate) fn open(
         target: &Target,
         access: &Access,
         resp3: bool,
@@ -82,11 +82,7 @@ impl Connection {
     }
 
     /// Like `open` with RESP3, but fails if the server refuses the password or requires one.
-    pub(in crate::cli) fn enter(
-        target: &Target,
-        access: &Access,
-        patience: Duration,
-    ) -> io::Result<Self> {
+    pub(crate) fn enter(target: &Target, access: &Access, patience: Duration) -> io::Result<Self> {
         let mut connection = Self::open(target, access, true, patience)?;
         connection.refusal.take().map_or(Ok(connection), |refusal| Err(io::Error::other(refusal)))
     }
@@ -116,7 +112,7 @@ impl Connection {
     }
 
     /// Sets the timeout of each later read and write.
-    pub(in crate::cli) fn wait_at_most(&mut self, timeout: Duration) -> io::Result<()> {
+    pub(crate) fn wait_at_most(&mut self, timeout: Duration) -> io::Result<()> {
         self.timeout = timeout;
         let socket = self.reader.get_mut().socket();
         socket.set_read_timeout(Some(timeout))?;
@@ -146,7 +142,7 @@ impl Connection {
     }
 
     /// Negotiates the protocol version with HELLO, and returns the reply.
-    pub(in crate::cli) fn greet(&mut self, resp3: bool) -> io::Result<Value> {
+    pub(crate) fn greet(&mut self, resp3: bool) -> io::Result<Value> {
         let version: &[u8] = if resp3 { b"3" } else { b"2" };
         // Old servers answer HELLO with an error, and then speak RESP2.
         let hello = self.first(&[b"HELLO", version])?;
@@ -156,7 +152,7 @@ impl Connection {
     }
 
     /// The server's address.
-    pub(in crate::cli) fn address(&mut self) -> io::Result<SocketAddr> {
+    pub(crate) fn address(&mut self) -> io::Result<SocketAddr> {
         self.reader.get_mut().socket().peer_addr()
     }
 
@@ -173,7 +169,7 @@ impl Connection {
     ///
     /// # Errors
     /// If the connection fails. Then the request may have taken effect.
-    pub(in crate::cli) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
+    pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
         let mut request = Vec::new();
         append_request(words, &mut request);
         // A server may refuse a request with an error and close before all of it is sent.
@@ -186,14 +182,14 @@ impl Connection {
     }
 
     /// Sends encoded requests.
-    pub(in crate::cli) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
+    pub(crate) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
         let stream = self.reader.get_mut();
         let sent = stream.write_all(requests).and_then(|()| stream.flush());
         sent.map_err(|error| in_words(error, self.timeout))
     }
 
     /// Reads the next reply. Skips push messages, except the confirmations of SUBSCRIBE and related commands.
-    pub(in crate::cli) fn answer(&mut self) -> io::Result<Value> {
+    pub(crate) fn answer(&mut self) -> io::Result<Value> {
         let is_confirmation =
             |kind: &Value| kind.text().is_some_and(|kind| kind.ends_with(b"subscribe"));
         loop {
@@ -205,17 +201,17 @@ impl Connection {
     }
 
     /// Reads the next reply in RESP2, which may be a string of any size.
-    pub(in crate::cli) fn answer_of_any_size(&mut self) -> io::Result<Value> {
+    pub(crate) fn answer_of_any_size(&mut self) -> io::Result<Value> {
         Value::read_any_size(&mut self.reader).map_err(|error| in_words(error, self.timeout))
     }
 
     /// Reads the next reply or push message.
-    pub(in crate::cli) fn next(&mut self) -> io::Result<Value> {
+    pub(crate) fn next(&mut self) -> io::Result<Value> {
         Value::read(&mut self.reader).map_err(|error| in_words(error, self.timeout))
     }
 
     /// Waits until the server starts sending. After each timeout, `goes_on` decides whether to keep waiting.
-    pub(in crate::cli) fn wait_while(&mut self, goes_on: impl Fn() -> bool) -> io::Result<()> {
+    pub(crate) fn wait_while(&mut self, goes_on: impl Fn() -> bool) -> io::Result<()> {
         loop {
             match self.reader.fill_buf() {
                 Ok(_) => return Ok(()),
@@ -228,7 +224,7 @@ impl Connection {
 }
 
 /// Appends a request as RESP.
-pub(in crate::cli) fn append_request<W: AsRef<[u8]>>(words: &[W], out: &mut Vec<u8>) {
+pub(crate) fn append_request<W: AsRef<[u8]>>(words: &[W], out: &mut Vec<u8>) {
     append_header(b'*', words.len() as u64, out);
     for word in words {
         let word = word.as_ref();

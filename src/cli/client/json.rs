@@ -5,7 +5,7 @@ use serde_json::{Map, Number, Value as Json};
 use super::value::Value;
 
 /// Converts a reply to JSON. Bytes that are not UTF-8 become replacement characters.
-pub(in crate::cli) fn to_json(value: &Value) -> Json {
+pub(crate) fn to_json(value: &Value) -> Json {
     match value {
         Value::Array(elements) | Value::Push(elements) | Value::Set(elements) => {
             elements.iter().map(to_json).collect()

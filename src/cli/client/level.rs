@@ -4,7 +4,7 @@ use clap::ValueEnum;
 
 /// A consistency level. SELECT accepts the same names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum Level {
+pub(crate) enum Level {
     /// Linearizable: database 0
     Strong,
     /// A majority, the newest version wins: by default database 1
@@ -14,7 +14,7 @@ pub(super) enum Level {
 }
 
 impl Level {
-    pub(super) const fn name(self) -> &'static str {
+    pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::Strong => "strong",
             Self::Quorum => "quorum",

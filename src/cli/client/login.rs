@@ -8,18 +8,15 @@ use std::{
 use clap::Args;
 use os::config::Password;
 
-use super::{
-    failure::Failure,
-    output::warn,
-    resp::{Access, TimeoutFlag, TlsFlags},
-};
+use super::{Access, TimeoutFlag, TlsFlags};
+use crate::cli::{failure::Failure, output::warn};
 
 /// The environment variable for the password, which keeps it out of process listings.
-pub(super) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
+pub(crate) const PASSWORD_VARIABLE: &str = "QUORATE_PASSWORD";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Login and TLS")]
-pub(super) struct Login {
+pub(crate) struct Login {
     /// Log in with this password [default: the variable QUORATE_PASSWORD]
     #[arg(short = 'a', long, visible_alias = "pass", allow_hyphen_values = true)]
     password: Option<String>,
@@ -50,7 +47,7 @@ pub(super) struct Login {
 impl Login {
     /// Returns the credentials and connection settings. Takes the password from a flag, a file or the environment, or
     /// prompts for it.
-    pub(super) fn access(&self) -> Result<Access, Failure> {
+    pub(crate) fn access(&self) -> Result<Access, Failure> {
         let password = if let Some(password) = &self.password {
             if !self.no_auth_warning {
                 warn(format_args!(
@@ -74,7 +71,7 @@ impl Login {
 
     /// Returns the credentials and connection settings for a server outside the cluster. It gets only `password`, and
     /// uses TLS only if its URL asks for that.
-    pub(super) fn elsewhere(&self, password: Option<String>) -> Access {
+    pub(crate) fn elsewhere(&self, password: Option<String>) -> Access {
         let access = password.map(|password| Access::with(None, password));
         access
             .unwrap_or_default()
@@ -83,7 +80,7 @@ impl Login {
     }
 }
 
-pub(super) fn read(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read(file: &Path) -> Result<String, Failure> {
     let password = Password::read(file).map_err(Failure::refused)?;
     Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }

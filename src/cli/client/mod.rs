@@ -3,6 +3,8 @@
 mod access;
 mod connection;
 mod json;
+mod level;
+pub(crate) mod login;
 mod stream;
 mod target;
 mod targets;
@@ -13,6 +15,8 @@ mod value;
 pub(super) use access::Access;
 pub(super) use connection::{Connection, append_request};
 pub(super) use json::to_json;
+pub(super) use level::Level;
+pub(super) use login::Login;
 pub(super) use stream::Stream;
 pub(super) use target::Target;
 pub(super) use targets::Targets;

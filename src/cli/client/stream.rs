@@ -6,19 +6,19 @@ use rustls::{ClientConnection, StreamOwned};
 
 use super::tls::{Tls, explained};
 
-pub(in crate::cli) enum Stream<S: Read + Write> {
+pub(crate) enum Stream<S: Read + Write> {
     Plain(S),
     Tls(Box<StreamOwned<ClientConnection, S>>),
 }
 
 impl<S: Read + Write> Stream<S> {
     /// Wraps the socket of a new connection to `host`. With TLS, the handshake happens on the first read or write.
-    pub(in crate::cli) fn new(socket: S, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
+    pub(crate) fn new(socket: S, host: &str, tls: Option<&Tls>) -> io::Result<Self> {
         let Some(tls) = tls else { return Ok(Self::Plain(socket)) };
         Ok(Self::Tls(Box::new(StreamOwned::new(tls.connect(host)?, socket))))
     }
 
-    pub(in crate::cli) fn socket(&mut self) -> &mut S {
+    pub(crate) fn socket(&mut self) -> &mut S {
         match self {
             Self::Plain(socket) => socket,
             Self::Tls(stream) => &mut stream.sock,

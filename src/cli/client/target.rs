@@ -18,22 +18,22 @@ const DEFAULT_PORT: u16 = 9000;
 
 /// The address of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Target {
-    pub(in crate::cli) host: String,
-    pub(in crate::cli) port: u16,
+pub(crate) struct Target {
+    pub(crate) host: String,
+    pub(crate) port: u16,
     /// The credentials in the URL. The next two fields also come from the URL.
     pub(super) login: Option<Credentials>,
-    pub(in crate::cli) database: Option<u16>,
+    pub(crate) database: Option<u16>,
     pub(super) tls: Option<bool>,
 }
 
 impl Target {
-    pub(in crate::cli) fn parse(text: &str) -> Result<Self, Failure> {
+    pub(crate) fn parse(text: &str) -> Result<Self, Failure> {
         Self::parse_with(text, None)
     }
 
     /// Parses an address or a URL. `port` is the value of `--port`, if that is given.
-    pub(in crate::cli) fn parse_with(text: &str, port: Option<u16>) -> Result<Self, Failure> {
+    pub(crate) fn parse_with(text: &str, port: Option<u16>) -> Result<Self, Failure> {
         let refuse = |error: &dyn std::fmt::Display| {
             let shown = without_password(text);
             Failure::Refused(format!("bad address {shown:?}: {error}"))
@@ -54,7 +54,7 @@ impl Target {
     }
 
     /// Returns the failure for an I/O error with this server, with a hint at the likely cause.
-    pub(in crate::cli) fn unreachable(&self, error: &io::Error) -> Failure {
+    pub(crate) fn unreachable(&self, error: &io::Error) -> Failure {
         let hint = match error.kind() {
             io::ErrorKind::ConnectionRefused => "; is a node running there?",
             io::ErrorKind::TimedOut => "; it may be frozen, overloaded or cut off",
@@ -64,7 +64,7 @@ impl Target {
     }
 
     /// Connects to the first address of the host that accepts. `patience` is the timeout for each address.
-    pub(in crate::cli) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
+    pub(crate) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
         for address in self.look_up(patience)? {
             match TcpStream::connect_timeout(&address, patience) {

@@ -12,16 +12,16 @@ use crate::cli::{failure::Failure, output::warn};
 
 /// A non-empty list of server addresses.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Targets(Vec<Target>);
+pub(crate) struct Targets(Vec<Target>);
 
 impl Targets {
     /// Parses a comma-separated list of addresses.
-    pub(in crate::cli) fn parse(list: &str) -> Result<Self, Failure> {
+    pub(crate) fn parse(list: &str) -> Result<Self, Failure> {
         Self::parse_with(&[list], None)
     }
 
     /// Parses one or more comma-separated lists of addresses. `port` is the value of `--port`, if that is given.
-    pub(in crate::cli) fn parse_with(
+    pub(crate) fn parse_with(
         lists: &[impl AsRef<str>],
         port: Option<u16>,
     ) -> Result<Self, Failure> {
@@ -35,27 +35,27 @@ impl Targets {
         Ok(Self(all))
     }
 
-    pub(in crate::cli) fn iter(&self) -> impl Iterator<Item = &Target> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Target> {
         self.0.iter()
     }
 
     /// Returns the database that the URLs name, if any.
-    pub(in crate::cli) fn database(&self) -> Option<u16> {
+    pub(crate) fn database(&self) -> Option<u16> {
         self.iter().find_map(|target| target.database)
     }
 
     /// Drops the passwords of the URLs, which would override that of an [`Access`].
-    pub(in crate::cli) fn forget_logins(&mut self) {
+    pub(crate) fn forget_logins(&mut self) {
         self.0.iter_mut().for_each(|target| target.login = None);
     }
 
     /// Makes this node the last one to be tried.
-    pub(in crate::cli) fn demote(&mut self, failed: &Target) {
+    pub(crate) fn demote(&mut self, failed: &Target) {
         self.0.sort_by_key(|target| target.host == failed.host && target.port == failed.port);
     }
 
     /// Connects and logs in to one of the nodes. `patience` is the timeout unless `--timeout` gives one.
-    pub(in crate::cli) fn enter(
+    pub(crate) fn enter(
         &self,
         access: &Access,
         patience: Duration,
@@ -64,7 +64,7 @@ impl Targets {
     }
 
     /// Uses `open` to connect to the first node that can reach a majority, or else to the first node that answers.
-    pub(in crate::cli) fn choose(
+    pub(crate) fn choose(
         &self,
         access: &Access,
         open: impl Fn(&Target, &Access) -> io::Result<Connection>,

@@ -6,17 +6,17 @@ use clap::Args;
 
 /// The default timeout of subcommands that must outlast a busy node. A node answers nobody while it runs a script,
 /// which may take 30 seconds by default, and as long again to be undone.
-pub(in crate::cli) const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const BUSY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The longest timeout, which `--timeout 0` stands for.
 const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// The shortest timeout. Sockets would treat a shorter one as no timeout at all.
 const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
-pub(in crate::cli) struct TimeoutFlag {
+pub(crate) struct TimeoutFlag {
     /// Give up on a node that is silent for this long, like 2, 0.5, 500ms or 1m; 0 is no limit [default: see below]
     #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
-    pub(in crate::cli) timeout: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
 }
 
 fn parse(text: &str) -> Result<Duration, &'static str> {

@@ -20,7 +20,7 @@ use rustls::{
 use crate::cli::failure::Failure;
 
 #[derive(Clone, Debug, Default, Args)]
-pub(in crate::cli) struct TlsFlags {
+pub(crate) struct TlsFlags {
     /// Use TLS, as with a rediss:// URL or one of the next flags
     #[arg(long)]
     pub(super) tls: bool,
@@ -59,7 +59,7 @@ impl TlsFlags {
 
 /// The TLS client configuration for the nodes of a cluster.
 #[derive(Clone, Debug)]
-pub(in crate::cli) struct Tls {
+pub(crate) struct Tls {
     config: Arc<ClientConfig>,
     /// The name to expect in the server's certificate, if it is not the host of the address.
     name: Option<String>,
@@ -67,7 +67,7 @@ pub(in crate::cli) struct Tls {
 
 impl Tls {
     /// Builds the configuration from the flags, and reads the files that they name.
-    pub(in crate::cli) fn new(flags: &TlsFlags) -> Result<Self, Failure> {
+    pub(crate) fn new(flags: &TlsFlags) -> Result<Self, Failure> {
         let provider = provider();
         let builder = ClientConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions().map_err(Failure::refused)?;

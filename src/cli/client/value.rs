@@ -6,14 +6,14 @@ use std::io::{self, BufRead, Read as _};
 /// Maximum length of a line in a reply.
 const LINE_SIZE_MAX: u64 = 64 * 1024;
 /// Maximum length of a string. It is the limit of Redis, so that all its replies can be read.
-pub(in crate::cli) const BULK_SIZE_MAX: u64 = 512 * 1024 * 1024;
+pub(crate) const BULK_SIZE_MAX: u64 = 512 * 1024 * 1024;
 /// Maximum nesting depth. COMMAND DOCS of Redis needs less than ten.
 const DEPTH_MAX: usize = 32;
 /// Maximum number of elements in one aggregate.
 const ELEMENTS_MAX: u64 = 16 * 1024 * 1024;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::cli) enum Value {
+pub(crate) enum Value {
     Array(Vec<Self>),
     /// An integer of any size, in digits.
     BigNumber(String),
@@ -35,12 +35,12 @@ pub(in crate::cli) enum Value {
 
 impl Value {
     /// Reads the next value.
-    pub(in crate::cli) fn read(stream: &mut impl BufRead) -> io::Result<Self> {
+    pub(crate) fn read(stream: &mut impl BufRead) -> io::Result<Self> {
         read(stream, DEPTH_MAX)
     }
 
     /// Like `read`, but a bulk string may have any size, as the DUMP of a collection can.
-    pub(in crate::cli) fn read_any_size(stream: &mut impl BufRead) -> io::Result<Self> {
+    pub(crate) fn read_any_size(stream: &mut impl BufRead) -> io::Result<Self> {
         if !stream.fill_buf()?.starts_with(b"$") {
             return Self::read(stream);
         }
@@ -49,7 +49,7 @@ impl Value {
     }
 
     /// The text of an error reply.
-    pub(in crate::cli) fn error(&self) -> Option<&str> {
+    pub(crate) fn error(&self) -> Option<&str> {
         match self {
             Self::Error(text) => Some(text),
             _ => None,
@@ -57,7 +57,7 @@ impl Value {
     }
 
     /// The bytes of any kind of string.
-    pub(in crate::cli) fn text(&self) -> Option<&[u8]> {
+    pub(crate) fn text(&self) -> Option<&[u8]> {
         match self {
             Self::Bulk(bytes) | Self::Verbatim(bytes) => Some(bytes),
             Self::Simple(text) => Some(text.as_bytes()),
@@ -66,7 +66,7 @@ impl Value {
     }
 
     /// The value of a key in a map, or in a flat list of pairs.
-    pub(in crate::cli) fn field(&self, name: &str) -> Option<&Self> {
+    pub(crate) fn field(&self, name: &str) -> Option<&Self> {
         let is = |key: &Self| key.text() == Some(name.as_bytes());
         match self {
             Self::Map(pairs) => pairs.iter().find(|(key, _)| is(key)).map(|(_, value)| value),

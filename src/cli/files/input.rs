@@ -9,35 +9,35 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{
+use crate::cli::{
     failure::Failure,
     output::{plain, size},
     progress::Progress,
 };
 
 /// The file name that stands for standard input or output.
-pub(super) const STANDARD: &str = "-";
+pub(crate) const STANDARD: &str = "-";
 /// Number of leading bytes that identify the type of a file.
 const START_SIZE: u64 = 8;
 /// Number of bytes copied between two progress updates.
 const STEP_SIZE: u64 = 1024 * 1024;
 
 #[derive(Debug)]
-pub(super) struct InputFile {
+pub(crate) struct InputFile {
     file: File,
     /// `None` if the input came from a pipe or standard input.
-    pub(super) path: Option<PathBuf>,
+    pub(crate) path: Option<PathBuf>,
     /// The name to show in messages.
-    pub(super) name: String,
-    pub(super) size: u64,
+    pub(crate) name: String,
+    pub(crate) size: u64,
     /// The first bytes of the file.
-    pub(super) start: Vec<u8>,
+    pub(crate) start: Vec<u8>,
 }
 
 impl InputFile {
     /// Opens a file that begins with one of `magics`. For any other file, the error says that it is not a `kind`, and
     /// adds `advice`.
-    pub(super) fn open(
+    pub(crate) fn open(
         path: &Path,
         magics: &[&[u8]],
         kind: &str,
@@ -73,13 +73,13 @@ impl InputFile {
         Ok(Self { size: file.metadata()?.len(), file, path, name, start })
     }
 
-    pub(super) fn rewound(&self) -> io::Result<&File> {
+    pub(crate) fn rewound(&self) -> io::Result<&File> {
         (&self.file).rewind()?;
         Ok(&self.file)
     }
 
     /// Converts an error from reading the file into a failure. Invalid data is a refusal, anything else a disk error.
-    pub(super) fn failure(&self, error: &io::Error) -> Failure {
+    pub(crate) fn failure(&self, error: &io::Error) -> Failure {
         match error.kind() {
             ErrorKind::InvalidData => Failure::Refused(format!("{}, {error}", self.name)),
             _ => Failure::disk("read", &self.name, error),

@@ -18,26 +18,26 @@ use os::PRIVATE_FILE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 
-use super::{
+use super::input::STANDARD;
+use crate::cli::{
     failure::Failure,
-    input_file::STANDARD,
     output::{plain, warn},
 };
 
-pub(super) struct OutputFile {
-    pub(super) file: File,
+pub(crate) struct OutputFile {
+    pub(crate) file: File,
     /// `None` for standard output.
-    pub(super) path: Option<PathBuf>,
+    pub(crate) path: Option<PathBuf>,
     /// The name to show in messages.
-    pub(super) name: String,
+    pub(crate) name: String,
     /// The directory for temporary files.
-    pub(super) folder: PathBuf,
+    pub(crate) folder: PathBuf,
     /// The file's temporary name, on systems that can't create an unnamed file.
     hidden: Option<TempPath>,
 }
 
 impl OutputFile {
-    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
+    pub(crate) fn create(path: &Path) -> Result<Self, Failure> {
         if path == Path::new(STANDARD) {
             if io::stdout().is_terminal() {
                 let text = "standard output is a terminal; redirect it, or name a file";
@@ -70,7 +70,7 @@ impl OutputFile {
         Ok(Self { file, path: Some(path.to_owned()), name, folder, hidden })
     }
 
-    pub(super) fn failure(&self, error: &io::Error) -> Failure {
+    pub(crate) fn failure(&self, error: &io::Error) -> Failure {
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Failure::Remote(format!("{} was closed before all was written", self.name));
         }
@@ -78,7 +78,7 @@ impl OutputFile {
     }
 
     /// Syncs the file and gives it its final name. Fails if another file has taken that name meanwhile.
-    pub(super) fn publish(&mut self) -> Result<(), Failure> {
+    pub(crate) fn publish(&mut self) -> Result<(), Failure> {
         if self.file.metadata()?.is_file() {
             self.file.sync_all().map_err(|error| self.failure(&error))?;
         }

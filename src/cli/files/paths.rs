@@ -15,19 +15,19 @@ use clap::{
 };
 
 /// Makes each flag that takes a path use [`resolve`], in subcommands too.
-pub(super) fn resolve_in_flags(command: Command) -> Command {
+pub(crate) fn resolve_in_flags(command: Command) -> Command {
     let parser = OsStringValueParser::new().try_map(|path| resolve(path.as_ref(), "".as_ref()));
     command
         .mut_args(|flag| if is_path(&flag) { flag.value_parser(parser.clone()) } else { flag })
         .mut_subcommands(resolve_in_flags)
 }
 
-pub(super) fn is_path(flag: &Arg) -> bool {
+pub(crate) fn is_path(flag: &Arg) -> bool {
     flag.get_value_parser().type_id() == TypeId::of::<PathBuf>()
 }
 
 /// Expands `~`, and resolves a relative path against `base`. Fails if the path looks like a mistake.
-pub(super) fn resolve(path: &Path, base: &Path) -> Result<PathBuf, &'static str> {
+pub(crate) fn resolve(path: &Path, base: &Path) -> Result<PathBuf, &'static str> {
     if path.as_os_str().is_empty() {
         return Err("it is empty");
     }

@@ -8,8 +8,8 @@ use base::slot::SLOTS;
 
 use super::scan::Server;
 use crate::cli::{
+    client::{Access, Target, Value},
     failure::Failure,
-    resp::{Access, Target, Value},
 };
 
 /// Number of fields before the slots in a line of CLUSTER NODES.

@@ -12,8 +12,8 @@ use serde_json::{Value as Json, json};
 
 use crate::cli::{
     failure::Failure,
+    files::OutputFile,
     output::{keys, shown_key},
-    output_file::OutputFile,
 };
 
 /// Maximum number of example keys for each reason.

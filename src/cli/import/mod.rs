@@ -24,15 +24,12 @@ use data::{
 use serde_json::json;
 
 use super::{
-    destination::Destination,
+    client::{Access, Login, Target, Targets, login},
     failure::Failure,
-    input_file::InputFile,
-    loader::{Loader, ResumeFlags},
-    login::{self, Login},
+    files::InputFile,
+    loader::{Content, Destination, Loader, ResumeFlags},
     output::{duration, keys, now_ms, plain, say, warn},
-    pipeline::Content,
     progress::Progress,
-    resp::{Access, Target, Targets},
 };
 use cluster::Cluster;
 use left_out::LeftOut;

@@ -11,9 +11,9 @@ use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 
 use super::source_state::SourceState;
 use crate::cli::{
+    client::{Access, BUSY_TIMEOUT, Connection, Target, Value, append_request},
     failure::Failure,
     output::{now_ms, plain, shown_key},
-    resp::{Access, BUSY_TIMEOUT, Connection, Target, Value, append_request},
 };
 
 /// The COUNT argument of SCAN.

@@ -3,10 +3,10 @@
 use base::record::Db;
 use data::store::strong::StrongDb;
 
-use super::{failure::Failure, resp::Targets};
+use crate::cli::{client::Targets, failure::Failure};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Destination {
+pub(crate) enum Destination {
     /// [`Db::QUORUM`] or [`Db::EVENTUAL`], whatever the numbers 1 and 2 mean in the cluster.
     Level(Db),
     /// The database with this number in the cluster, whatever its level.
@@ -15,10 +15,10 @@ pub(super) enum Destination {
 
 impl Destination {
     /// Database 0, which a new connection has selected.
-    pub(super) const STRONG: Self = Self::Numbered(0);
+    pub(crate) const STRONG: Self = Self::Numbered(0);
 
     /// Parses a database number or the name of a level.
-    pub(super) fn parse(word: &str) -> Option<Self> {
+    pub(crate) fn parse(word: &str) -> Option<Self> {
         match Db::ALL.into_iter().find(|db| db.name() == word) {
             Some(Db::STRONG) => Some(Self::STRONG),
             Some(level) => Some(Self::Level(level)),
@@ -28,7 +28,7 @@ impl Destination {
 
     /// Returns the database in the URLs of `--to`. Database 0 counts as not specified, because most Redis URLs end in
     /// `/0`.
-    pub(super) fn of_url(to: &Targets) -> Result<Option<Self>, Failure> {
+    pub(crate) fn of_url(to: &Targets) -> Result<Option<Self>, Failure> {
         let parse = |number: u16| {
             Self::parse(&number.to_string()).ok_or_else(|| {
                 Failure::Refused(format!(
@@ -40,7 +40,7 @@ impl Destination {
     }
 
     /// Returns the database given by a flag, or else the one in the URLs. Fails if both are given and differ.
-    pub(super) fn either(
+    pub(crate) fn either(
         of_flag: Option<Self>,
         of_url: Option<Self>,
     ) -> Result<Option<Self>, Failure> {
@@ -55,7 +55,7 @@ impl Destination {
     }
 
     /// Returns the argument for SELECT: the database's number, or the name of a level.
-    pub(super) fn number(self) -> String {
+    pub(crate) fn number(self) -> String {
         match self {
             Self::Level(db) => db.name().to_owned(),
             Self::Numbered(number) => number.to_string(),
@@ -64,7 +64,7 @@ impl Destination {
 
     /// Returns whether the database is strong, or `None` for the numbers 1 and 2, which are strong only in some
     /// clusters.
-    pub(super) fn is_strong(self) -> Option<bool> {
+    pub(crate) fn is_strong(self) -> Option<bool> {
         match self {
             Self::Level(_) => Some(false),
             Self::Numbered(number) => {
@@ -74,7 +74,7 @@ impl Destination {
     }
 
     /// Returns whether the two can be the same database, depending on the cluster.
-    pub(super) fn may_be(self, other: Self) -> bool {
+    pub(crate) fn may_be(self, other: Self) -> bool {
         let [own, other] = [self, other].map(|one| match one {
             Self::Level(db) => db.number(),
             Self::Numbered(number) => number,

@@ -4,6 +4,10 @@
 //! The resume file holds the position up to which all keys are acknowledged. It may lag behind, so a key can be written
 //! twice.
 
+mod chunks;
+mod destination;
+mod pipeline;
+
 use std::{
     fs::{self, File},
     io::{self, ErrorKind, Read as _, Write as _},
@@ -17,14 +21,15 @@ use os::PRIVATE_FILE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    destination::Destination,
+    client::{Access, Targets, Value},
     failure::Failure,
-    input_file::InputFile,
+    files::InputFile,
     output::{count, keys, plain, warn},
-    pipeline::{Content, Pipeline},
     progress::Progress,
-    resp::{Access, Targets, Value},
 };
+pub(crate) use destination::Destination;
+pub(crate) use pipeline::Content;
+use pipeline::Pipeline;
 
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
 /// What a resume file begins with.

@@ -1,7 +1,7 @@
 //! A client that pipelines the writes of keys. It limits the number of unanswered requests, so that client and node
 //! can't deadlock with full buffers.
 //!
-//! A string is one SET, and a small collection one RESTORE. A large collection is filled [in pieces](super::pieces)
+//! A string is one SET, and a small collection one RESTORE. A large collection is filled [in pieces](super::chunks)
 //! under a temporary name, its length is checked, and then it is renamed. So no client sees it half written, and
 //! repeating a run duplicates no elements.
 
@@ -14,12 +14,11 @@ use base::{
 use data::rdb;
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::{
-    destination::Destination,
+use super::{chunks, destination::Destination};
+use crate::cli::{
+    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
     failure::Failure,
     output::{KEY_SHOWN_MAX, plain, shown_key},
-    pieces,
-    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
 /// Maximum number of unanswered requests.
@@ -41,7 +40,7 @@ const ADDED_SIZE_MAX: usize = 32;
 
 /// The value to write to a key.
 #[derive(Clone, Copy)]
-pub(super) enum Content<'a> {
+pub(crate) enum Content<'a> {
     Collection(&'a rdb::Value),
     String(&'a [u8]),
 }
@@ -58,9 +57,9 @@ impl From<io::Error> for Unwritten {
     }
 }
 
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     /// The node that the pipeline is connected to.
-    pub(super) node: Target,
+    pub(crate) node: Target,
     connection: Connection,
     out: Vec<u8>,
     waiting: VecDeque<Asked>,
@@ -69,13 +68,13 @@ pub(super) struct Pipeline {
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
     has_shards: bool,
     /// The position of the last key that was acknowledged before any was refused.
-    pub(super) acknowledged: u64,
+    pub(crate) acknowledged: u64,
     /// Number of keys that were acknowledged.
-    pub(super) written: u64,
+    pub(crate) written: u64,
     /// Number of keys that were answered with an error.
-    pub(super) refused: u64,
+    pub(crate) refused: u64,
     /// Messages for the user about the first refused keys.
-    pub(super) refusals: Vec<String>,
+    pub(crate) refusals: Vec<String>,
 }
 
 struct Asked {
@@ -85,7 +84,7 @@ struct Asked {
 }
 
 impl Pipeline {
-    pub(super) fn connect(targets: &Targets, access: &Access) -> Result<Self, Failure> {
+    pub(crate) fn connect(targets: &Targets, access: &Access) -> Result<Self, Failure> {
         let (node, connection) = targets.enter(&access.needed(true), BUSY_TIMEOUT)?;
         Ok(Self {
             node,
@@ -103,7 +102,7 @@ impl Pipeline {
     }
 
     /// Sets a key. The request may be sent later.
-    pub(super) fn set(
+    pub(crate) fn set(
         &mut self,
         position: u64,
         db: Destination,
@@ -129,7 +128,7 @@ impl Pipeline {
 
     /// Returns whether a database is strong, and so accepts types other than strings. `None` if the user may not run
     /// INFO.
-    pub(super) fn is_strong(&mut self, db: Destination) -> io::Result<Option<bool>> {
+    pub(crate) fn is_strong(&mut self, db: Destination) -> io::Result<Option<bool>> {
         if let Some(is_strong) = db.is_strong() {
             return Ok(Some(is_strong));
         }
@@ -141,7 +140,7 @@ impl Pipeline {
     }
 
     /// Sends the buffered requests and waits for all replies.
-    pub(super) fn finish(&mut self) -> io::Result<()> {
+    pub(crate) fn finish(&mut self) -> io::Result<()> {
         self.send()?;
         while !self.waiting.is_empty() {
             self.read_reply()?;
@@ -150,19 +149,19 @@ impl Pipeline {
     }
 
     /// The number of keys without a reply.
-    pub(super) fn unanswered(&self) -> usize {
+    pub(crate) fn unanswered(&self) -> usize {
         self.waiting.len()
     }
 
     /// Returns whether the node confirms that a key does not exist.
-    pub(super) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
+    pub(crate) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
         self.select(db)?;
         self.finish()?;
         Ok(self.connection.ask(&[b"EXISTS", key])? == Value::Integer(0))
     }
 
     /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
-    pub(super) fn ask_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
+    pub(crate) fn ask_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
         self.finish()?;
         match self.try_select(db)? {
             Some(error) => Ok(Value::Error(error)),
@@ -219,10 +218,10 @@ impl Pipeline {
     fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), Unwritten> {
         self.call(&[b"DEL", name])?;
         let mut count = 0;
-        pieces::fill(name, value, &mut |args| {
+        chunks::fill(name, value, &mut |args| {
             append_request(args, &mut self.out);
             count += 1;
-            if count < WINDOW && self.out.len() < pieces::SIZE {
+            if count < WINDOW && self.out.len() < chunks::SIZE {
                 Ok(())
             } else {
                 self.exchange(std::mem::take(&mut count))
@@ -230,7 +229,7 @@ impl Pipeline {
         })?;
         self.exchange(count)?;
         // Eviction or a flush may have taken the first pieces.
-        if self.call(&[pieces::counter(value), name])? != Value::Integer(value.count() as i64) {
+        if self.call(&[chunks::counter(value), name])? != Value::Integer(value.count() as i64) {
             return Err(Unwritten::Refused(
                 "it was evicted or changed while it was written".to_owned(),
             ));
@@ -286,7 +285,7 @@ impl Pipeline {
         self.connection.send(&self.out)?;
         self.out.clear();
         // Release the memory that one large value needed.
-        self.out.shrink_to(2 * pieces::SIZE);
+        self.out.shrink_to(2 * chunks::SIZE);
         Ok(())
     }
 

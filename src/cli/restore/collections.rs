@@ -9,7 +9,7 @@ use data::{
     store::strong::{Change, Tables, is_empty_collection},
 };
 
-use super::{destination::Destination, failure::Failure};
+use crate::cli::{failure::Failure, loader::Destination};
 
 /// A callback that receives a key's database, its record and, for a collection, its value.
 type Visit<'a> = dyn FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure> + 'a;

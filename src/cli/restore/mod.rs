@@ -6,13 +6,15 @@
 //!
 //! The whole backup is checked before anything is written, so that a damaged one is never partly restored.
 
+mod collections;
+
 use std::{
     path::{Path, PathBuf},
     time::Instant,
 };
 
 use base::record::{Db, Record};
-use clap::{Args, ValueEnum};
+use clap::Args;
 use data::rdb::Value;
 use log::{CheckpointWriter, Disk as _, Entry, OpenError, Owner, Seq};
 use node::backup::{BackupReader, Piece};
@@ -20,18 +22,14 @@ use os::{Directory, NodeError};
 use serde_json::json;
 
 use super::{
-    backup_file::{BackupFile, Contents},
-    destination::Destination,
+    backup::{BackupFile, Contents, DbFlag, ShardPart},
+    client::{Access, Login, Targets},
     failure::Failure,
-    image_values::ImageValues,
-    loader::{Loader, ResumeFlags},
-    login::Login,
+    loader::{Content, Destination, Loader, ResumeFlags},
     output::{keys, now_ms, plain, say, warn},
-    pipeline::Content,
     progress::Progress,
-    resp::{Access, Targets},
-    shard_part::ShardPart,
 };
+use collections::ImageValues;
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 const UNFINISHED: &str = "checkpoint.tmp";
@@ -104,33 +102,6 @@ pub(crate) struct Restore {
 
     #[command(flatten)]
     login: Login,
-}
-
-/// [`Db`] as the value of a flag. 0 stands for all strong databases.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(super) enum DbFlag {
-    #[value(name = "0", alias = "strong")]
-    Strong,
-    #[value(name = "1", alias = "quorum")]
-    Quorum,
-    #[value(name = "2", alias = "eventual")]
-    Eventual,
-}
-
-impl DbFlag {
-    /// Returns the databases that these flags name, or all if there are none.
-    pub(super) fn wanted(flags: &[Self]) -> Vec<Db> {
-        let named = |db: &Db| flags.is_empty() || flags.iter().any(|flag| flag.db() == *db);
-        Db::ALL.into_iter().filter(named).collect()
-    }
-
-    const fn db(self) -> Db {
-        match self {
-            Self::Strong => Db::STRONG,
-            Self::Quorum => Db::QUORUM,
-            Self::Eventual => Db::EVENTUAL,
-        }
-    }
 }
 
 /// A database of the backup, and the one that its keys are written to.

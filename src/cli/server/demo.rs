@@ -18,13 +18,12 @@ use os::{
 };
 use tracing::info_span;
 
-use super::{
+use crate::cli::{
+    admin::shards::Watch,
+    client::{Access, Target},
     failure::Failure,
     output::say,
-    resp::{Access, Target},
-    sentinel_flags::DEFAULT_NAME,
-    serve::listen,
-    shards::Watch,
+    settings::flags::sentinel::DEFAULT_NAME,
 };
 
 /// The smallest cluster that survives the loss of a node.
@@ -141,7 +140,7 @@ impl Demo {
             let peers: Vec<String> = shard.iter().map(|port| format!("localhost:{port}")).collect();
             for &port in shard {
                 let config = Config::new(Place { port, peers: &peers, ..Place::default() })?;
-                bound.push((listen(&config)?, config));
+                bound.push((Listeners::bind(port, config.listen())?, config));
             }
         }
         Ok(bound)

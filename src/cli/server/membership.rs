@@ -15,7 +15,7 @@ use os::{
     tls::{Tls, TlsFiles, TlsOptions},
 };
 
-use super::{failure::Failure, output::say};
+use crate::cli::{failure::Failure, output::say};
 
 /// How long a joining node waits for the cluster, which may be starting too.
 const PATIENCE: Duration = Duration::from_secs(60);

@@ -3,14 +3,15 @@
 //! It prints four lines once clients can connect: where it listens, its peers, its data, and what to try. A
 //! recovery that takes more than a second prints its progress.
 
+pub(crate) mod demo;
+mod membership;
+
 use std::{ffi::OsString, net::SocketAddr, path::Path};
 
 use base::members::Members;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
-    AccessOptions, Listeners, Reactor, Recovered, Recovering,
-    config::{Config, Fsync},
-    links_max,
+    AccessOptions, Listeners, Reactor, Recovered, Recovering, config::Fsync, links_max,
     tls::TlsFiles,
 };
 
@@ -18,9 +19,9 @@ use super::{
     failure::Failure,
     logs::Logs,
     output::{say, size},
-    place::{Place, listed_by_peers},
     settings::{Loaded, Running},
 };
+use membership::{Place, listed_by_peers};
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
@@ -42,7 +43,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     let founders = config.founders().filter(|_| node.join.is_empty());
     let listed = founders
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
-    let mut listeners = listen(&config)?;
+    let mut listeners = Listeners::bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     loaded.settle_ports(&config, port, &mut access)?;
     let (flagged, options, advertises) =
@@ -81,11 +82,6 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     say(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
     Ok(reactor.run()?)
-}
-
-/// Binds the addresses in `config`.
-pub(super) fn listen(config: &Config) -> Result<Listeners, Failure> {
-    Ok(Listeners::bind(config.port(), config.listen())?)
 }
 
 fn say_progress(Recovering { progress, took }: Recovering) {

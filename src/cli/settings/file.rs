@@ -14,8 +14,8 @@ use tempfile::NamedTempFile;
 use toml_edit::{Document, DocumentMut, Item, Value};
 
 use super::{
-    CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of,
     redis_names::{self, Instead},
+    setting::{CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of},
 };
 use crate::cli::failure::Failure;
 

@@ -4,16 +4,16 @@
 //! Settings are declared only as flags. Variables and keys are turned into flags, and parsed together with them.
 
 mod file;
-mod parameters;
+pub(crate) mod flags;
 mod redis_names;
 mod reload;
+mod setting;
 mod show;
 
 use std::{
     env,
     ffi::{OsStr, OsString},
-    fmt,
-    path::{Path, PathBuf},
+    path::Path,
 };
 
 use clap::{
@@ -25,24 +25,18 @@ use os::{AccessOptions, config::Config};
 pub(super) use reload::Running;
 pub(super) use show::Show;
 
-use super::{
-    arguments::refuse_passwords, cluster_flags::ClusterFlags, failure::Failure, logs::LogFlags,
-    network::Network, node_flags::NodeFlags, paths, sentinel_flags::SentinelFlags,
-};
+use super::{arguments::refuse_passwords, failure::Failure, files::paths, logs::LogFlags};
+use flags::{cluster::ClusterFlags, network::Network, node::NodeFlags, sentinel::SentinelFlags};
+use setting::{CONFIG, FOR_ONE_START, Origin, PORT, Setting, is_switch, name_of, variable};
 
-/// Flags that are meant for a single start. They can't be set in a variable or the file, which would apply to every
-/// start.
-const FOR_ONE_START: [&str; 3] = ["cold-start", "repair", "reset-default-user"];
 const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
-const PORT: &str = "port";
-const CONFIG: &str = "config";
 
 /// Adds all flags of a node to a clap command.
 pub(super) fn with_flags(command: Command) -> Command {
     let command = Network::augment_args(NodeFlags::augment_args(command));
     let command = ClusterFlags::augment_args(SentinelFlags::augment_args(command));
-    paths::resolve_in_flags(LogFlags::augment_args(command.args(parameters::flags())))
+    paths::resolve_in_flags(LogFlags::augment_args(command.args(flags::parameters::flags())))
 }
 
 /// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
@@ -63,33 +57,6 @@ pub(super) fn refusal(error: clap::Error) -> Failure {
         Some(advice) => Failure::Refused(format!("there is no flag {flag}; {advice}")),
         None => Failure::usage(error),
     }
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Origin {
-    Flag,
-    Variable(String),
-    File { path: PathBuf, line: usize },
-    Default,
-}
-
-impl fmt::Display for Origin {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Flag => write!(f, "command line"),
-            Self::Variable(name) => write!(f, "variable {name}"),
-            Self::File { path, line } => write!(f, "{}, line {line}", path.display()),
-            Self::Default => write!(f, "default"),
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-struct Setting {
-    name: String,
-    /// The value as it would follow the flag; empty if there is none.
-    value: OsString,
-    origin: Origin,
 }
 
 /// All settings of a node. Each has been validated on its own.
@@ -231,18 +198,6 @@ impl Setting {
 
 fn is_blank(text: &OsStr) -> bool {
     text.as_encoded_bytes().trim_ascii().is_empty()
-}
-
-fn name_of(flag: &Arg) -> &str {
-    flag.get_long().unwrap_or(PORT)
-}
-
-fn variable(name: &str) -> String {
-    format!("QUORATE_{}", name.to_uppercase().replace('-', "_"))
-}
-
-fn is_switch(flag: &Arg) -> bool {
-    !flag.get_action().takes_values()
 }
 
 fn of_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {

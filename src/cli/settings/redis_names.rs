@@ -1,6 +1,6 @@
 //! Names of redis-server's flags and of redis.conf, and what to use in their place.
 
-use super::parameters::PARAMETERS;
+use super::flags::parameters::PARAMETERS;
 
 /// What to use instead of a Redis setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -12,15 +12,16 @@ use os::{Configuration, config::Password};
 use tracing::{error, info, warn};
 
 use super::{
-    Loaded, Origin, Setting, file,
-    parameters::{DEFAULTS, PARAMETERS},
+    Loaded, file,
+    flags::parameters::{DEFAULTS, PARAMETERS},
+    setting::{Origin, Setting},
 };
 use crate::cli::logs::Logs;
 
 const LOG: &str = "log";
 const PASSWORD_FILE: &str = "password-file";
 
-pub(in crate::cli) struct Running {
+pub(crate) struct Running {
     arguments: Vec<OsString>,
     /// The settings, with the values that were last applied or saved.
     loaded: Loaded,
@@ -31,7 +32,7 @@ pub(in crate::cli) struct Running {
 }
 
 impl Running {
-    pub(in crate::cli) fn new(
+    pub(crate) fn new(
         arguments: &[OsString],
         loaded: Loaded,
         password: Option<Password>,

@@ -6,7 +6,10 @@ use clap::Args;
 use os::tls::Tls;
 use serde_json::{Map, Value, json};
 
-use super::{Loaded, Setting};
+use super::{
+    Loaded,
+    setting::{Origin, Setting},
+};
 use crate::cli::{failure::Failure, output::say};
 
 const EXAMPLES: &str = "\
@@ -22,7 +25,7 @@ const ALIGNED_MAX: usize = 40;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub(in crate::cli) struct Show {
+pub(crate) struct Show {
     /// Print JSON
     #[arg(long)]
     json: bool,
@@ -33,7 +36,7 @@ pub(in crate::cli) struct Show {
 }
 
 impl Show {
-    pub(in crate::cli) fn run(mut self) -> Result<(), Failure> {
+    pub(crate) fn run(mut self) -> Result<(), Failure> {
         self.json |= self.flags.extract_if(.., |flag| flag == "--json").count() > 0;
         // Without arguments the defaults are only listed, so a missing port is not an error.
         let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
@@ -48,7 +51,7 @@ impl Show {
         for Setting { name, value, origin } in &mut loaded.all {
             match name.as_str() {
                 "data" if port != 0 => *value = loaded.node.directory(port).into(),
-                "port" if *origin == super::Origin::Default => value.clear(),
+                "port" if *origin == Origin::Default => value.clear(),
                 _ => {}
             }
         }

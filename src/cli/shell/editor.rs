@@ -16,8 +16,8 @@ use rustyline::{
     validate::Validator,
 };
 
-use super::assist;
-use crate::cli::{output::warn, paths};
+use super::completion;
+use crate::cli::{files::paths, output::warn};
 
 /// The environment variable with the path of the history file. If it is empty, no history is saved.
 const HISTORY_VARIABLE: &str = "QUORATE_HISTORY";
@@ -63,7 +63,7 @@ impl LineEditor {
         match self.editor.readline(prompt) {
             Ok(text) => {
                 for line in text.lines() {
-                    if !line.trim().is_empty() && !assist::is_secret(line) {
+                    if !line.trim().is_empty() && !completion::is_secret(line) {
                         self.editor.add_history_entry(line)?;
                     }
                 }
@@ -124,7 +124,7 @@ impl Completer for Assistant {
         pos: usize,
         _: &Context<'_>,
     ) -> Result<(usize, Vec<String>), ReadlineError> {
-        Ok(assist::complete(line.get(..pos).unwrap_or(line)))
+        Ok(completion::complete(line.get(..pos).unwrap_or(line)))
     }
 }
 
@@ -133,7 +133,7 @@ impl Hinter for Assistant {
 
     fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Usage> {
         // Without colours a hint would look like typed text.
-        if pos < line.len() || !self.colours { None } else { assist::hint(line).map(Usage) }
+        if pos < line.len() || !self.colours { None } else { completion::hint(line).map(Usage) }
     }
 }
 

@@ -4,8 +4,8 @@
 //! pipelined ([`script`]). At a terminal there is an interactive session with line editing, completion and a history.
 //! Replies go to stdout: with their types for people, and raw for programs.
 
-mod assist;
 mod command;
+mod completion;
 mod editor;
 mod lines;
 mod render;
@@ -26,11 +26,9 @@ use data::command::help;
 
 use super::{
     arguments::is_address,
+    client::{BULK_SIZE_MAX, Level, Login, Targets},
     failure::Failure,
-    level::Level,
-    login::Login,
     output::{plain, print},
-    resp::{BULK_SIZE_MAX, Targets},
 };
 use command::{listen, once};
 use editor::{LineEditor, Typed};

@@ -2,7 +2,7 @@
 
 use base::proto::reply::quote;
 
-use crate::cli::resp::{Value, to_json};
+use crate::cli::client::{Value, to_json};
 
 const DIM: &str = "\x1b[2m";
 const PLAIN: &str = "\x1b[0m";

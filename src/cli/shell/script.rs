@@ -16,14 +16,14 @@ use std::{
 use base::address::hide_passwords;
 
 use super::{
-    assist,
     command::{connect, listen},
+    completion,
     lines::{Line, Lines},
     render::Look,
     session::{Lost, Session, WINDOW, goes_on},
     words,
 };
-use crate::cli::{failure::Failure, output::print, resp::Value};
+use crate::cli::{client::Value, failure::Failure, output::print};
 
 /// Maximum number of invalid lines that are reported individually. Further ones are only counted.
 const MISTAKES_MAX: usize = 20;
@@ -175,7 +175,7 @@ impl Mistakes {
 fn shown(line: &[u8]) -> String {
     let line = String::from_utf8_lossy(line.trim_ascii());
     let line = line.trim_start_matches('\u{feff}');
-    let mut text: String = if assist::is_secret(line) {
+    let mut text: String = if completion::is_secret(line) {
         line.split_whitespace().next().unwrap_or_default().to_owned()
     } else {
         line.chars().take(SHOWN_MAX).collect()

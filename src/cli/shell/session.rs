@@ -9,8 +9,8 @@
 use std::io;
 
 use crate::cli::{
+    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
     failure::Failure,
-    resp::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
 };
 
 /// Maximum number of requests that are sent at once: enough to be fast, few enough for the buffers of both sides.

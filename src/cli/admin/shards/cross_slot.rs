@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cli::{
+    admin::request::ask_json,
+    client::{Access, Target},
     failure::Failure,
     output::{count, duration, plain, warn},
-    request::ask_json,
-    resp::{Access, Target},
 };
 
 pub(super) struct Counted {

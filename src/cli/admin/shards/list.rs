@@ -11,7 +11,7 @@ pub(super) fn shards(list: &Value) -> impl Iterator<Item = &Value> {
 }
 
 /// Returns the addresses of the nodes of all shards, except joining ones.
-pub(in crate::cli) fn nodes(list: &Value) -> impl Iterator<Item = &str> {
+pub(crate) fn nodes(list: &Value) -> impl Iterator<Item = &str> {
     let joined = shards(list).filter(|shard| shard["state"] != "joining");
     joined.filter_map(|shard| shard["members"].as_array()).flatten().filter_map(Value::as_str)
 }

@@ -10,15 +10,14 @@ use base::members::MemberAddress;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-use super::{
+use super::request::TIMEOUT;
+use crate::cli::{
+    client::{Login, Target, Targets},
     failure::Failure,
-    login::Login,
     output::{say, warn},
-    request::TIMEOUT,
-    resp::{Target, Targets},
 };
-pub(super) use list::nodes;
-pub(super) use watch::Watch;
+pub(crate) use list::nodes;
+pub(crate) use watch::Watch;
 
 /// How long the node of a new shard may take to accept a connection, before a warning is printed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);

@@ -15,10 +15,10 @@ use super::{
     list::{has_heard_of, nodes, progress, shard, shards, state_of},
 };
 use crate::cli::{
+    admin::request::{ask, ask_json},
+    client::{Access, Target},
     failure::Failure,
     output::say,
-    request::{ask, ask_json},
-    resp::{Access, Target},
 };
 
 /// How often the list is polled, and how often progress is printed.
@@ -28,7 +28,7 @@ const SAY_EVERY: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const LIST: [&str; 2] = ["SHARDS", "JSON"];
 
-pub(in crate::cli) struct Watch {
+pub(crate) struct Watch {
     node: Target,
     access: Access,
     /// The latest reply to SHARDS JSON, from `node` or from a node that was asked before it.
@@ -37,7 +37,7 @@ pub(in crate::cli) struct Watch {
 }
 
 impl Watch {
-    pub(in crate::cli) fn begin(node: Target, access: Access) -> Result<Self, Failure> {
+    pub(crate) fn begin(node: Target, access: Access) -> Result<Self, Failure> {
         let list = ask_json(&node, &access, &LIST)?;
         Ok(Self { node, access, list, failures: 0 })
     }
@@ -47,7 +47,7 @@ impl Watch {
     }
 
     /// Adds the cluster of the node at `address` as a shard, and waits until it has joined. It may have no slots yet.
-    pub(in crate::cli) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
+    pub(crate) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
         let request = ["SHARDS", "ADD", address].into_iter().chain(yes.then_some("YES"));
         let id = self.ask(&Vec::from_iter(request))?.parse().unwrap_or_default();
         if self.has_joined(id)? {
@@ -120,7 +120,7 @@ impl Watch {
     }
 
     /// Waits until each slot is at its target shard, and no shard is joining or leaving.
-    pub(in crate::cli) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
+    pub(crate) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
         let (mut said_at, mut said) = (Instant::now(), String::new());
         loop {
             let list = &self.list;

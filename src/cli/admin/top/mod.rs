@@ -15,13 +15,12 @@ use std::{
 
 use clap::Args;
 
-use super::{
+use crate::cli::{
+    client::{Access, Connection, Login, Target, Targets},
     failure::Failure,
-    login::Login,
     output::print,
-    resp::{Access, Connection, Target, Targets},
 };
-pub(super) use sample::Sample;
+pub(crate) use sample::Sample;
 use screen::Screen;
 use view::Seen;
 

@@ -2,8 +2,8 @@
 //! `None`.
 
 use crate::cli::{
-    resp::{Connection, Value},
-    shards,
+    admin::shards,
+    client::{Connection, Value},
 };
 use data::store::strong::StrongDb;
 use std::{collections::BTreeMap, io, time::Instant};
@@ -14,7 +14,7 @@ pub(super) const LEVELS: [&str; 3] = ["strong", "quorum", "eventual"];
 const SECONDS_MIN: f64 = 0.04;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(in crate::cli) struct Sample {
+pub(crate) struct Sample {
     pub(super) at: Instant,
     fields: BTreeMap<String, String>,
     status: Status,
@@ -35,8 +35,8 @@ struct Status {
 
 /// One member, as a node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::cli) struct Member {
-    pub(in crate::cli) name: String,
+pub(crate) struct Member {
+    pub(crate) name: String,
     /// The member's state, such as "up, voting", "suspect, voting" or "unreachable".
     pub(super) state: String,
     /// Number of bytes that the member has not acknowledged; `None` for the reporting node itself.
@@ -55,7 +55,7 @@ impl Member {
 }
 
 impl Sample {
-    pub(in crate::cli) fn take(connection: &mut Connection) -> io::Result<Self> {
+    pub(crate) fn take(connection: &mut Connection) -> io::Result<Self> {
         let info = text(connection.ask(&["INFO"])?)?;
         let status = text(connection.ask(&["STATUS"])?)?;
         Ok(Self::read(Instant::now(), &info, &status))
@@ -85,12 +85,12 @@ impl Sample {
     }
 
     /// Returns a numeric field of INFO.
-    pub(in crate::cli) fn number(&self, name: &str) -> Option<u64> {
+    pub(crate) fn number(&self, name: &str) -> Option<u64> {
         self.fields.get(name)?.parse().ok()
     }
 
     /// Returns the number named `part` in a field of INFO like `count=3,p50=17`.
-    pub(in crate::cli) fn part(&self, name: &str, part: &str) -> Option<u64> {
+    pub(crate) fn part(&self, name: &str, part: &str) -> Option<u64> {
         let parts = self.fields.get(name)?.split(',');
         let value = parts.filter_map(|field| field.split_once('=')).find(|(key, _)| *key == part);
         value?.1.parse().ok()
@@ -155,7 +155,7 @@ impl Sample {
     }
 
     /// The state of the node: "voting", for example.
-    pub(in crate::cli) fn state(&self) -> Option<&str> {
+    pub(crate) fn state(&self) -> Option<&str> {
         self.status.own.as_deref()
     }
 
@@ -165,7 +165,7 @@ impl Sample {
     }
 
     /// All members, as this node sees them.
-    pub(in crate::cli) fn members(&self) -> &[Member] {
+    pub(crate) fn members(&self) -> &[Member] {
         &self.status.members
     }
 }
@@ -220,7 +220,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    pub(in crate::cli::top) const STATUS: &str = "\
+    pub(crate) const STATUS: &str = "\
 node       n0 localhost:9000, voting
 majority   reached: 2 of 3 nodes vote, 2 needed
 stuck      something is in the way
@@ -231,7 +231,7 @@ member     n1 localhost:9001: suspect, voting, 4 entries and 512 bytes behind, c
 member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
 ";
 
-    pub(in crate::cli::top) fn sample(at: Instant, operations: u64, incarnation: u64) -> Sample {
+    pub(crate) fn sample(at: Instant, operations: u64, incarnation: u64) -> Sample {
         let info = format!(
             "# Server\r\nincarnation:{incarnation}\r\n\r\n# Load\r\nrequests_strong:{operations}\r\n\
              requests_quorum:0\r\nrequests_eventual:5\r\n\

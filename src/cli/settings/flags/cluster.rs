@@ -4,11 +4,12 @@ use base::members::MemberAddress;
 use clap::Args;
 use node::ClusterOptions;
 
-use super::{failure::Failure, network::with_port};
+use super::network::with_port;
+use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in cluster mode")]
-pub(super) struct ClusterFlags {
+pub(crate) struct ClusterFlags {
     /// Answer as a node of Redis Cluster does on this port of the node's addresses, so that cluster clients go to
     /// the leader [default: none]
     #[arg(long, value_name = "PORT")]
@@ -22,7 +23,7 @@ pub(super) struct ClusterFlags {
 impl ClusterFlags {
     /// Returns the options for the cluster port, or `None` without `--cluster-port`. `taken` lists the node's other
     /// ports.
-    pub(super) fn options(&self, taken: &[u16]) -> Result<Option<ClusterOptions>, Failure> {
+    pub(crate) fn options(&self, taken: &[u16]) -> Result<Option<ClusterOptions>, Failure> {
         let Some(port) = self.cluster_port else { return Ok(None) };
         if port != 0 && taken.contains(&port) {
             return Err(Failure::Refused(format!(

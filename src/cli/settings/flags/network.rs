@@ -13,13 +13,12 @@ use os::{
 };
 use tracing::warn;
 
-use super::{
-    failure::Failure, login::PASSWORD_VARIABLE, node_flags::NodeFlags, tls_flags::TlsFlags,
-};
+use super::{node::NodeFlags, tls::TlsFlags};
+use crate::cli::{client::login::PASSWORD_VARIABLE, failure::Failure};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
-pub(super) struct Network {
+pub(crate) struct Network {
     #[expect(
         rustdoc::broken_intra_doc_links,
         reason = "this is the help, where [::] is an address"
@@ -32,7 +31,7 @@ pub(super) struct Network {
     /// Use this address for this node in the cluster, as the peers list it [default: the one in --peers that is this
     /// machine's, else that of --listen, else localhost]
     #[arg(long, value_name = "HOST[:PORT]")]
-    pub(super) advertise: Option<String>,
+    pub(crate) advertise: Option<String>,
 
     /// Ask clients for the password in this file, until the cluster has another one for the default user
     #[arg(long, value_name = "FILE")]
@@ -54,7 +53,7 @@ pub(super) struct Network {
 
 impl Network {
     /// Returns the node's addresses and peers, and the options that control who may connect to it.
-    pub(super) fn settle(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
+    pub(crate) fn settle(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
         let (port, peers) = (node.port, &node.peers[..]);
         let others: Vec<String> =
             peers.iter().cloned().chain(node.join.iter().map(ToString::to_string)).collect();
@@ -94,12 +93,12 @@ impl Network {
         ))
     }
 
-    pub(super) fn password(&self) -> Result<Option<Password>, Failure> {
+    pub(crate) fn password(&self) -> Result<Option<Password>, Failure> {
         let password = self.password_file.as_deref().map(Password::read).transpose();
         password.map_err(Failure::refused)
     }
 
-    pub(super) fn http(&self, config: &Config) -> Result<Option<SocketAddr>, Failure> {
+    pub(crate) fn http(&self, config: &Config) -> Result<Option<SocketAddr>, Failure> {
         let mut ports = config.listen().iter().map(SocketAddr::port).chain([config.port()]);
         match self.http.map(|address| address.port()) {
             Some(port @ 1..) if ports.any(|other| other == port) => Err(Failure::Refused(format!(
@@ -170,7 +169,7 @@ fn http_address(text: &str) -> Result<SocketAddr, &'static str> {
 }
 
 /// Returns the address with `port` appended, unless it already has a port.
-pub(super) fn with_port(name: &str, port: u16) -> String {
+pub(crate) fn with_port(name: &str, port: u16) -> String {
     match Address::parse(name) {
         Ok(Address { host, port: None, .. }) if host.contains(':') => format!("[{host}]:{port}"),
         Ok(Address { host, port: None, .. }) => format!("{host}:{port}"),

@@ -7,22 +7,22 @@ use clap::{Args, ValueEnum};
 use os::{DataOptions, config::Fsync};
 
 #[derive(Debug, Args)]
-pub(super) struct NodeFlags {
+pub(crate) struct NodeFlags {
     /// Listen on this port of localhost; with 0 the system picks one
     #[arg(value_parser = port)]
-    pub(super) port: u16,
+    pub(crate) port: u16,
 
     /// Read settings from this TOML file, the port too; its keys are the names of flags. SIGHUP reads it again
     #[arg(long, value_name = "FILE")]
-    pub(super) config: Option<PathBuf>,
+    pub(crate) config: Option<PathBuf>,
 
     /// Form a cluster with these nodes; the list may contain this node [default: none]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
-    pub(super) peers: Vec<String>,
+    pub(crate) peers: Vec<String>,
 
     /// Join the running cluster of one of these nodes, with an empty directory [default: none]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
-    pub(super) join: Vec<MemberAddress>,
+    pub(crate) join: Vec<MemberAddress>,
 
     /// Keep this node's data in this directory [default: ./quorate-PORT]
     #[arg(long, value_name = "DIR")]
@@ -60,7 +60,7 @@ pub(super) struct NodeFlags {
     /// Regain access after a lost password or wrong rules: let the default user do everything again, on all nodes, with
     /// the password in --password-file. Other users are kept
     #[arg(long)]
-    pub(super) reset_default_user: bool,
+    pub(crate) reset_default_user: bool,
 }
 
 const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
@@ -97,11 +97,11 @@ impl FsyncFlag {
 
 impl NodeFlags {
     /// Returns the data directory. `port` is the port that the node actually listens on.
-    pub(super) fn directory(&self, port: u16) -> PathBuf {
+    pub(crate) fn directory(&self, port: u16) -> PathBuf {
         self.data.clone().unwrap_or_else(|| PathBuf::from(format!("./quorate-{port}")))
     }
 
-    pub(super) fn data(&self, port: u16) -> DataOptions {
+    pub(crate) fn data(&self, port: u16) -> DataOptions {
         let Self { repair, disaster_start, .. } = *self;
         DataOptions {
             path: self.directory(port),
@@ -116,7 +116,7 @@ impl NodeFlags {
         }
     }
 
-    pub(super) fn timing(&self) -> Timing {
+    pub(crate) fn timing(&self) -> Timing {
         let timing = Timing::with_silence(Millis(self.suspect_timeout)).unwrap_or_default();
         timing.with_progress(Millis(self.progress_timeout))
     }

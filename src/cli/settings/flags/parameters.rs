@@ -7,10 +7,10 @@ use data::command::{
     tuning::NO_MEMORY_VALUE,
 };
 
-pub(super) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
+pub(crate) const DEFAULTS: Settings = Settings::new(&Limits::DEFAULT, true);
 
 /// For each parameter: the flag, the name for CONFIG, the placeholder for its value, and its help text.
-pub(super) const PARAMETERS: [[&str; 4]; 16] = [
+pub(crate) const PARAMETERS: [[&str; 4]; 16] = [
     [
         "max-memory",
         "maxmemory",
@@ -89,7 +89,7 @@ pub(super) const PARAMETERS: [[&str; 4]; 16] = [
     ],
 ];
 
-pub(super) fn flags() -> [Arg; PARAMETERS.len()] {
+pub(crate) fn flags() -> [Arg; PARAMETERS.len()] {
     PARAMETERS.map(|[flag, parameter, value, help]| {
         let check = move |text: &str| {
             let checked = { DEFAULTS }.set_named(parameter, text);

@@ -4,15 +4,16 @@ use base::members::MemberAddress;
 use clap::Args;
 use node::SentinelOptions;
 
-use super::{failure::Failure, network::with_port};
+use super::network::with_port;
+use crate::cli::failure::Failure;
 
-pub(super) const DEFAULT_NAME: &str = "mymaster";
+pub(crate) const DEFAULT_NAME: &str = "mymaster";
 /// Maximum length of the master name, in bytes.
 const NAME_SIZE_MAX: usize = 128;
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in Sentinel mode")]
-pub(super) struct SentinelFlags {
+pub(crate) struct SentinelFlags {
     /// Answer as Redis Sentinel does on this port of the node's addresses, without a login, so that clients find a
     /// live node [default: none]
     #[arg(long, value_name = "PORT")]
@@ -40,7 +41,7 @@ pub(super) struct SentinelFlags {
 impl SentinelFlags {
     /// Returns the options for the sentinel port, or `None` without `--sentinel-port`. `port` is the node's main port,
     /// and `taken` lists all its ports except the sentinel port.
-    pub(super) fn options(
+    pub(crate) fn options(
         &self,
         port: u16,
         taken: &[u16],

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 use os::tls::{AskClients, HostName, TlsFiles, TlsOptions};
 
-use super::Failure;
+use crate::cli::failure::Failure;
 
 const HEADING: &str = "Encryption";
 
