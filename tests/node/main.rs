@@ -23,6 +23,7 @@ mod moving_levels;
 mod pipelines;
 mod queued;
 mod quorum;
+mod replies;
 mod revoked_users;
 mod scripts;
 mod seeds;
