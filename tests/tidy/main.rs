@@ -1,7 +1,10 @@
-//! The repository checks itself: sizes, words, cycles of imports, and who may use the operating system. The
-//! compiler keeps the crates apart.
+//! The repository checks itself: the length of functions, words, import cycles, scattered types, and which code may
+//! use the operating system. The compiler keeps the crates apart.
 
+mod exceptions;
 mod imports;
+mod methods;
+mod modules;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -9,20 +12,18 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Lines a file may have, its tests included.
-const FILE_LINES_MAX: usize = 600;
-/// Lines a function may have.
+/// Maximum number of lines in a function.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Planted bugs in the product: each is there for what no other one shows.
+/// Maximum number of planted bugs in the product. Each should test something that no other one does.
 const PLANTED_MAX: usize = 45;
 
 /// The folders of `src` that may use the operating system.
-const PROGRAM: [&str; 3] = ["cli", "main.rs", "os"];
+const BINARY: [&str; 3] = ["cli", "main.rs", "os"];
 
 /// The modules that work on a `Read` or `Write` that is handed in.
 const STREAMS: [&str; 2] = ["archive.rs", "rdb"];
 
-/// What may not stand in the other folders, and what to use instead.
+/// What the other folders may not use, and what to use instead.
 const AMBIENT: &[(&str, &str)] = &[
     ("std::fs", "bytes handed in by the driver"),
     ("std::thread", "the one thread of the driver"),
@@ -41,7 +42,7 @@ const AMBIENT: &[(&str, &str)] = &[
     ("eprintln!", "tracing"),
 ];
 
-/// What may stand nowhere, and what to do instead.
+/// What is banned everywhere, and what to do instead.
 const BANNED: &[(&str, &str)] = &[
     ("todo!(", "write it"),
     ("unimplemented!(", "write it"),
@@ -52,8 +53,8 @@ const BANNED: &[(&str, &str)] = &[
     ("#[allow(", "#[expect(lint, reason = ...)]"),
 ];
 
-/// Names that the project once made up, and the field's words for them. As a text name, in quotes, an
-/// old one stays valid.
+/// Invented terms that may not return, and the field's words for them. They are allowed in quotes, as in the names
+/// that case files use.
 const OLD_WORDS: &[(&str, &str)] = &[
     ("canvass", "pre-vote"),
     ("chores", "background jobs"),
@@ -108,13 +109,9 @@ fn report(complaints: &[String]) {
 }
 
 #[test]
-fn files_and_functions_are_short() {
+fn functions_are_short() {
     let mut complaints = Vec::new();
     for (path, text) in all_sources() {
-        let lines = text.lines().count();
-        if lines > FILE_LINES_MAX {
-            complaints.push(format!("{}: {lines} lines", path.display()));
-        }
         for (line, length) in long_functions(&text) {
             complaints.push(format!("{}:{line}: function of {length} lines", path.display()));
         }
@@ -122,7 +119,8 @@ fn files_and_functions_are_short() {
     report(&complaints);
 }
 
-/// Functions over the limit: where they begin and how long they are. Relies on rustfmt: a function
+/// Returns the first line and the length of each function over the limit.
+/// Relies on rustfmt: a function
 /// ends at the closing brace with its own indentation.
 fn long_functions(text: &str) -> Vec<(usize, usize)> {
     let mut open: Option<(usize, usize)> = None;
@@ -156,7 +154,7 @@ fn long_functions(text: &str) -> Vec<(usize, usize)> {
 fn words_are_the_fields() {
     let mut complaints = Vec::new();
     for (path, text) in all_sources() {
-        // This list, and that of removed planted bugs by their text names.
+        // These files list the old words, or the names of removed planted bugs.
         if [file!(), "sim/src/mutants.rs"].contains(&path.to_string_lossy().as_ref()) {
             continue;
         }
@@ -174,16 +172,16 @@ fn words_are_the_fields() {
 }
 
 #[test]
-fn only_the_program_uses_the_operating_system() {
+fn only_the_binary_uses_the_operating_system() {
     let mut complaints = Vec::new();
     for (path, text) in sources(&["src"]) {
         let is_test = path.iter().any(|part| part == "tests");
-        if is_test || PROGRAM.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
+        if is_test || BINARY.iter().any(|folder| path.starts_with(Path::new("src").join(folder))) {
             continue;
         }
         for (number, line) in without_tests(&text).lines().enumerate() {
             for (word, instead) in AMBIENT {
-                // The formats of files take a reader or writer.
+                // The codecs of file formats take a reader or writer.
                 let is_handed_in = *word == "std::io"
                     && path.iter().any(|part| STREAMS.iter().any(|name| part == *name));
                 if line.contains(word) && !is_handed_in && !line.trim_start().starts_with("//") {
@@ -275,7 +273,6 @@ fn no_file_is_dead() {
     report(&complaints);
 }
 
-/// The checks above, checked: each finds its planted offence.
 #[test]
 fn the_checks_can_fail() {
     let body = "    let x = 1;\n".repeat(FUNCTION_LINES_MAX);

@@ -1,0 +1,92 @@
+//! The known offences against the rules of structure, each with its size. A list may only get shorter, and its
+//! numbers smaller.
+
+use std::collections::BTreeMap;
+
+/// Whether an exception that is larger than its offence fails the check too, so that the lists stay exact.
+const MUST_BE_EXACT: bool = false;
+
+/// Types whose methods are in more than three files, with the number of those files.
+pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
+    ("sim/explore: World", 4),
+    ("sim/harness: Cluster", 4),
+    ("sim/src: Case", 10),
+    ("sim/src: Config", 4),
+    ("sim/src: Schedule", 5),
+    ("sim/src: World", 25),
+    ("src/data: Requests", 4),
+    ("src/data: Store", 4),
+    ("src/data: Tx", 6),
+    ("src/node: Connection", 15),
+    ("src/node: Engine", 18),
+    ("src/node: Exchange", 4),
+    ("src/node: Executor", 10),
+    ("src/node: Node", 15),
+    ("src/node: Peers", 5),
+    ("src/node: Recovery", 4),
+    ("src/node: Shards", 6),
+    ("src/node: View", 8),
+    ("src/raft: Raft", 5),
+];
+
+/// Crates whose top-level modules import each other, with the number of modules in such cycles.
+pub(super) const FOLDER_CYCLES: &[(&str, usize)] =
+    &[("sim/src", 6), ("src/data", 5), ("src/node", 18)];
+
+/// Top-level modules whose files import each other, with the number of files in such cycles. A cycle that spans
+/// several is listed under its crate.
+pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
+    ("sim/harness/cluster", 2),
+    ("sim/src/case", 4),
+    ("sim/src/dialect", 4),
+    ("sim/src/event_sim", 14),
+    ("sim/src/oracle", 6),
+    ("sim/src/page", 3),
+    ("src/data/lua", 10),
+    ("src/node/conn", 9),
+    ("src/node/recovery", 3),
+];
+
+/// Panics unless `allowed` covers all `found` offences. `advice` says how to remove one.
+#[track_caller]
+pub(super) fn check(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)], advice: &str) {
+    let complaints = complaints(found, allowed, MUST_BE_EXACT);
+    assert!(
+        complaints.is_empty(),
+        "\n{}\n{advice}\nAll offences: {found:?}",
+        complaints.join("\n")
+    );
+}
+
+fn complaints(
+    found: &BTreeMap<String, usize>,
+    allowed: &[(&str, usize)],
+    must_be_exact: bool,
+) -> Vec<String> {
+    let mut complaints = Vec::new();
+    for (name, size) in found {
+        let limit =
+            allowed.iter().find(|(listed, _)| listed == name).map_or(0, |(_, limit)| *limit);
+        if *size > limit {
+            complaints.push(format!("{name}: {size}, but the exception is for {limit}"));
+        }
+    }
+    for (name, limit) in allowed {
+        let size = found.get(*name).copied().unwrap_or(0);
+        if must_be_exact && size < *limit {
+            complaints.push(format!("{name}: only {size} now; correct the list in {}", file!()));
+        }
+    }
+    complaints
+}
+
+#[test]
+fn an_exception_covers_only_its_own_offence() {
+    let found = BTreeMap::from([("a".to_owned(), 4)]);
+    let counts = |allowed| [false, true].map(|exact| complaints(&found, allowed, exact).len());
+    assert_eq!(counts(&[("a", 4)]), [0, 0]);
+    assert_eq!(counts(&[]), [1, 1], "new");
+    assert_eq!(counts(&[("a", 3)]), [1, 1], "grown");
+    assert_eq!(counts(&[("a", 5)]), [0, 1], "shrunk");
+    assert_eq!(counts(&[("a", 4), ("b", 4)]), [0, 1], "gone");
+}
