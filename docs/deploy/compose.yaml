@@ -1,4 +1,4 @@
-# Three nodes on one machine, with a secret and a password that the first start makes. See ../install.md.
+# Three nodes on one machine, with a secret and a password that the first start makes. See docs/install.md.
 #   docker compose up --wait
 name: quorate
 
@@ -41,7 +41,7 @@ services:
   # Builds the image, makes the files that are missing, and ends.
   secrets:
     <<: *confined
-    build: { context: ../.., dockerfile: docs/deploy/Containerfile }
+    build: { context: ../.., dockerfile: src/deploy/Containerfile }
     network_mode: none
     healthcheck: { disable: true }
     # A new volume gets the owner that the image has at this path.

@@ -8,7 +8,7 @@ use super::common::{Nodes, Process, private_file, quorate, wait_until};
 fn run_job(root: &Path, settings: &str) -> (Option<i32>, String) {
     fs::create_dir_all(root.join("etc/quorate")).expect("a place for tests");
     fs::write(root.join("etc/quorate/quorate.toml"), settings).expect("a place for tests");
-    let job = include_str!("../../docs/deploy/backup-nightly");
+    let job = include_str!("../../src/deploy/backup-nightly");
     let job = job.replace("/etc/", "$PWD/etc/").replace("/var/", "$PWD/var/");
     // The default port may be somebody else's.
     let job = job.replace("localhost:9000", "localhost:0");

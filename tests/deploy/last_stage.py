@@ -4,7 +4,7 @@ import json
 import shlex
 from pathlib import Path
 
-text = (Path(__file__).parents[2] / "docs/deploy/Containerfile").read_text()
+text = (Path(__file__).parents[2] / "src/deploy/Containerfile").read_text()
 lines = text.rsplit("\nFROM ", 1)[1].replace("\\\n", "").splitlines()[1:]
 pairs = [line.split(" ", 1) for line in lines if line and not line.startswith("#")]
 stage = dict(pairs)

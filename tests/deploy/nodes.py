@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
-DEPLOY = ROOT / "docs/deploy"
+DEPLOY = ROOT / "src/deploy"
 PATIENCE_S = 60
 
 

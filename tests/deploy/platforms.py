@@ -1,4 +1,4 @@
-"""What Compose and Kubernetes make of the files in docs/deploy: containers, volumes, names and probes.
+"""What Compose and Kubernetes make of the files in src/deploy: containers, volumes, names and probes.
 
 A key that is neither replayed nor listed as without effect here is an error, so a change of the files is noticed.
 """

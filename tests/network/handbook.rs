@@ -86,7 +86,7 @@ fn machines(count: usize) -> Option<Network> {
         network.machine(number).write("stand_ins.sh", &in_folder(include_str!("stand_ins.sh")));
         replay(&mut network, &format!("db{number}# {PREPARE}"));
     }
-    let nightly = in_folder(include_str!("../../docs/deploy/backup-nightly"));
+    let nightly = in_folder(include_str!("../../src/deploy/backup-nightly"));
     network.machine(1).write("backup-nightly", &nightly);
     Some(network)
 }
