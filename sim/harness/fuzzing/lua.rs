@@ -11,7 +11,7 @@ use data::{
     command::Spec,
     lua::Engine,
     store::strong::{StrongDb, Tables},
-    tx::{Context, Mode, Replies, Requests, Stop, Tx},
+    tx::{Context, Mode, Options, Replies, Requests, Stop, Tx},
 };
 
 /// Lua code that tests whether `b` equals `a`, allowing for encodings that round numbers and truncate deep tables.
@@ -112,9 +112,9 @@ pub fn eval_by(
     let mut replies = Replies::default();
     let (tables, changes, rng) = (&mut Tables::new(1, 0), &mut Vec::new(), &mut Rng::new(0));
     tables.keep_undo(true);
-    let tx = &mut Tx::new(tables, changes, rng, Mode::Leader { floor: Version::NONE }, 0);
-    tx.clock = clock;
-    assert_eq!(requests.run((0, false), (tx, engine), &mut replies, |_, _, _| false), Stop::Done);
+    let options = Options { clock, ..Options::new(Mode::Leader { floor: Version::NONE }, 0) };
+    let tx = &mut Tx::new(tables, changes, rng, options);
+    assert_eq!(requests.run(0, tx, engine, &mut replies, |_, _, _| false), Stop::Done);
     replies.bytes(0, 1).to_vec()
 }
 
@@ -127,10 +127,9 @@ pub fn carry_out(
     let (mut changes, mut rng, before) = (Vec::new(), Rng::new(0), replies.len());
     tables.keep_undo(true);
     while replies.len() - before < requests.len() {
-        let mut tx =
-            Tx::new(tables, &mut changes, &mut rng, Mode::Leader { floor: Version::NONE }, 0);
-        let stop =
-            requests.run((replies.len() - before, false), (&mut tx, lua), replies, |_, _, _| false);
+        let options = Options::new(Mode::Leader { floor: Version::NONE }, 0);
+        let mut tx = Tx::new(tables, &mut changes, &mut rng, options);
+        let stop = requests.run(replies.len() - before, &mut tx, lua, replies, |_, _, _| false);
         assert_eq!(stop, Stop::Done);
     }
     changes

@@ -30,7 +30,7 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{Lookups, Mode, NEEDS_UPGRADE, Rights, Tx};
+pub use access::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights, Tx};
 pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;

@@ -37,7 +37,7 @@ pub enum Stop {
     NeedsLeader,
     /// The previous request has changed a key that a blocked client waits for, and that client must be served first.
     Ready,
-    /// The request blocks, as `Tx::wait` describes. It has no reply, but may have made changes.
+    /// The request blocks, as `Outcome::wait` describes. It has no reply, but may have made changes.
     Waits,
 }
 
@@ -51,38 +51,46 @@ pub(super) enum Failure {
 
 impl Requests {
     /// Executes the requests from `first` on, and adds a reply for each. After each request, `goes_on` is called with
-    /// its index and returns whether to continue. `may_share` allows a large value to be the reply without a copy.
+    /// its index and returns whether to continue.
     pub fn run<'a>(
         &'a self,
-        (first, may_share): (usize, bool),
-        (tx, lua): (&mut Tx<'a>, &mut Engine),
+        first: usize,
+        tx: &mut Tx<'a>,
+        lua: &mut Engine,
         replies: &mut Replies,
         mut goes_on: impl FnMut(&mut Tx<'a>, &Replies, usize) -> bool,
     ) -> Stop {
         let context = &self.context;
         tx.rights = context.user.as_deref().map(|user| user as &dyn Rights);
-        (tx.db, tx.all_are_strong) = (context.db, context.all_are_strong);
+        tx.db = context.db;
+        tx.all_are_strong = context.all_are_strong;
         tx.scope.asked = context.extent.asked();
+        tx.lookups = replies.lookups;
 
-        let may_share = may_share && context.style != Style::Plain;
+        let may_share = tx.shares_values && context.style != Style::Plain;
         let (keys, mut at) = (&mut Prefetched::new(), first);
-        while at < self.len() {
+        let stop = 'requests: loop {
+            if at >= self.len() {
+                break Stop::Done;
+            }
             tx.prefetch((at..self.len()).map(|at| self.likely_key(at)), keys);
             for key in keys.iter() {
-                (tx.hint, tx.may_share) = (Some(*key), may_share);
+                tx.hint = Some(*key);
+                tx.may_share = may_share;
                 if let Err(stop) = self.run_one(at, tx, lua, replies) {
-                    return stop;
+                    break 'requests stop;
                 }
                 if !goes_on(tx, replies, at) || tx.has_done_enough() {
-                    return Stop::Done;
+                    break 'requests Stop::Done;
                 }
                 at += 1;
                 if tx.has_ready() && at < self.len() {
-                    return Stop::Ready;
+                    break 'requests Stop::Ready;
                 }
             }
-        }
-        Stop::Done
+        };
+        replies.lookups = tx.lookups;
+        stop
     }
 
     /// Guesses the key of request `at`, for prefetching. A wrong guess only costs time.
@@ -237,7 +245,7 @@ impl Requests {
         reply: &mut ReplyWriter<'_>,
     ) -> Result<(), Failure> {
         let (changes, size) = (tx.changes.len(), reply.size());
-        let may_wait = std::mem::take(&mut tx.may_wait);
+        let may_block = std::mem::take(&mut tx.may_block);
         let whole_size_max = std::mem::replace(&mut tx.whole_size_max, usize::MAX);
 
         tx.may_share = false;
@@ -252,7 +260,7 @@ impl Requests {
         if !matches!(outcome, Err(Failure::Stop(_))) {
             judge.end(self, at, &mut lua.crossings);
         }
-        (tx.db, tx.may_wait) = (self.context.db, may_wait);
+        (tx.db, tx.may_block) = (self.context.db, may_block);
         (tx.whole_size_max, tx.subscribed) = (whole_size_max, None);
         outcome
     }

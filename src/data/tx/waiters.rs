@@ -24,7 +24,7 @@ pub struct Wait {
     /// `None` if the command blocks without a timeout.
     pub timeout_ms: Option<u64>,
     /// State that the command needs when it is run again, possibly by another leader.
-    pub memo: Vec<u8>,
+    pub state: Vec<u8>,
 }
 
 /// What a key must hold for a blocked command to get its reply.
@@ -75,6 +75,7 @@ impl Queue {
 }
 
 impl Waiters {
+    #[inline]
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.queues.is_empty()

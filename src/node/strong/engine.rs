@@ -35,7 +35,7 @@ use data::{
     lua,
     messages::Events,
     store::strong::Tables,
-    tx::{Excerpt, Replies},
+    tx::{Excerpt, Mode, Options, Replies},
 };
 use raft::{Body, Campaign, Config, Fitness, Index, Mark, Raft, Record, Term, Vote};
 
@@ -141,6 +141,15 @@ pub(crate) struct Turn<'a> {
     pub(crate) limits: RequestLimits,
     pub(crate) clock: Option<Clock>,
     pub(crate) events: Events,
+}
+
+impl Turn<'_> {
+    /// Returns the options that all requests of this turn have in common.
+    #[inline]
+    pub(super) const fn options<'o>(&self, mode: Mode) -> Options<'o> {
+        let Self { limits, clock, events, .. } = *self;
+        Options { limits, clock, events, ..Options::new(mode, self.now.wall_ms) }
+    }
 }
 
 /// Work in progress and timers that carry over between turns.

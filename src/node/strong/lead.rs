@@ -18,7 +18,7 @@ use base::{
 };
 use data::{
     messages::Audience,
-    tx::{Mode, Replies, Stop, Tx, Wait, Waiters},
+    tx::{Mode, Options, Replies, Stop, Tx, Wait, Waiters},
 };
 use raft::{Position, Round};
 
@@ -41,8 +41,8 @@ pub(super) enum Ran {
 
 impl Ran {
     /// Returns the outcome of a request that stopped without a reply.
-    pub(super) fn without_reply(stop: Stop, tx: &mut Tx<'_>) -> Self {
-        match tx.wait.take() {
+    pub(super) fn without_reply(stop: Stop, wait: Option<Wait>) -> Self {
+        match wait {
             Some(wait) => Self::Waits(wait),
 
             None if stop == Stop::Elsewhere => Self::Elsewhere,
@@ -51,22 +51,22 @@ impl Ran {
     }
 }
 
+/// Returns the options for a batch at the leader.
 #[inline]
-pub(super) fn begin<'a>(
-    turn: &'a mut Turn<'_>,
-    (changes, mode): (&'a mut Vec<u8>, Mode),
-    (waiters, audience): (&'a mut Waiters, &'a Audience),
+pub(super) fn options<'a>(
+    turn: &Turn<'_>,
+    mode: Mode,
+    waiters: &'a mut Waiters,
+    audience: &'a Audience,
     patience: Option<&'a Patience>,
-) -> Tx<'a> {
-    let mut tx = Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
-    (tx.audience, tx.events) = (Some(audience), turn.events);
-    tx.waiters = Some(waiters).filter(|waiters| !waiters.is_empty());
-    (tx.limits, tx.clock) = (turn.limits, turn.clock);
-
-    // `patience` is None for a blocking command that was forwarded by a member that does not support blocking.
-    tx.may_wait = patience.is_some_and(|patience| !patience.is_over);
-    tx.memo = patience.and_then(|patience| patience.memo.as_deref());
-    tx
+) -> Options<'a> {
+    Options {
+        audience: Some(audience),
+        waiters: Some(waiters),
+        may_block: patience.is_some_and(|patience| !patience.is_over),
+        block_state: patience.and_then(|patience| patience.memo.as_deref()),
+        ..turn.options(mode)
+    }
 }
 
 impl Engine {
@@ -138,30 +138,37 @@ impl Engine {
             };
             let Some(batch) = batches.front() else { return Ran::Done };
             let version = turn.tables.version();
-            let tx = &mut begin(
-                turn,
-                (&mut self.work.changes, mode),
-                (&mut self.waits.queues, &self.subscriptions.audience),
-                patience.as_ref(),
-            );
-            self.moves.refuse_growth(tx);
-            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
-                replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX
+            let options = Options {
+                shortage: self.moves.shortage_for_members(),
+                shares_values: true,
+                whole_size_max: self.limits.reply_slice(),
+                ..options(
+                    turn,
+                    mode,
+                    &mut self.waits.queues,
+                    &self.subscriptions.audience,
+                    patience.as_ref(),
+                )
             };
-            (tx.lookups, tx.whole_size_max) = (replies.lookups, self.limits.reply_slice());
+            let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
+            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
+                replies.size() < size_max && tx.entry().len() < ENTRY_SIZE_MAX
+            };
             let stop = batch.requests.run(
-                (batch.first + replies.len(), true),
-                (tx, &mut self.lua),
+                batch.first + replies.len(),
+                &mut tx,
+                &mut self.lua,
                 replies,
                 goes_on,
             );
-            (replies.lookups, saw, self.expired) =
-                (tx.lookups, saw.max(tx.saw()), self.expired + tx.expired);
-            spent.add_work(tx);
-            self.news.on_changed(link, (version, tx.saw()));
+            let outcome = tx.finish();
+            saw = saw.max(outcome.saw);
+            self.expired += outcome.expired;
+            spent.add_work(&outcome);
+            self.news.on_changed(link, (version, outcome.saw));
             if replies.is_empty() {
                 *is_routed |= stop == Stop::Elsewhere;
-                return Ran::without_reply(stop, tx);
+                return Ran::without_reply(stop, outcome.wait);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
                 break;
             }
@@ -196,25 +203,24 @@ impl Engine {
         let note = before..self.work.changes.len();
 
         loop {
-            let tx = &mut begin(
-                turn,
-                (&mut self.work.changes, mode),
-                (&mut self.waits.queues, &self.subscriptions.audience),
-                patience.as_ref(),
-            );
-            self.moves.refuse_growth(tx);
-            tx.lookups = replies.lookups;
-            if !is_behind {
-                // The follower recomputes a reply above this size, so the leader never builds it.
-                tx.whole_size_max = self.limits.reply_slice();
-            }
-            let stop = requests.run(
-                (replies.len(), false),
-                (tx, &mut self.lua),
-                replies,
-                |tx, replies, at| {
+            // A follower recomputes a reply above the size of a slice, so the leader never builds it.
+            let whole_size_max = if *is_behind { usize::MAX } else { self.limits.reply_slice() };
+            let options = Options {
+                shortage: self.moves.shortage_for_members(),
+                whole_size_max,
+                ..options(
+                    turn,
+                    mode,
+                    &mut self.waits.queues,
+                    &self.subscriptions.audience,
+                    patience.as_ref(),
+                )
+            };
+            let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
+            let stop =
+                requests.run(replies.len(), &mut tx, &mut self.lua, replies, |tx, replies, at| {
                     let reply = replies.bytes(at, at + 1);
-                    let is_leaders = std::mem::take(&mut tx.has_seen_audience);
+                    let is_leaders = tx.take_has_seen_audience();
                     // Log a longer reply if the follower would compute a different one, or would be stalled for as long
                     // as the leader was.
                     let is_worth_it = is_leaders || patience.is_some() || tx.has_done_enough();
@@ -222,16 +228,16 @@ impl Engine {
                         if is_worth_it { LOGGED_REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
                     let is_left_out = (reply.len() > logged_max && !requests.may_write(at))
                         || replies.apart().last().is_some_and(|(last, _)| *last == at);
-                    if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.changes);
-                    replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX
-                },
-            );
-            (replies.lookups, self.expired) = (tx.lookups, self.expired + tx.expired);
-            spent.add_work(tx);
+                    if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.entry());
+                    replies.size() < size_max && tx.entry().len() < ENTRY_SIZE_MAX
+                });
+            let outcome = tx.finish();
+            self.expired += outcome.expired;
+            spent.add_work(&outcome);
             // Notes without a reply tell the follower that this shard does not serve the request.
             if replies.is_empty() && stop != Stop::Elsewhere {
-                tx.changes.drain(note);
-                return Ran::without_reply(stop, tx);
+                self.work.changes.drain(note);
+                return Ran::without_reply(stop, outcome.wait);
             } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
                 break;
             }

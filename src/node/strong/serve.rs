@@ -21,7 +21,7 @@ use data::{
         PREFETCH_MAX,
         strong::{StrongDb, Tables},
     },
-    tx::{Listing, Mode, Tx},
+    tx::{Listing, Mode, Options, Tx},
 };
 use raft::Round;
 
@@ -85,9 +85,8 @@ impl Engine {
         let Some(mode) = self.leader_mode().filter(|_| self.takes_writes() && is_served) else {
             return false;
         };
-        let tx =
-            &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
-        (tx.waiters, tx.events) = (Some(&mut self.waits.queues), turn.events);
+        let options = Options { waiters: Some(&mut self.waits.queues), ..turn.options(mode) };
+        let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
         tx.select(db);
         let existed = tx.delete(tx.key(key));
         if existed {
@@ -242,15 +241,14 @@ impl Engine {
             let mut found = Vec::new();
             let is_done = turn.tables.find_expired(turn.now.wall_ms, SWEPT_PER_TURN, &mut found);
             self.work.sweep_at = (!is_done).then_some(turn.now.mono + Millis(1));
-            let tx =
-                &mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms);
-            (tx.waiters, tx.events) = (Some(&mut self.waits.queues), turn.events);
+            let options = Options { waiters: Some(&mut self.waits.queues), ..turn.options(mode) };
+            let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
             for (db, key) in &found {
                 tx.select(*db);
                 tx.meet(tx.key(key));
             }
             found.iter().for_each(|_| reached(Hook::ExpiredByLeader));
-            self.expired += tx.expired;
+            self.expired += tx.finish().expired;
         }
         let version = turn.tables.version();
         let has_changed = self.work.swept.replace(version) != Some(version);

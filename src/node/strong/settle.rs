@@ -21,7 +21,7 @@ use base::{
 };
 use data::{
     lua,
-    tx::{Listing, Mode, Replies, Requests, Stop, Tx},
+    tx::{self, Listing, Mode, Options, Replies, Requests, Stop, Tx},
 };
 use raft::{Position, Raft, Term};
 
@@ -42,10 +42,10 @@ impl Spent {
             (self.requests + replies.len(), self.size + replies.size() + changes);
     }
 
-    /// Exhausts the turn's budget if the requests of `tx` have done a turn's worth of work.
+    /// Exhausts the turn's budget if the requests of a `Tx` have done a turn's worth of work.
     #[inline]
-    pub(super) const fn add_work(&mut self, tx: &Tx<'_>) {
-        if tx.has_done_enough() {
+    pub(super) const fn add_work(&mut self, outcome: &tx::Outcome) {
+        if outcome.has_done_enough {
             self.size += SIZE_PER_TURN;
         }
     }
@@ -108,14 +108,21 @@ impl Engine {
                     news.on_changed(link, (before, version));
                 }
                 (Note::Read, Some(next)) => {
-                    let changes = &mut Vec::new();
-                    let tx = &mut Tx::new(tables, changes, turn.rng, Mode::Copy, wall_ms);
-                    (tx.may_wait, tx.memo) =
-                        (false, patience.as_ref().and_then(|patience| patience.memo.as_deref()));
-                    (tx.whole_size_max, tx.limits) = (limits.reply_slice(), turn.limits);
-                    tx.audience = Some(audience);
                     // The leader has finished the request, so no clock limits it here.
-                    batch.requests.run((next, true), (tx, lua), replies, |_, _, _| false);
+                    let options = Options {
+                        limits: turn.limits,
+                        audience: Some(audience),
+                        may_block: false,
+                        block_state: patience
+                            .as_ref()
+                            .and_then(|patience| patience.memo.as_deref()),
+                        shares_values: true,
+                        whole_size_max: limits.reply_slice(),
+                        ..Options::new(Mode::Copy, wall_ms)
+                    };
+                    let changes = &mut Vec::new();
+                    let tx = &mut Tx::new(tables, changes, turn.rng, options);
+                    batch.requests.run(next, tx, lua, replies, |_, _, _| false);
                 }
                 (Note::Failed(call), _) => replies.failures.push(call),
                 (Note::End(lookups), _) if !replies.is_empty() => {
@@ -324,18 +331,20 @@ pub(super) fn read<'s>(
         return &session.replies;
     }
     let (changes, requests): (_, &Requests) = (&mut Vec::new(), &batch.requests);
-    let tx = &mut Tx::new(turn.tables, changes, turn.rng, mode, turn.now.wall_ms);
-    tx.whole_size_max = limits.reply_slice();
-    (tx.limits, tx.clock, tx.events) = (turn.limits, turn.clock, turn.events);
-    tx.memo = session.patience.as_ref().and_then(|patience| patience.memo.as_deref());
-    let stop =
-        requests.run((batch.first, true), (tx, lua), &mut session.replies, |_, replies, _| {
-            replies.size() < limits.output_pause
-        });
-    session.replies.lookups = tx.lookups;
+    let options = Options {
+        block_state: session.patience.as_ref().and_then(|patience| patience.memo.as_deref()),
+        shares_values: true,
+        whole_size_max: limits.reply_slice(),
+        ..turn.options(mode)
+    };
+    let mut tx = Tx::new(turn.tables, changes, turn.rng, options);
+    let stop = requests.run(batch.first, &mut tx, lua, &mut session.replies, |_, replies, _| {
+        replies.size() < limits.output_pause
+    });
+    let saw = tx.finish().saw;
     session.attempt = match leads.filter(|_| mode != Mode::Keyless) {
         _ if session.replies.is_empty() => Attempt::Waiting,
-        Some(wait) => Attempt::Confirming(Confirmation { saw: tx.saw(), ..wait }),
+        Some(wait) => Attempt::Confirming(Confirmation { saw, ..wait }),
         None => Attempt::Over(Outcome::Answered),
     };
     match stop {

@@ -15,7 +15,7 @@ use base::{
 use data::{
     messages::Message,
     store::strong::Change,
-    tx::{Mode, Tx},
+    tx::{Mode, Options, Tx},
 };
 
 impl Engine {
@@ -62,9 +62,10 @@ impl Engine {
             return;
         };
         let (Some(batch), changes) = (batches.front(), &mut Vec::new()) else { return };
-        let tx = &mut Tx::new(turn.tables, changes, turn.rng, Mode::Keyless, turn.now.wall_ms);
-        tx.audience = Some(self.subscriptions.own());
-        batch.requests.run((batch.first, true), (tx, &mut self.lua), replies, |_, replies, _| {
+        let audience = Some(self.subscriptions.own());
+        let options = Options { audience, ..Options::new(Mode::Keyless, turn.now.wall_ms) };
+        let tx = &mut Tx::new(turn.tables, changes, turn.rng, options);
+        batch.requests.run(batch.first, tx, &mut self.lua, replies, |_, replies, _| {
             replies.size() < self.limits.output_pause
         });
         spent.add(replies, 0);

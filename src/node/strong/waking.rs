@@ -124,9 +124,9 @@ impl Engine {
         };
         let Some(patience) = patience else { return };
         let until = wait.timeout_ms.map(|ms| patience.end(Millis(ms)));
-        patience.memo = Some(wait.memo.clone());
+        patience.memo = Some(wait.state.clone());
         match &job {
-            Job::Forwarded(forwarded) => self.tell_waits(forwarded.tag, &wait.memo),
+            Job::Forwarded(forwarded) => self.tell_waits(forwarded.tag, &wait.state),
             Job::Own(link) => {
                 self.sessions
                     .get_mut(*link)

@@ -88,19 +88,19 @@ impl<'a> Tx<'a> {
 
     /// Called by a blocking command that has found nothing in its keys. Returns true if the request blocks: the command
     /// must then write no reply, and is run again when one of the keys meets its need. Returns false in a transaction,
-    /// in a script, and after the timeout. `memo` is state that the command gets back when it is run again.
+    /// in a script, and after the timeout. The command gets `state` back when it is run again.
     pub(crate) fn wait<'k>(
         &mut self,
         needs: impl Iterator<Item = (&'k [u8], Need)>,
         timeout_ms: Option<u64>,
-        memo: Vec<u8>,
+        state: Vec<u8>,
     ) -> bool {
-        if self.may_wait {
+        if self.may_block {
             self.needs_leader |= !self.leads();
             let needs = needs.map(|(key, need)| (key.into(), need)).collect();
-            self.wait = Some(Wait { db: self.db, needs, timeout_ms, memo });
+            self.wait = Some(Wait { db: self.db, needs, timeout_ms, state });
         }
-        self.may_wait
+        self.may_block
     }
 
     /// Calls [`Tx::wait`] to block until one of the keys is a collection of this kind.
@@ -121,13 +121,13 @@ impl<'a> Tx<'a> {
         mut keys: impl Iterator<Item = &'k [u8]>,
         kind: Kind,
     ) -> bool {
-        self.memo.is_some()
+        self.block_state.is_some()
             && keys.all(|key| self.meet(self.key(key)).is_none_or(|(held, _)| held != Some(kind)))
     }
 
     /// Returns the state that the command passed to [`Tx::wait`], if it is being run again.
-    pub(crate) const fn memo(&self) -> Option<&'a [u8]> {
-        self.memo
+    pub(crate) const fn block_state(&self) -> Option<&'a [u8]> {
+        self.block_state
     }
 
     #[inline(always)]

@@ -27,13 +27,12 @@ use base::{
 
 mod collections;
 mod databases;
+mod options;
 mod publishing;
 mod shards;
 
-mod terms;
-
-pub(super) use terms::ShardScope;
-pub use terms::{Lookups, Mode, NEEDS_UPGRADE, Rights};
+pub(super) use options::ShardScope;
+pub use options::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights};
 
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
@@ -68,116 +67,136 @@ pub(super) struct Before {
     expired: u64,
 }
 
+/// Runs commands on the tables. The fields that are not described here come from [`Options`].
 pub struct Tx<'a> {
     tables: &'a mut Tables,
     /// The log entry that is being built.
-    pub changes: &'a mut Vec<u8>,
+    pub(crate) changes: &'a mut Vec<u8>,
     pub(crate) rng: &'a mut Rng,
+
     mode: Mode,
     pub(crate) wall_ms: u64,
+    pub(crate) limits: RequestLimits,
+    pub(crate) clock: Option<Clock>,
+    pub(crate) events: Events,
+    audience: Option<&'a Audience>,
+    waiters: Option<&'a mut Waiters>,
+    pub(crate) may_block: bool,
+    block_state: Option<&'a [u8]>,
+    pub(super) shares_values: bool,
+    pub(crate) whole_size_max: usize,
+    pub(crate) scope: ShardScope<'a>,
+
+    /// The selected database.
     pub(crate) db: StrongDb,
     /// Whether the database numbers 1 and 2 name strong databases too.
     pub(crate) all_are_strong: bool,
+    /// The permissions of the user, unless it is unrestricted.
     pub(crate) rights: Option<&'a dyn Rights>,
-    /// The likely key of the request, already hashed.
+
+    /// The likely key of the running request, already hashed.
     pub(super) hint: Option<Key<'a>>,
-    saw: Version,
-    pub lookups: Lookups,
-    /// Number of expired keys that this `Tx` has deleted.
-    pub expired: u64,
-    pub limits: RequestLimits,
-    pub clock: Option<Clock>,
     /// The deadline of the running request. A single command gets one only when it first asks for it.
     pub(super) deadline: Option<Deadline>,
     /// Whether the running request has passed its deadline. If so, it is undone and its reply is replaced by an error.
     pub(super) is_overdue: bool,
-    /// The work done so far, as the number of (keys, bytes) processed.
-    pub(super) work: (usize, usize),
-
-    /// Whether the request can't be executed in this mode and needs the leader. If so, its reply is meaningless.
+    /// Whether the running request can't be executed in this mode and needs the leader. If so, its reply is
+    /// meaningless.
     pub(super) needs_leader: bool,
-
-    /// Whether a blocking command may block. If one does, `wait` says what it waits for. When it is run again, `memo`
-    /// holds the state that it saved when it blocked.
-    pub may_wait: bool,
-    pub wait: Option<Wait>,
-    pub memo: Option<&'a [u8]>,
-
-    pub(crate) scope: ShardScope<'a>,
-    /// The blocked clients, if there are any.
-    pub waiters: Option<&'a mut Waiters>,
-    /// The Pub/Sub subscribers of the cluster, known only at the leader. `has_seen_audience` says whether a reply
-    /// depends on them.
-    pub audience: Option<&'a Audience>,
-    pub has_seen_audience: bool,
+    /// Whether a reply depends on the subscriber counts.
+    has_seen_audience: bool,
     /// What the running transaction has added to the subscriber counts.
     pub(super) subscribed: Option<Box<Topics<i64>>>,
-    pub events: Events,
     /// The versions of the deletions of expired keys since the last command. Collected only while keyspace
     /// notifications are on.
     expiries: Vec<Version>,
-    /// Whether a large value may be sent as the whole reply without a copy. `shared` holds such a value.
+    /// Whether the running request may use a large value as its whole reply without a copy.
     pub(super) may_share: bool,
+    /// The large value that is the whole reply.
     pub(super) shared: Option<Shared>,
-    /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
-    pub whole_size_max: usize,
     /// The excerpts of the reply that is being written, each with the size that the reply had before it.
     pub(super) excerpts: Vec<(usize, Excerpt)>,
+
+    /// The hits and misses of the batch so far.
+    pub(crate) lookups: Lookups,
+    /// The work done so far, as the number of (keys, bytes) processed.
+    pub(super) work: (usize, usize),
+    /// See [`Outcome::saw`].
+    saw: Version,
+    /// See [`Outcome::expired`].
+    expired: u64,
+    /// See [`Outcome::wait`].
+    pub(super) wait: Option<Wait>,
 }
 
 impl<'a> Tx<'a> {
+    /// Starts running commands on `tables`. Their changes are appended to the log entry `changes`.
+    #[inline]
     pub fn new(
         tables: &'a mut Tables,
         changes: &'a mut Vec<u8>,
         rng: &'a mut Rng,
-        mode: Mode,
-        wall_ms: u64,
+        options: Options<'a>,
     ) -> Self {
         Self {
-            mode: mode.under(tables.layout()),
-            // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
-            saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
-            scope: ShardScope::new(tables.sharded().is_some()),
-
-            tables,
-            changes,
-            rng,
-            wall_ms,
+            mode: options.mode.under(tables.layout()),
+            wall_ms: options.wall_ms,
+            limits: options.limits,
+            clock: options.clock,
+            events: options.events,
+            audience: options.audience,
+            waiters: options.waiters.filter(|waiters| !waiters.is_empty()),
+            may_block: options.may_block,
+            block_state: options.block_state,
+            shares_values: options.shares_values,
+            whole_size_max: options.whole_size_max,
+            scope: ShardScope::new(tables.sharded().is_some(), options.shortage),
             db: StrongDb::FIRST,
             all_are_strong: false,
             rights: None,
             hint: None,
-            lookups: Lookups::default(),
-            expired: 0,
-            limits: RequestLimits::DEFAULT,
-            clock: None,
             deadline: None,
             is_overdue: false,
-            work: (0, 0),
-
             needs_leader: false,
-
-            may_wait: true,
-            wait: None,
-            memo: None,
-
-            waiters: None,
-            audience: None,
             has_seen_audience: false,
             subscribed: None,
-            events: Events::NONE,
             expiries: Vec::new(),
             may_share: false,
             shared: None,
-            whole_size_max: usize::MAX,
             excerpts: Vec::new(),
+            lookups: Lookups::default(),
+            work: (0, 0),
+            // What a request may do depends on the shard state, so its reply waits until that is committed (S1).
+            saw: tables.logged_layout().map_or(Version::NONE, |(version, _)| *version),
+            expired: 0,
+            wait: None,
+            tables,
+            changes,
+            rng,
         }
     }
 
-    /// Returns the version of the newest change that this `Tx` has made or seen.
+    #[inline]
     #[must_use]
-    pub fn saw(&self) -> Version {
-        self.saw.min(self.tables.version())
+    pub fn finish(self) -> Outcome {
+        Outcome {
+            saw: self.saw.min(self.tables.version()),
+            expired: self.expired,
+            has_done_enough: self.has_done_enough(),
+            wait: self.wait,
+        }
+    }
+
+    /// Returns the log entry that is being built, so that notes can be added between two requests.
+    #[inline]
+    pub const fn entry(&mut self) -> &mut Vec<u8> {
+        self.changes
+    }
+
+    /// Whether a reply since the last call depends on the subscriber counts, which only the leader knows.
+    #[inline]
+    pub fn take_has_seen_audience(&mut self) -> bool {
+        std::mem::take(&mut self.has_seen_audience)
     }
 
     pub const fn select(&mut self, db: StrongDb) {

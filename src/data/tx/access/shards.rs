@@ -18,11 +18,6 @@ impl Tx<'_> {
         self.tables.layout()
     }
 
-    /// Makes requests that add data fail with `error`, and likewise such commands inside scripts.
-    pub const fn refuse_growth(&mut self, error: &'static str) {
-        (self.scope.shortage, self.scope.is_guarded) = (Some(error), true);
-    }
-
     /// Returns the slots that a command on all keys applies to, or `None` for all slots.
     pub(crate) fn shown_slots(&self) -> Option<SlotSet> {
         self.scope.asked.cloned().or_else(|| self.tables.sharded().map(Layout::served))

@@ -4,7 +4,7 @@ use crate::{
     command::Spec,
     lua::Engine,
     store::strong::{StrongDb, Tables, Watch},
-    tx::{Context, Mode, Replies, Requests, Stop, Tx, Watched},
+    tx::{Context, Mode, Options, Outcome, Replies, Requests, Stop, Tx, Watched},
 };
 use base::{
     buffer::OutBuf,
@@ -105,10 +105,11 @@ impl Host {
         let mut encoded = Vec::new();
         requests.encode(0, &mut encoded);
         let requests = Requests::decode(&encoded, |_| self.context.user.clone()).expect("requests");
-        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, mode, self.wall_ms);
-        (tx.limits, tx.clock) = (self.limits, self.clock);
-        let stop = requests.run((0, false), (&mut tx, &mut self.lua), &mut replies, |_, _, _| true);
-        let (saw, expired) = (tx.saw(), tx.expired);
+        let options =
+            Options { limits: self.limits, clock: self.clock, ..Options::new(mode, self.wall_ms) };
+        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut self.rng, options);
+        let stop = requests.run(0, &mut tx, &mut self.lua, &mut replies, |_, _, _| true);
+        let Outcome { saw, expired, .. } = tx.finish();
         self.lua.end_turn();
         Ran { stop, reply: replies.bytes(0, replies.len()).to_vec(), changes, saw, expired }
     }

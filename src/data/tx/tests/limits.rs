@@ -10,7 +10,7 @@ use super::{
 use crate::{
     command::Spec,
     store::strong::Tables,
-    tx::{Listing, Replies, Requests, Stop, Tx},
+    tx::{Listing, Options, Replies, Requests, Stop, Tx},
 };
 use base::{
     probe::Flaw,
@@ -62,11 +62,9 @@ fn pipeline(host: &Host, lines: &[&str]) -> Requests {
 fn run_all(host: &mut Host, lines: &[&str]) -> Replies {
     let (requests, changes, mut replies) =
         (pipeline(host, lines), &mut Vec::new(), Replies::default());
-    let tx = &mut Tx::new(&mut host.tables, changes, &mut host.rng, LEADER, host.wall_ms);
-    assert_eq!(
-        requests.run((0, true), (tx, &mut host.lua), &mut replies, |_, _, _| true),
-        Stop::Done
-    );
+    let options = Options { shares_values: true, ..Options::new(LEADER, host.wall_ms) };
+    let tx = &mut Tx::new(&mut host.tables, changes, &mut host.rng, options);
+    assert_eq!(requests.run(0, tx, &mut host.lua, &mut replies, |_, _, _| true), Stop::Done);
     replies
 }
 

@@ -13,7 +13,7 @@ use crate::{
     command::Spec,
     messages::Listening,
     store::strong::{Change, Tables},
-    tx::{Mode, Replies, Requests, Stop, Tx, parse_reply},
+    tx::{Mode, Options, Replies, Requests, Stop, Tx, parse_reply},
 };
 use base::{
     probe::Flaw,
@@ -232,11 +232,8 @@ fn damaged_requests_are_refused_or_answered() {
         let Some(mut requests) = decoded else { continue };
         requests.context.style = Style::Resp;
         let (changes, replies) = (&mut Vec::new(), &mut Replies::default());
-        let tx = &mut Tx::new(&mut host.tables, changes, &mut host.rng, LEADER, 1);
-        assert_eq!(
-            requests.run((0, false), (tx, &mut host.lua), replies, |_, _, _| true),
-            Stop::Done
-        );
+        let tx = &mut Tx::new(&mut host.tables, changes, &mut host.rng, Options::new(LEADER, 1));
+        assert_eq!(requests.run(0, tx, &mut host.lua, replies, |_, _, _| true), Stop::Done);
         assert!(parse_reply(&mut replies.bytes(0, 1)).is_some());
     }
     assert!(outcomes.iter().all(|count| *count > 200), "{outcomes:?}");

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     command::Spec,
-    tx::{Due, Replies, Requests, Tx, Wait, Waiters},
+    tx::{Due, Options, Replies, Requests, Tx, Wait, Waiters},
 };
 use base::proto::Stored;
 
@@ -25,17 +25,24 @@ impl Leader {
     }
 
     /// Runs a command. Returns its reply, or what it waits for if it blocks.
-    fn run(&mut self, line: &str, memo: Option<&[u8]>, may_wait: bool) -> Result<String, Wait> {
+    fn run(
+        &mut self,
+        line: &str,
+        block_state: Option<&[u8]>,
+        may_block: bool,
+    ) -> Result<String, Wait> {
         let (host, mut stored) = (&mut self.host, Stored::default());
         let (mut requests, mut changes) = (Requests::new(host.context.clone()), Vec::new());
         store(&words(line), &mut stored);
         requests.push(Spec::of(stored.get(0)).unwrap(), stored.get(0));
-        let mut tx = Tx::new(&mut host.tables, &mut changes, &mut host.rng, LEADER, host.wall_ms);
-        (tx.waiters, tx.memo, tx.may_wait) = (Some(&mut self.waiters), memo, may_wait);
+        let waiters = Some(&mut self.waiters);
+        let options =
+            Options { waiters, block_state, may_block, ..Options::new(LEADER, host.wall_ms) };
+        let mut tx = Tx::new(&mut host.tables, &mut changes, &mut host.rng, options);
         let replies = &mut Replies::default();
-        requests.run((0, false), (&mut tx, &mut host.lua), replies, |_, _, _| true);
+        requests.run(0, &mut tx, &mut host.lua, replies, |_, _, _| true);
         let reply = || String::from_utf8_lossy(replies.bytes(0, 1)).trim_end().to_owned();
-        tx.wait.take().map_or_else(|| Ok(reply()), Err)
+        tx.finish().wait.map_or_else(|| Ok(reply()), Err)
     }
 
     /// Runs commands that are separated by `;`. Returns the numbers of the blocked commands that were run again as a
@@ -52,7 +59,7 @@ impl Leader {
             }
             while let Some(number) = due.poll(&mut self.waiters, &self.host.tables) {
                 let (waiting, wait) = self.waits[number as usize].clone();
-                let outcome = self.run(&waiting, Some(&wait.memo), true);
+                let outcome = self.run(&waiting, Some(&wait.state), true);
                 assert!(outcome.is_ok(), "{line} has run {waiting} again in vain");
                 self.waiters.remove(number, &wait, &self.host.tables);
                 numbers.push(number);
@@ -105,8 +112,8 @@ fn a_key_that_becomes_a_string_is_no_error_at_a_timeout_or_for_a_new_leader() {
     ] {
         let leader = &mut Leader::new(&format!("{line};SET k text"));
         let (_, wait) = leader.waits[0].clone();
-        assert_eq!(leader.run(line, Some(&wait.memo), true), Err(wait.clone()), "{line}");
-        assert_eq!(leader.run(line, Some(&wait.memo), false), Ok("*-1".into()), "{line}");
+        assert_eq!(leader.run(line, Some(&wait.state), true), Err(wait.clone()), "{line}");
+        assert_eq!(leader.run(line, Some(&wait.state), false), Ok("*-1".into()), "{line}");
         assert!(leader.run(line, None, true).is_ok_and(|reply| reply.starts_with("-WRONGTYPE")));
     }
 }

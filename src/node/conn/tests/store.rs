@@ -8,7 +8,7 @@ use data::{
     command::op::{Action, Held},
     lua::Engine,
     store::strong::Tables,
-    tx::{self, Mode, Requests, Tx},
+    tx::{self, Mode, Options, Requests, Tx},
 };
 
 pub(super) struct Store {
@@ -62,9 +62,9 @@ impl Host for Store {
         let (_, replies) = self.runs.back_mut().expect("there is a run");
         let (mut changes, mut rng, mode) =
             (Vec::new(), Rng::new(1), Mode::Leader { floor: Version::NONE });
-        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut rng, mode, 0);
+        let mut tx = Tx::new(&mut self.tables, &mut changes, &mut rng, Options::new(mode, 0));
         let mut lua = Engine::new(&Limits::DEFAULT);
-        requests.run((0, false), (&mut tx, &mut lua), replies, |_, _, _| true);
+        requests.run(0, &mut tx, &mut lua, replies, |_, _, _| true);
         Ok(())
     }
 }

@@ -12,7 +12,7 @@ use super::{
 use crate::strong::{
     engine::{Engine, Turn},
     inbox::{Forwarded, Owner},
-    lead::{ENTRY_SIZE_MAX, Ran, begin},
+    lead::{ENTRY_SIZE_MAX, Ran, options},
     message::Waited,
     notes::{Note, Tag},
     session::Patience,
@@ -25,7 +25,7 @@ use base::{
 use data::{
     messages::{Listening, Reader},
     store::strong::Tables,
-    tx::{Mode, Replies, Requests, Stop},
+    tx::{Mode, Options, Replies, Requests, Stop, Tx},
 };
 use raft::{Index, Position, Round, Term};
 use std::ops::Range;
@@ -171,37 +171,43 @@ impl Engine {
         let (mut replies, mut logged, mut saw) =
             (Replies::default(), Replies::default(), Default::default());
         loop {
-            let parts = (&mut self.work.changes, mode);
-            let others = (&mut self.waits.queues, &self.subscriptions.audience);
-            let tx = &mut begin(turn, parts, others, patience.as_ref());
-            tx.lookups = replies.lookups;
-            let named = name_client(tx.changes, *tag, requests);
-            if let Some(error) = self.moves.shortage.filter(|_| !flawed(Flaw::HostsWhenFull)) {
-                tx.refuse_growth(error);
-            }
+            let named = name_client(&mut self.work.changes, *tag, requests);
+            let options = Options {
+                shortage: self.moves.shortage.filter(|_| !flawed(Flaw::HostsWhenFull)),
+                ..options(
+                    turn,
+                    mode,
+                    &mut self.waits.queues,
+                    &self.subscriptions.audience,
+                    patience.as_ref(),
+                )
+            };
+            let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
             let stop = requests.run(
-                (replies.len(), false),
-                (tx, &mut self.lua),
+                replies.len(),
+                &mut tx,
+                &mut self.lua,
                 &mut replies,
                 |tx, replies, at| {
                     let (reply, is_needed) =
                         (replies.bytes(at, at + 1), last_write.is_some_and(|last| at <= last));
                     let is_left_out = reply.len() > LOGGED_READ_SIZE_MAX && !requests.may_write(at);
                     if is_needed && !is_left_out {
-                        Note::Reply(reply).encode(tx.changes);
+                        Note::Reply(reply).encode(tx.entry());
                         logged.push(reply);
                     }
-                    let has_room = replies.size() < size_max && tx.changes.len() < ENTRY_SIZE_MAX;
+                    let has_room = replies.size() < size_max && tx.entry().len() < ENTRY_SIZE_MAX;
                     has_room && !(is_needed && is_left_out)
                 },
             );
-            end_client(tx.changes, named);
-            spent.add_work(tx);
-            (replies.lookups, saw, self.expired) =
-                (tx.lookups, tx.saw().max(saw), self.expired + tx.expired);
+            let outcome = tx.finish();
+            end_client(&mut self.work.changes, named);
+            spent.add_work(&outcome);
+            saw = outcome.saw.max(saw);
+            self.expired += outcome.expired;
             if replies.is_empty() {
-                tx.changes.drain(note);
-                let ran = Ran::without_reply(stop, tx);
+                self.work.changes.drain(note);
+                let ran = Ran::without_reply(stop, outcome.wait);
                 if matches!(ran, Ran::Elsewhere) {
                     self.guests.owe(Due::Now, *tag, Said::Replies(replies));
                 }

@@ -7,7 +7,7 @@ use base::{
     probe::{Flaw, flawed},
     shards::Layout,
 };
-use data::tx::Tx;
+use data::tx::{Options, Tx};
 use std::sync::Arc;
 
 impl Engine {
@@ -67,7 +67,8 @@ impl Engine {
         work: impl FnOnce(&mut Tx<'_>) -> T,
     ) -> T {
         let mode = self.leader_mode().expect("only a leader moves slots");
-        work(&mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, mode, turn.now.wall_ms))
+        let options = Options::new(mode, turn.now.wall_ms);
+        work(&mut Tx::new(turn.tables, &mut self.work.changes, turn.rng, options))
     }
 
     /// Returns the high half of the versions that this leader assigns.

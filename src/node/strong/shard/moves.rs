@@ -14,7 +14,7 @@ use base::{
     shards::{Layout, Release, ShardId, Slots},
     time::Instant,
 };
-use data::tx::Tx;
+
 use raft::{Index, Term};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -113,16 +113,12 @@ impl Moves {
         ended
     }
 
-    /// Makes `tx` refuse writes that add data, if this leader of one of several shards is full. That includes its own
-    /// members' writes, since a member does not check for room if it believes that another shard owns the key.
+    /// Returns the error for the members' own writes that add data, if this leader of one of several shards is full. A
+    /// member does not check for room if it believes that another shard owns the key.
     #[inline]
-    pub(in crate::strong) fn refuse_growth(&self, tx: &mut Tx<'_>) {
-        if let Some(error) = self.shortage
-            && self.committed.as_ref().is_some_and(|(_, layout)| layout.is_sharded())
-            && !flawed(Flaw::LeadsWhenFull)
-        {
-            tx.refuse_growth(error);
-        }
+    pub(in crate::strong) fn shortage_for_members(&self) -> Option<&'static str> {
+        let is_sharded = || self.committed.as_ref().is_some_and(|(_, layout)| layout.is_sharded());
+        self.shortage.filter(|_| is_sharded() && !flawed(Flaw::LeadsWhenFull))
     }
 
     pub(super) fn leave_over(&mut self, slots: &Slots) {

@@ -176,7 +176,7 @@ fn move_one<'a>(
             Some(timeout) if tx.wait_for_elements(awaited(), Kind::List, timeout) => {}
             // As in Redis, the reply is a null array after a timeout, and a null bulk string if the command did not
             // block.
-            Some(_) if tx.memo().is_some() => reply.null_list(),
+            Some(_) if tx.block_state().is_some() => reply.null_list(),
             Some(_) | None => reply.null(),
         }
         return Ok(());

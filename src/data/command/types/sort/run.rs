@@ -35,7 +35,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     // The order of a set is arbitrary, so Redis sorts it anyway for STORE and in scripts. Here the second case is any
     // request that may not block, which includes transactions.
-    if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_wait) {
+    if options.keeps_order && kind == Kind::Set && (options.store.is_some() || !tx.may_block) {
         (options.keeps_order, options.is_alpha, options.by) = (false, true, None);
     }
     let (elements, window) = load(tx, (key, kind), &options)?;

@@ -69,7 +69,7 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let mut found = SmallVec::<[_; 2]>::new();
     for (key, behind) in delivery.check(tx, request)? {
         let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
-        if delivered.is_some() || tx.memo().is_none() {
+        if delivered.is_some() || tx.block_state().is_none() {
             notify_of_visitor(tx, key, (group, consumer));
             tx.edit_quietly(key, &mut edit);
         }

@@ -72,7 +72,7 @@ fn show<'a>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
 /// XREAD. While the client is blocked, the state saved for the rerun (the memo) holds the ID that each `$` resolved to.
 pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (request, mut room) = (Request::parse(tx, args, false)?, tx.reply_room());
-    let (mut resolved, mut memo) = (tx.memo().map(Reader), Writer::new());
+    let (mut resolved, mut memo) = (tx.block_state().map(Reader), Writer::new());
     let (mut found, whole_size_max) = (SmallVec::<[_; 2]>::new(), tx.whole_size_max);
     let (mut needs, mut wrong_type) = (SmallVec::<[_; 2]>::new(), Ok(()));
     for (at, id) in request.ids.iter().enumerate() {

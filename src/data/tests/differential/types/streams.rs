@@ -12,7 +12,7 @@ use crate::{
     command::{Spec, spec::Run},
     host::{Ask, Host, LEADER, Words, store},
     server::{Reply, Server},
-    tx::Tx,
+    tx::{Options, Tx},
     words,
 };
 
@@ -172,19 +172,19 @@ fn run(host: &mut Host, lines: &str) -> String {
     replies.fold(String::new(), |_, last| last)
 }
 
-/// Runs a blocking command as the engine does. Returns its reply, or its saved state (`Wait::memo`) if it blocks, and
+/// Runs a blocking command as the engine does. Returns its reply, or its saved state (`Wait::state`) if it blocks, and
 /// whether it wrote anything.
-fn wait(host: &mut Host, line: &str, memo: Option<&[u8]>) -> (Result<String, Vec<u8>>, bool) {
+fn wait(host: &mut Host, line: &str, state: Option<&[u8]>) -> (Result<String, Vec<u8>>, bool) {
     let (mut stored, mut changes, mut out) = (Stored::default(), Vec::new(), Default::default());
     store(&words(line), &mut stored);
     let Ok(Spec { run: Run::Function(function), .. }) = Spec::of(stored.get(0)) else {
         panic!("{line}")
     };
-    let mut tx = Tx::new(&mut host.tables, &mut changes, &mut host.rng, LEADER, host.wall_ms);
-    tx.memo = memo;
+    let options = Options { block_state: state, ..Options::new(LEADER, host.wall_ms) };
+    let mut tx = Tx::new(&mut host.tables, &mut changes, &mut host.rng, options);
     let reply = &mut ReplyWriter::new(&mut out, Style::Resp);
     function(&mut tx, stored.get(0), reply).unwrap_or_else(|error| error.write(reply));
-    let outcome = tx.wait.take().map_or_else(|| Ok(flat(out.pending())), |wait| Err(wait.memo));
+    let outcome = tx.finish().wait.map_or_else(|| Ok(flat(out.pending())), |wait| Err(wait.state));
     (outcome, !changes.is_empty())
 }
 
@@ -192,14 +192,14 @@ fn wait(host: &mut Host, line: &str, memo: Option<&[u8]>) -> (Result<String, Vec
 fn streams_keep_the_meaning_of_a_dollar_during_a_wait() {
     let (host, read) = (&mut Host::new(4, 1), "XREAD BLOCK 0 STREAMS a b c $ 7 $");
     run(host, "XADD a 5 f old");
-    let (Err(memo), false) = wait(host, read, None) else { panic!("it waits") };
+    let (Err(state), false) = wait(host, read, None) else { panic!("it waits") };
     run(host, "DEL a;XADD a 4 f low;SET b text");
-    assert_eq!(wait(host, read, Some(&memo)), (Err(memo.clone()), false));
+    assert_eq!(wait(host, read, Some(&state)), (Err(state.clone()), false));
     run(host, "XADD a 6 f new;XADD c 1 f first");
-    assert!(wait(host, read, Some(&memo)).0.is_ok_and(|error| error.starts_with("-WRONGTYPE")));
+    assert!(wait(host, read, Some(&state)).0.is_ok_and(|error| error.starts_with("-WRONGTYPE")));
     run(host, "DEL b");
     let reply = "a 6-0 f new c 1-0 f first".to_owned();
-    assert_eq!(wait(host, read, Some(&memo)), (Ok(reply), false));
+    assert_eq!(wait(host, read, Some(&state)), (Ok(reply), false));
 }
 
 #[test]

@@ -1,0 +1,147 @@
+//! What goes into a [`Tx`](super::Tx) and what comes out: the conditions under which requests run, and their outcome.
+
+use crate::{
+    messages::{Audience, Events},
+    store::strong::StrongDb,
+    tx::waiters::{Wait, Waiters},
+};
+use base::{
+    limits::RequestLimits,
+    proto::Args,
+    record::Version,
+    shards::{Layout, SlotSet},
+    slot::Slot,
+    time::Clock,
+};
+
+pub const NEEDS_UPGRADE: &str =
+    "ERR this command needs all members to be upgraded; MEMBERS shows their versions";
+
+/// The conditions under which requests run.
+#[derive(Debug)]
+pub struct Options<'a> {
+    pub mode: Mode,
+    /// The current time in Unix milliseconds.
+    pub wall_ms: u64,
+    pub limits: RequestLimits,
+    /// The clock that enforces `limits.time_max`. Without one, scripts are limited by their instruction count.
+    pub clock: Option<Clock>,
+    /// The enabled keyspace notifications.
+    pub events: Events,
+    /// The Pub/Sub subscribers of the cluster. Without them, a command that counts subscribers needs the leader.
+    pub audience: Option<&'a Audience>,
+    /// The blocked clients, whose keys are marked as ready when they change.
+    pub waiters: Option<&'a mut Waiters>,
+    /// Whether a blocking command may block. Otherwise it replies as if it had timed out.
+    pub may_block: bool,
+    /// The [`Wait::state`] of a blocked command that is being run again.
+    pub block_state: Option<&'a [u8]>,
+    /// If set, requests that add data fail with this error, and so do such commands inside scripts.
+    pub shortage: Option<&'static str>,
+    /// Whether a large value may become a whole reply without being copied.
+    pub shares_values: bool,
+    /// Elements of more than this many bytes in total are written in slices (`Excerpt`), if the command supports that.
+    pub whole_size_max: usize,
+}
+
+impl Options<'_> {
+    /// Returns the options with default limits, no notifications, and replies that are always copied whole.
+    #[inline]
+    #[must_use]
+    pub const fn new(mode: Mode, wall_ms: u64) -> Self {
+        Self {
+            mode,
+            wall_ms,
+            limits: RequestLimits::DEFAULT,
+            clock: None,
+            events: Events::NONE,
+            audience: None,
+            waiters: None,
+            may_block: true,
+            block_state: None,
+            shortage: None,
+            shares_values: false,
+            whole_size_max: usize::MAX,
+        }
+    }
+}
+
+/// The results of a `Tx`, apart from its replies and changes.
+#[derive(Debug)]
+pub struct Outcome {
+    /// The version of the newest change that the requests have made or seen. Their replies may be sent only when that
+    /// change is committed (L3).
+    pub saw: Version,
+    /// Number of expired keys that were deleted.
+    pub expired: u64,
+    /// Whether the requests have done enough work for one turn.
+    pub has_done_enough: bool,
+    /// What the last request waits for, if it has blocked.
+    pub wait: Option<Wait>,
+}
+
+/// Where a request runs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    /// On this node's own data, whatever the leader has. An expired key counts as absent.
+    Copy,
+    /// At a follower that has reached its read index. Only the leader can expire a key (L9).
+    Follower,
+    /// On any node, as long as the request touches no key.
+    Keyless,
+    /// At the leader, which assigns versions above `floor`.
+    Leader { floor: Version },
+}
+
+/// The permissions of a request's user, for the checks that depend on more than the request's arguments.
+pub trait Rights {
+    fn sees(&self, db: StrongDb, key: &[u8]) -> bool;
+    fn may_use(&self, db: StrongDb) -> bool;
+    /// Whether this request may read keys that it does not name.
+    fn reads_all_in(&self, db: StrongDb, request: Args<'_>) -> bool;
+}
+
+/// How many keys were found by reads, and how many were not.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Lookups {
+    pub hits: u32,
+    pub misses: u32,
+}
+
+/// What a request may access in a cluster with shards.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct ShardScope<'a> {
+    /// Whether this shard is one of several.
+    pub(crate) is_sharded: bool,
+    /// The error for requests that add data while this shard is full. Set for requests from a node that can't see how
+    /// full this shard is.
+    pub(crate) shortage: Option<&'static str>,
+    /// Whether each request must pass `Requests::admit`, because of `is_sharded` or `shortage`.
+    pub(crate) is_guarded: bool,
+    /// The slot of the keys that the request names.
+    pub(crate) slot: Option<Slot>,
+    /// The slots that a command on all keys was asked to cover.
+    pub(crate) asked: Option<&'a SlotSet>,
+}
+
+impl ShardScope<'_> {
+    #[inline]
+    pub(crate) const fn new(is_sharded: bool, shortage: Option<&'static str>) -> Self {
+        let is_guarded = is_sharded || shortage.is_some();
+        Self { is_sharded, shortage, is_guarded, slot: None, asked: None }
+    }
+}
+
+impl Mode {
+    /// Raises a leader's floor, so that its versions are above those of the shards from which its shard has taken
+    /// slots.
+    #[inline]
+    pub(super) fn under(self, layout: Option<&Layout>) -> Self {
+        let (Self::Leader { floor }, Some(layout)) = (self, layout) else { return self };
+        Self::Leader {
+            floor: Version::from_bits(
+                floor.to_bits().saturating_add(u128::from(layout.lift) << 64),
+            ),
+        }
+    }
+}
