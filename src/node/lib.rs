@@ -64,7 +64,7 @@ pub use crate::{
     node::Node,
     numbering::StrongDatabases,
     replica::{checkpoint::ImagePart, hlc_ms},
-    strong::{RequestId, RequestWatcher},
+    strong::{Guest, RequestId, RequestWatcher, Sender},
 };
 
 pub mod backup;

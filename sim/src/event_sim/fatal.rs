@@ -58,7 +58,7 @@ impl World<'_> {
         RUN.take();
         node.end_inputs(self.now(id));
         let mut run = RUN.take();
-        run.retain(|request| request.member.index() == origin);
+        run.retain(|request| request.follower().is_some_and(|member| member.index() == origin));
         // If the leader ran several requests from that node, the simulator can't tell which one wrote the key.
         let is_clear = run.len() == usize::from(id != origin);
         let term = node.raft().leads().filter(|_| is_clear && has_key(node))?;

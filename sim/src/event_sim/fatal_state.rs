@@ -1,6 +1,6 @@
 //! The state of the fatal request, a request that stops the leader that runs it.
 
-use node::{Busy, Node};
+use node::{Busy, Node, Sender};
 use raft::Term;
 
 use crate::case::{Case, FaultClass};
@@ -33,9 +33,11 @@ impl Fatal {
 
     pub(super) fn on_frame(&mut self, receiver: &Node, frame: &Busy) {
         if let (Self::Struck(strike), Some(request)) = (self, frame.request) {
-            let origin = (receiver.members().me(), receiver.incarnation());
-            strike.is_known |=
-                (request.member, request.origin) == origin && receiver.raft().term() == strike.term;
+            let sender = Sender::Follower {
+                member: receiver.members().me(),
+                incarnation: receiver.incarnation(),
+            };
+            strike.is_known |= request.sender == sender && receiver.raft().term() == strike.term;
         }
     }
 

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Action, Busy, LinkId,
-    strong::{Engine, Guest, Said},
+    strong::{Engine, Guest, Said, Sender},
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -163,7 +163,7 @@ impl Shards {
         let Some(relay) = dialed.and_then(|shard| self.relays.get_mut(&shard)) else {
             return is_guest;
         };
-        let own = busy.request.filter(|request| request.origin == self.name.0);
+        let own = busy.request.filter(|request| request.sender == Sender::Guest(self.name));
         relay.on_busy(now, own.map(|request| request.number));
         self.is_stirred = true;
         true

@@ -8,7 +8,8 @@ use super::{
     digests::Digests,
     founding::Place,
     hooks::Hooks,
-    inbox::{Inbox, Owner},
+    inbox::Inbox,
+    job::JobId,
     log_reader::LogReader,
     message::Message,
     news::News,
@@ -348,7 +349,7 @@ impl Engine {
     pub(crate) fn forget(&mut self, link: LinkId, tables: &mut Tables) {
         self.work.is_left |= self.is_waiting(link);
         self.work.is_left |= self.subscriptions.has_untold();
-        self.waits.remove(Owner::Own(link), tables);
+        self.waits.remove(JobId::Client(link), tables);
         self.sessions.remove(link, tables);
     }
 

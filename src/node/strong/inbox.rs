@@ -6,8 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use super::{notes::Tag, session::Patience};
-use crate::LinkId;
+use super::{
+    job::{Job, JobId, Source},
+    request_id::{RequestId, Sender},
+    session::Patience,
+};
 use base::{
     probe::{Mutant, planted},
     record::NodeId,
@@ -24,7 +27,7 @@ const USERS_MAX: usize = 16;
 /// The forwarded requests and pending replies of one term.
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Inbox {
-    waiting: VecDeque<Forwarded>,
+    waiting: VecDeque<Job>,
     size: usize,
     /// For each member, the incarnation and number of the last batch that was accepted.
     taken: BTreeMap<NodeId, (u64, u64)>,
@@ -34,131 +37,62 @@ pub(super) struct Inbox {
     users: VecDeque<(Box<[u8]>, Arc<User>)>,
 }
 
-#[derive(Clone, Debug, Hash)]
-pub(super) struct Forwarded {
-    pub(super) tag: Tag,
-    /// Whether the sender can't wait for its own log, and so gets the replies in a message.
-    pub(super) is_behind: bool,
-    pub(super) requests: Requests,
-    /// The timeout state, if the request is a blocking command.
-    pub(super) patience: Option<Patience>,
-    /// Whether this is a blocking command whose sender's link has closed, and which has not been resent since.
-    pub(super) is_suspended: bool,
-}
-
-/// A batch of requests that a leader runs together.
-#[derive(Clone, Debug, Hash)]
-pub(super) enum Job {
-    Forwarded(Box<Forwarded>),
-    Own(LinkId),
-}
-
-/// Identifies a job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) enum Owner {
-    Member(Tag),
-    Own(LinkId),
-}
-
-impl Forwarded {
-    /// Suspends this request if it is a blocking command from `member`, whose link has closed.
-    pub(super) fn on_silenced(&mut self, member: NodeId) {
-        self.is_suspended |= self.tag.member == member && self.patience.is_some();
-    }
-}
-
-impl Job {
-    pub(super) fn owner(&self) -> Owner {
-        match self {
-            Self::Forwarded(forwarded) => Owner::Member(forwarded.tag),
-            Self::Own(link) => Owner::Own(*link),
-        }
-    }
-}
-
 impl Inbox {
-    /// Whether this batch has not been accepted before: each number is accepted once (L6). A member sends its numbers
-    /// in order, and starts from the lowest unanswered one on each new link.
-    pub(super) fn is_new(&self, tag: Tag) -> bool {
-        let last = self.taken.get(&tag.member).copied().unwrap_or_default();
-        (tag.incarnation, tag.number) > last || planted(Mutant::ForwardedTwice)
-    }
-
-    /// Queues a new batch and records its number. Returns false if the bytes are not valid requests, or the inbox is
-    /// full.
-    pub(super) fn take(
-        &mut self,
-        tag: Tag,
-        (is_behind, patience): (bool, Option<Patience>),
-        bytes: &[u8],
-    ) -> bool {
-        if self.is_full() {
-            return false;
-        }
-        self.taken.insert(tag.member, (tag.incarnation, tag.number));
-        self.push(tag, (is_behind, patience), bytes)
+    /// Whether a follower's batch has not been accepted before: each number is accepted once (L6). A follower sends its
+    /// numbers in order, and starts from the lowest unanswered one on each new link.
+    pub(super) fn is_new(&self, member: NodeId, incarnation: u64, number: u64) -> bool {
+        let last = self.taken.get(&member).copied().unwrap_or_default();
+        (incarnation, number) > last || planted(Mutant::ForwardedTwice)
     }
 
     pub(super) const fn is_full(&self) -> bool {
         self.size > SIZE_MAX
     }
 
-    /// Queues a batch without recording its number, for requests that are sent only once. Returns false if the bytes
-    /// are not valid requests.
+    /// Queues a new batch. Returns false if the bytes are not valid requests.
     pub(super) fn push(
         &mut self,
-        tag: Tag,
-        (is_behind, patience): (bool, Option<Patience>),
+        id: RequestId,
+        is_behind: bool,
+        block: Option<Patience>,
         bytes: &[u8],
     ) -> bool {
+        if let Sender::Follower { member, incarnation } = id.sender {
+            self.taken.insert(member, (incarnation, id.number));
+        }
         let requests = Requests::decode(bytes, |permissions| self.user(permissions));
-        let Some(mut requests) =
-            requests.filter(|requests| patience.is_none() || requests.len() == 1)
+        let Some(mut requests) = requests.filter(|requests| block.is_none() || requests.len() == 1)
         else {
             return false;
         };
-        if tag.member == super::shard::GUEST {
+        if matches!(id.sender, Sender::Guest(_)) {
             requests.count_subscriptions_as_writes();
         }
         self.size += requests.size();
-        self.waiting.push_back(Forwarded {
-            tag,
-            is_behind,
-            requests,
-            patience,
-            is_suspended: false,
-        });
+        let source = Source::Remote { id, is_behind, requests: Box::new(requests) };
+        self.waiting.push_back(Job::new(source, block));
         true
     }
 
     pub(super) fn requests(&self) -> impl Iterator<Item = &Requests> {
-        self.waiting.iter().map(|forwarded| &forwarded.requests)
+        self.waiting.iter().filter_map(Job::remote_requests)
     }
 
-    pub(super) fn find(&mut self, tag: Tag) -> Option<&mut Forwarded> {
-        self.waiting.iter_mut().find(|forwarded| forwarded.tag == tag)
+    pub(super) fn find(&mut self, id: JobId) -> Option<&mut Job> {
+        self.waiting.iter_mut().find(|job| job.id() == id)
     }
 
-    /// Removes a queued batch whose client is gone.
-    pub(super) fn remove(&mut self, tag: Tag) {
-        let at = self.waiting.iter().position(|forwarded| forwarded.tag == tag);
-        self.size -=
-            at.and_then(|at| self.waiting.remove(at)).map_or(0, |gone| gone.requests.size());
+    /// Suspends the blocking commands of a follower whose link has closed.
+    pub(super) fn suspend(&mut self, member: NodeId) {
+        for job in &mut self.waiting {
+            job.is_suspended |= job.id().is_from(member) && job.block.is_some();
+        }
     }
 
-    pub(super) fn on_silenced(&mut self, member: NodeId) {
-        self.waiting.iter_mut().for_each(|forwarded| forwarded.on_silenced(member));
-    }
-
-    /// Drops the blocking commands that a member has not resent on its new link.
-    pub(super) fn remove_suspended(&mut self, member: NodeId) {
-        self.remove_those(|forwarded| forwarded.is_suspended && forwarded.tag.member == member);
-    }
-
-    pub(super) fn remove_those(&mut self, is_gone: impl Fn(&Forwarded) -> bool) {
-        self.waiting.retain(|forwarded| {
-            let is_gone = is_gone(forwarded);
-            self.size -= if is_gone { forwarded.requests.size() } else { 0 };
+    pub(super) fn remove_if(&mut self, is_gone: impl Fn(&Job) -> bool) {
+        self.waiting.retain(|job| {
+            let is_gone = is_gone(job);
+            self.size -= if is_gone { size_of_job(job) } else { 0 };
             !is_gone
         });
     }
@@ -167,8 +101,8 @@ impl Inbox {
         self.waiting.is_empty()
     }
 
-    pub(super) fn pop(&mut self) -> Option<Forwarded> {
-        self.waiting.pop_front().inspect(|forwarded| self.size -= forwarded.requests.size())
+    pub(super) fn pop(&mut self) -> Option<Job> {
+        self.waiting.pop_front().inspect(|job| self.size -= size_of_job(job))
     }
 
     pub(super) fn reply_after(&mut self, index: Index, to: NodeId, message: Vec<u8>) {
@@ -191,4 +125,8 @@ impl Inbox {
         self.users.push_front((permissions.into(), Arc::clone(&user)));
         Some(user)
     }
+}
+
+fn size_of_job(job: &Job) -> usize {
+    job.remote_requests().map_or(0, Requests::size)
 }

@@ -1,265 +1,203 @@
-//! How a leader runs requests: those of its own clients, and those that followers have forwarded.
+//! How a leader runs a batch of requests, whether it comes from its own client, a follower or another shard.
 
 use super::{
     engine::{Engine, Turn},
-    hooks::RequestId,
-    inbox::{Forwarded, Job},
+    job::{Job, Source},
     message::{Message, encode_replies},
-    notes::{Note, READ_REPLY_SIZE_MAX, Tag},
-    session::{Attempt, Confirmation, Patience, Session},
+    reply_path::{ReplyPath, end_attribution},
+    request_id::RequestId,
+    session::{Attempt, Confirmation},
     settle::Spent,
-    shard::GUEST,
+    shard::{Due, Said},
 };
-use crate::LinkId;
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::Version,
     time::Instant,
 };
-use data::{
-    messages::Audience,
-    tx::{Mode, Options, Replies, Stop, Tx, Wait, Waiters},
-};
-use raft::{Position, Round};
+use data::tx::{Options, Replies, Stop, Tx, Wait};
+use raft::Round;
 
 /// No more requests are added to an entry once it has this many bytes.
 pub(super) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
 
-/// A reply to a forwarded read is never logged if it is longer than this. The follower recomputes it.
-const LOGGED_REPLY_SIZE_MAX: usize = 24 * 1024 * 1024;
-
-/// The outcome of the first request of a job.
-#[derive(Debug)]
-pub(super) enum Ran {
-    /// The request has its reply. Later requests of the job may have theirs too.
-    Done,
-    /// This shard does not serve the request. The client's node will be informed.
-    Elsewhere,
-
-    Waits(Wait),
-}
-
-impl Ran {
-    /// Returns the outcome of a request that stopped without a reply.
-    pub(super) fn without_reply(stop: Stop, wait: Option<Wait>) -> Self {
-        match wait {
-            Some(wait) => Self::Waits(wait),
-
-            None if stop == Stop::Elsewhere => Self::Elsewhere,
-            None => Self::Done,
-        }
-    }
-}
-
-/// Returns the options for a batch at the leader.
-#[inline]
-pub(super) fn options<'a>(
-    turn: &Turn<'_>,
-    mode: Mode,
-    waiters: &'a mut Waiters,
-    audience: &'a Audience,
-    patience: Option<&'a Patience>,
-) -> Options<'a> {
-    Options {
-        audience: Some(audience),
-        waiters: Some(waiters),
-        may_block: patience.is_some_and(|patience| !patience.is_over),
-        block_state: patience.and_then(|patience| patience.memo.as_deref()),
-        ..turn.options(mode)
-    }
-}
-
 impl Engine {
+    /// Runs a batch for the first time.
     pub(super) fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, spent: &mut Spent) {
-        match self.run_requests(turn, &job, spent) {
-            Ran::Done => {}
-            Ran::Elsewhere => self.work.is_left = true,
-
-            Ran::Waits(wait) => self.park(job, wait, turn.tables),
+        if let Some(wait) = self.run_watched(turn, &job, spent) {
+            self.park(job, wait, turn.tables);
         }
         if self.work.changes.len() >= ENTRY_SIZE_MAX {
             self.propose(turn.tables);
         }
     }
 
-    /// Runs the requests of a job. All their changes go into the entry that is being built.
-    pub(super) fn run_requests(
+    /// Calls [`Engine::run_batch`], and lets the driver know meanwhile if the batch is another node's (L14).
+    pub(super) fn run_watched(
         &mut self,
         turn: &mut Turn<'_>,
         job: &Job,
         spent: &mut Spent,
-    ) -> Ran {
-        let Some(mode) = self.leader_mode() else { return Ran::Done };
-        let at = Position { term: self.raft.term(), index: self.raft.last().index.next() };
-        let forwarded = match job {
-            Job::Forwarded(forwarded) => forwarded,
-            Job::Own(link) => return self.run_own(turn, *link, (mode, at), spent),
+    ) -> Option<Wait> {
+        let (Source::Remote { id, .. }, Some(watcher)) = (&job.source, self.hooks.watcher) else {
+            return self.run_batch(turn, job, spent);
         };
-        let Tag { member, incarnation, number } = forwarded.tag;
-        let watcher = self.hooks.watcher.unwrap_or(|_| {});
-        watcher(Some(RequestId { member, origin: incarnation, number }));
-        let ran = if member == GUEST {
-            self.run_relayed(turn, forwarded, (mode, at), spent)
-        } else {
-            self.run_forwarded(turn, forwarded, (mode, at), spent)
-        };
+        watcher(Some(*id));
+        let wait = self.run_batch(turn, job, spent);
         watcher(None);
-        ran
+        wait
     }
 
-    /// Serves the clients blocked on a key that a request has made ready. Returns whether all were served, so that the
-    /// following requests can run.
-    pub(super) fn serves_waits(&mut self, turn: &mut Turn<'_>, spent: &mut Spent) -> bool {
-        flawed(Flaw::WakesLate) || self.wake(turn, Instant::ZERO, spent)
-    }
-
-    fn run_own(
-        &mut self,
-        turn: &mut Turn<'_>,
-        link: LinkId,
-        (mode, at): (Mode, Position),
-        spent: &mut Spent,
-    ) -> Ran {
-        let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
+    /// Runs as many requests of a batch as fit into the entry that is being built, and sends their replies on their
+    /// way. Returns what the batch waits for if it blocks.
+    fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, spent: &mut Spent) -> Option<Wait> {
+        let mode = self.leader_mode()?;
+        let mut path = ReplyPath::of(job);
+        self.work.make_room(job.requests(&self.sessions)?.0.size());
+        let begin = path.log_begin(turn.now.wall_ms, &mut self.work.changes);
+        let mut replies = self.reply_buffer(job, &path);
         let mut saw = Version::NONE;
-        let batch = self.sessions.get(link).and_then(|session| session.batches.front());
-        self.work.make_room(batch.map_or(0, |batch| batch.requests.size()));
-        loop {
-            let Some(Session {
-                attempt: Attempt::Parked | Attempt::Waiting,
-                batches,
-                replies,
-                is_routed,
-                patience,
-                ..
-            }) = self.sessions.get_mut(link)
-            else {
-                return Ran::Done;
-            };
-            let Some(batch) = batches.front() else { return Ran::Done };
-            let version = turn.tables.version();
+
+        // Each pass runs requests until one of them unblocks a client, which is then served before the next request.
+        let (stop, wait) = loop {
+            let (requests, first) = job.requests(&self.sessions)?;
             let options = Options {
-                shortage: self.moves.shortage_for_members(),
-                shares_values: true,
-                whole_size_max: self.limits.reply_slice(),
-                ..options(
-                    turn,
-                    mode,
-                    &mut self.waits.queues,
-                    &self.subscriptions.audience,
-                    patience.as_ref(),
-                )
+                audience: Some(&self.subscriptions.audience),
+                waiters: Some(&mut self.waits.queues),
+                may_block: job.block.as_ref().is_some_and(|block| !block.is_over),
+                block_state: job.block.as_ref().and_then(|block| block.memo.as_deref()),
+                shortage: self.moves.shortage_for(matches!(path, ReplyPath::Guest { .. })),
+                shares_values: matches!(path, ReplyPath::Client(_)),
+                whole_size_max: if path.allows_slices() {
+                    self.limits.reply_slice()
+                } else {
+                    usize::MAX
+                },
+                ..turn.options(mode)
             };
+            let version = turn.tables.version();
+            let attribution = path.attribute(requests, &mut self.work.changes);
             let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
-            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, _| {
-                replies.size() < size_max && tx.entry().len() < ENTRY_SIZE_MAX
+            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, at| {
+                path.log_reply(requests, at, replies, tx)
+                    && replies.size() < self.limits.output_pause
+                    && tx.entry().len() < ENTRY_SIZE_MAX
             };
-            let stop = batch.requests.run(
-                batch.first + replies.len(),
-                &mut tx,
-                &mut self.lua,
-                replies,
-                goes_on,
-            );
+            let next = first + replies.len();
+            let stop = requests.run(next, &mut tx, &mut self.lua, &mut replies, goes_on);
             let outcome = tx.finish();
+            end_attribution(attribution, &mut self.work.changes);
             saw = saw.max(outcome.saw);
             self.expired += outcome.expired;
             spent.add_work(&outcome);
-            self.news.on_changed(link, (version, outcome.saw));
-            if replies.is_empty() {
-                *is_routed |= stop == Stop::Elsewhere;
-                return Ran::without_reply(stop, outcome.wait);
-            } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
-                break;
+            if let ReplyPath::Client(client) = path {
+                self.news.on_changed(client, (version, outcome.saw));
             }
-        }
-        let Some(session) = self.sessions.get_mut(link) else { return Ran::Done };
-        spent.add(&session.replies, self.work.changes.len() - before);
-        session.is_fenced = false;
-        session.attempt = if self.work.changes.len() > before {
-            Attempt::Logged(at)
-        } else {
-            let round =
-                if planted(Mutant::LeaderUnconfirmed) { Round(0) } else { self.raft.confirm() };
-            Attempt::Confirming(Confirmation { term: at.term, round, saw })
+            if stop != Stop::Ready
+                || !(flawed(Flaw::WakesLate) || self.wake(turn, Instant::ZERO, spent))
+            {
+                break (stop, outcome.wait);
+            }
+            path.log_unblocked(&mut self.work.changes);
         };
-        self.sessions.update(link);
-        Ran::Done
+
+        // A follower learns from notes without a reply that this shard does not serve its first request.
+        let is_refused = stop == Stop::Elsewhere;
+        if replies.is_empty() && !(is_refused && matches!(path, ReplyPath::Follower { .. })) {
+            self.work.changes.drain(begin);
+            self.return_nothing(&path, replies, is_refused);
+            return wait;
+        }
+        let logged_size = self.work.changes.len() - begin.start;
+        spent.add(&replies, logged_size);
+        path.log_end(&replies, &mut self.work.changes);
+        self.return_replies(turn.now.mono, path, replies, (logged_size == 0).then_some(saw));
+        None
     }
 
-    /// Runs a follower's requests. They are logged even if they change nothing (L6).
-    fn run_forwarded(
-        &mut self,
-        turn: &mut Turn<'_>,
-        forwarded: &Forwarded,
-        (mode, at): (Mode, Position),
-        spent: &mut Spent,
-    ) -> Ran {
-        let (Forwarded { tag, is_behind, requests, patience, .. }, replies) =
-            (forwarded, &mut Replies::default());
-        let (before, size_max) = (self.work.changes.len(), self.limits.output_pause);
-        self.work.make_room(requests.size());
-        Note::Begin { tag: *tag, wall_ms: turn.now.wall_ms }.encode(&mut self.work.changes);
-        let note = before..self.work.changes.len();
+    /// Returns an empty buffer for the replies to a batch. A client of this node reuses that of its session.
+    fn reply_buffer(&mut self, job: &Job, path: &ReplyPath) -> Replies {
+        match (path, job.remote_requests()) {
+            (ReplyPath::Client(client), _) => {
+                if let Some(session) = self.sessions.get_mut(*client) {
+                    return std::mem::take(&mut session.replies);
+                }
+            }
+            (ReplyPath::Guest { .. }, Some(requests)) => self.guests.note_use(requests),
+            _ => {}
+        }
+        Replies::default()
+    }
 
-        loop {
-            // A follower recomputes a reply above the size of a slice, so the leader never builds it.
-            let whole_size_max = if *is_behind { usize::MAX } else { self.limits.reply_slice() };
-            let options = Options {
-                shortage: self.moves.shortage_for_members(),
-                whole_size_max,
-                ..options(
-                    turn,
-                    mode,
-                    &mut self.waits.queues,
-                    &self.subscriptions.audience,
-                    patience.as_ref(),
-                )
-            };
-            let mut tx = Tx::new(turn.tables, &mut self.work.changes, turn.rng, options);
-            let stop =
-                requests.run(replies.len(), &mut tx, &mut self.lua, replies, |tx, replies, at| {
-                    let reply = replies.bytes(at, at + 1);
-                    let is_leaders = tx.take_has_seen_audience();
-                    // Log a longer reply if the follower would compute a different one, or would be stalled for as long
-                    // as the leader was.
-                    let is_worth_it = is_leaders || patience.is_some() || tx.has_done_enough();
-                    let logged_max =
-                        if is_worth_it { LOGGED_REPLY_SIZE_MAX } else { READ_REPLY_SIZE_MAX };
-                    let is_left_out = (reply.len() > logged_max && !requests.may_write(at))
-                        || replies.apart().last().is_some_and(|(last, _)| *last == at);
-                    if is_left_out { Note::Read } else { Note::Reply(reply) }.encode(tx.entry());
-                    replies.size() < size_max && tx.entry().len() < ENTRY_SIZE_MAX
-                });
-            let outcome = tx.finish();
-            self.expired += outcome.expired;
-            spent.add_work(&outcome);
-            // Notes without a reply tell the follower that this shard does not serve the request.
-            if replies.is_empty() && stop != Stop::Elsewhere {
-                self.work.changes.drain(note);
-                return Ran::without_reply(stop, outcome.wait);
-            } else if stop != Stop::Ready || !self.serves_waits(turn, spent) {
-                break;
+    /// Handles a batch whose first request has blocked or, if `is_refused`, belongs to another shard.
+    fn return_nothing(&mut self, path: &ReplyPath, replies: Replies, is_refused: bool) {
+        self.work.is_left |= is_refused;
+        match *path {
+            ReplyPath::Client(client) => {
+                if let Some(session) = self.sessions.get_mut(client) {
+                    session.replies = replies;
+                    session.is_routed |= is_refused;
+                }
             }
-            // Without this note the follower would attribute the changes of the unblocked commands to the next request,
-            // and NOLOOP would hide them.
-            if replies.len() < requests.len() {
-                Note::Served.encode(&mut self.work.changes);
+            ReplyPath::Guest { guest, number, .. } if is_refused => {
+                self.guests.owe(Due::Now, guest, number, Said::Replies(replies));
+            }
+            ReplyPath::Follower { .. } | ReplyPath::Guest { .. } => {}
+        }
+    }
+
+    /// Holds the replies until the next entry is committed. If the batch has logged nothing, `only_saw` is the newest
+    /// version that it has seen: the replies then wait for the commit of that, and for a confirmation (L3, L4).
+    fn return_replies(
+        &mut self,
+        now: Instant,
+        path: ReplyPath,
+        replies: Replies,
+        only_saw: Option<Version>,
+    ) {
+        let (term, index) = (self.raft.term(), self.raft.last().index.next());
+        let mut confirm = |is_skipped| if is_skipped { Round(0) } else { self.raft.confirm() };
+        match path {
+            ReplyPath::Client(client) => {
+                let Some(session) = self.sessions.get_mut(client) else { return };
+                session.replies = replies;
+                session.is_fenced = false;
+                session.attempt = match only_saw {
+                    None => Attempt::Logged(raft::Position { term, index }),
+                    Some(saw) => {
+                        let round = confirm(planted(Mutant::LeaderUnconfirmed));
+                        Attempt::Confirming(Confirmation { term, round, saw })
+                    }
+                };
+                self.sessions.update(client);
+            }
+            ReplyPath::Follower { id, member, is_behind, .. } => {
+                self.work.awaiting.add(member);
+                if is_behind {
+                    self.inbox.reply_after(index, member, replies_message(id, &replies));
+                }
+            }
+            ReplyPath::Guest { guest, number, last_write, logged } => {
+                if last_write.is_some() {
+                    self.guests.receipts.add(
+                        (now, index),
+                        RequestId::of_guest(guest, number),
+                        logged,
+                    );
+                }
+                let due = match only_saw {
+                    None => Due::Committed(index),
+                    Some(saw) => Due::Confirmed(confirm(flawed(Flaw::RelaysUnconfirmed)), saw),
+                };
+                self.guests.owe(due, guest, number, Said::Replies(replies));
             }
         }
-        spent.add(replies, self.work.changes.len() - before);
-        replies.failures.iter().for_each(|call| Note::Failed(*call).encode(&mut self.work.changes));
-        Note::End(replies.lookups).encode(&mut self.work.changes);
-        self.work.awaiting.add(tag.member);
-        if *is_behind {
-            self.inbox.reply_after(at.index, tag.member, replies_message(*tag, replies));
-        }
-        Ran::Done
     }
 }
 
 /// Encodes the message that carries the replies to a follower that can't read them from its log.
-fn replies_message(Tag { incarnation, number, .. }: Tag, replies: &Replies) -> Vec<u8> {
+fn replies_message(id: RequestId, replies: &Replies) -> Vec<u8> {
+    let (_, incarnation, number) = id.to_fields();
     let mut message = Vec::new();
     Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
     encode_replies(replies, &mut message);

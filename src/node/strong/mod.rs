@@ -11,6 +11,8 @@
 //! | `session`, `sessions` | the requests of each client until they are answered |
 //! | `applied` | which entries are applied to the tables, and a leader's undo information |
 //! | `notes` | the replies in an entry, from which a follower learns the outcome of its requests |
+//! | `request_id`, `job` | the id of a batch that another node has sent; a batch as the leader sees it |
+//! | `reply_path` | how the replies to a batch get back to its client |
 //! | `inbox` | the requests that followers have forwarded to a leader |
 //! | `waits` | the commands that are blocked at a leader |
 //! | `suspect` | the error for a request that may have stopped its leader |
@@ -45,6 +47,7 @@ mod founding;
 
 mod hooks;
 mod inbox;
+mod job;
 mod lead;
 mod log_reader;
 
@@ -54,7 +57,9 @@ mod notes;
 mod pieces;
 mod post;
 mod replay;
+mod reply_path;
 mod report;
+mod request_id;
 mod saved;
 mod serve;
 mod session;
@@ -71,17 +76,19 @@ mod waits;
 mod waking;
 
 pub(crate) use engine::{Engine, Turn};
-pub use hooks::{RequestId, RequestWatcher};
+pub use hooks::RequestWatcher;
 pub use message::name_of_message;
 pub(crate) use message::{Waited, decode_replies, encode_replies};
 pub(crate) use news::{Address, Item};
 pub use pieces::CHANGE_SIZE_MAX;
 pub use replay::{ChangeCounts, Replay};
+
+pub use request_id::{Guest, RequestId, Sender};
 pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
 pub(crate) use session::{Batch, Ending, Moment, Outcome};
 pub(crate) use shard::{Certainty, Setback, unsure};
-pub(crate) use shard::{Guest, Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
+pub(crate) use shard::{Obstacle, Progress, Routed, Said, Transfer};
 pub(crate) use subscriptions::Subscriptions;
 pub(crate) use suspect::suspect_replies;
 pub(crate) use talk::Heard;

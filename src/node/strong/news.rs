@@ -3,8 +3,9 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::{
-    notes::{Note, Tag},
-    shard::{Guest, Released, Succession},
+    notes::Note,
+    request_id::Guest,
+    shard::{Released, Succession},
 };
 use crate::LinkId;
 use base::{
@@ -154,7 +155,7 @@ impl News {
                 return Some(Item::Change(change, self.author_of(change.version()?)));
             };
             Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note) {
-                Some(Note::Heard(Tag { member, incarnation, number })) => {
+                Some(Note::Heard { member, incarnation, number }) => {
                     let is_current = incarnation == own.1 || flawed(Flaw::TakesEarlierNotes);
                     (member == own.0 && is_current).then_some(Item::Heard(number))
                 }

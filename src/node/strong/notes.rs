@@ -16,7 +16,7 @@
 //! blocked command, the notes of that command, from `begin` to `end`, come before those of the next request. A blocked
 //! command of the leader's own client has no notes, so `served` follows.
 
-use super::{digests::Digest, founding::Founding};
+use super::{digests::Digest, founding::Founding, request_id::RequestId};
 use base::record::{
     NodeId,
     fields::{Body, Fields},
@@ -28,39 +28,18 @@ const DIGEST: u8 = 6;
 const HEARD: u8 = MESSAGE_NOTE + 1;
 const FAILED: u8 = 12;
 const SERVED: u8 = 13;
-/// Longer replies to reads are normally not logged: they are not worth the space in every member's log.
-pub(super) const READ_REPLY_SIZE_MAX: usize = 32;
-
-/// Identifies a forwarded batch of requests, or a change of subscriptions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Tag {
-    pub(super) member: NodeId,
-    pub(super) incarnation: u64,
-    pub(super) number: u64,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note<'a> {
-    Begin { tag: Tag, wall_ms: u64 },
+    Begin { id: RequestId, wall_ms: u64 },
     Digest(Digest),
     End(Lookups),
     Failed(FailedCall),
     Founding(Founding),
-    Heard(Tag),
+    Heard { member: NodeId, incarnation: u64, number: u64 },
     Read,
     Reply(&'a [u8]),
     Served,
-}
-
-impl Tag {
-    fn encode(self, out: Body<'_>) -> Body<'_> {
-        out.node(self.member).u64(self.incarnation).u64(self.number)
-    }
-
-    #[inline]
-    fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        Some(Self { member: fields.node()?, incarnation: fields.u64()?, number: fields.u64()? })
-    }
 }
 
 impl<'a> Note<'a> {
@@ -68,8 +47,9 @@ impl<'a> Note<'a> {
     pub(super) fn encode(&self, changes: &mut Vec<u8>) {
         let mut bytes = Vec::new();
         match *self {
-            Self::Begin { tag, wall_ms } => {
-                tag.encode(Body::of(&mut bytes)).u64(wall_ms);
+            Self::Begin { id, wall_ms } => {
+                let (member, incarnation, number) = id.to_fields();
+                Body::of(&mut bytes).node(member).u64(incarnation).u64(number).u64(wall_ms);
                 Change::encode_note(1, &[&bytes], changes);
             }
             Self::Digest(digest) => {
@@ -84,8 +64,8 @@ impl<'a> Note<'a> {
                 founding.encode(Body::of(&mut bytes));
                 Change::encode_note(FOUNDING, &[&bytes], changes);
             }
-            Self::Heard(tag) => {
-                tag.encode(Body::of(&mut bytes));
+            Self::Heard { member, incarnation, number } => {
+                Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
                 Change::encode_note(HEARD, &[&bytes], changes);
             }
             Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
@@ -102,8 +82,15 @@ impl<'a> Note<'a> {
     pub(super) fn decode(bytes: &'a [u8]) -> Option<Self> {
         let mut fields = Fields::of(bytes);
         Some(match fields.u8()? {
-            1 => Self::Begin { tag: Tag::decode(&mut fields)?, wall_ms: fields.u64()? },
-            HEARD => Self::Heard(Tag::decode(&mut fields)?),
+            1 => Self::Begin {
+                id: RequestId::from_fields(fields.node()?, fields.u64()?, fields.u64()?),
+                wall_ms: fields.u64()?,
+            },
+            HEARD => Self::Heard {
+                member: fields.node()?,
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+            },
             2 => Self::Reply(fields.rest()?),
             3 => Self::Read,
             SERVED => Self::Served,

@@ -2,7 +2,7 @@
 
 use super::{
     engine::{Engine, Turn},
-    inbox::Job,
+    job::{Job, Source},
     lead::ENTRY_SIZE_MAX,
     message::Message,
     notes::Note,
@@ -45,8 +45,8 @@ impl Engine {
                 self.work.is_left = true;
                 break;
             }
-            if let Some(forwarded) = forwarded.then(|| self.inbox.pop()).flatten() {
-                self.run_job(turn, Job::Forwarded(Box::new(forwarded)), &mut spent);
+            if let Some(job) = forwarded.then(|| self.inbox.pop()).flatten() {
+                self.run_job(turn, job, &mut spent);
             }
             if forwarded && !self.serve_due_waits(turn, &mut spent) {
                 break;
@@ -177,7 +177,10 @@ impl Engine {
                 self.run_here(turn, link, Mode::Copy, spent)
             }
             _ if !is_serving || (is_full && class == Class::Write) => {}
-            _ if leads => self.run_job(turn, Job::Own(link), spent),
+            _ if leads => {
+                let block = self.sessions.get(link).and_then(|session| session.patience.clone());
+                self.run_job(turn, Job::new(Source::Client(link), block), spent);
+            }
             Class::Keys | Class::Read | Class::Scan if !is_behind && !is_fenced => {
                 let question = self.raft.ask();
                 self.sessions

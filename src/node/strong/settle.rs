@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 use super::{
     applied::Unreadable,
     engine::{Engine, Turn},
-    hooks::RequestId,
     notes::Note,
+    request_id::{RequestId, Sender},
     session::{Attempt, Batch, Class, Confirmation, Outcome, Session},
     suspect::suspect_replies,
     upgrade::OLD_NOTICE,
@@ -84,10 +84,11 @@ impl Engine {
             guests.receipts.on_note((now, at.index), &note);
             if let Note::Digest(digest) = note {
                 return digests.check(at, digest, tables);
-            } else if let Note::Begin { tag, wall_ms } = note {
-                let is_own = tag.member == *me
-                    && (tag.incarnation == *incarnation || planted(Mutant::TakesEarlierReplies));
-                let link = is_own.then(|| sessions.sent.remove(&tag.number)).flatten();
+            } else if let Note::Begin { id, wall_ms } = note {
+                let is_own = id.sender
+                    == Sender::Follower { member: *me, incarnation: *incarnation }
+                    || (id.follower() == Some(*me) && planted(Mutant::TakesEarlierReplies));
+                let link = is_own.then(|| sessions.sent.remove(&id.number)).flatten();
                 link.into_iter().for_each(|link| sessions.unpark(link, now));
                 begun.push(link.map(|link| (link, wall_ms)));
             }
@@ -304,7 +305,7 @@ impl Engine {
     ) {
         self.raft.on_sign_of_life(turn.now.mono, member, turn.rng);
         if let Some(request) = request
-            && (request.member, request.origin) == (self.me, self.incarnation)
+            && request == RequestId::of_follower(self.me, self.incarnation, request.number)
             && let Some(link) = self.sessions.sent.get(&request.number).copied()
             && let Some(session) = self.sessions.get_mut(link)
         {

@@ -13,12 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{
-    message::Message,
-    notes::{Note, Tag},
-    post::Post,
-    shard::Guest,
-};
+use super::{message::Message, notes::Note, post::Post, request_id::Guest};
 use base::{
     members::Votes,
     probe::{Flaw, flawed},
@@ -191,7 +186,7 @@ impl Subscriptions {
         for (member, of) in self.others.iter_mut().chain([(&me, &mut self.own)]) {
             if std::mem::replace(&mut of.noted, of.number) != of.number {
                 let (member, incarnation, number) = (*member, of.incarnation, of.number);
-                Note::Heard(Tag { member, incarnation, number }).encode(changes);
+                Note::Heard { member, incarnation, number }.encode(changes);
                 waiting.add(member);
             }
         }

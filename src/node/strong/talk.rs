@@ -3,9 +3,8 @@
 use super::{
     copies::Content,
     engine::{Engine, Turn},
-    inbox::Owner,
     message::{Message, decode_replies},
-    notes::Tag,
+    request_id::RequestId,
     session::{Attempt, Outcome, Patience},
     stored::{ImageReader, Part},
     upgrade::OLD_NOTICE,
@@ -178,19 +177,20 @@ impl Engine {
                 }
             }
             Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
-                let (tag, patience) = (
-                    Tag { member: from, incarnation, number },
-                    wait.map(|wait| Patience::heard(now, wait)),
-                );
-                self.on_forward((term, tag), (is_behind, patience), requests, turn.tables)?;
+                self.follow_role();
+                // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they
+                // were not logged.
+                if self.raft.leads() == Some(term) {
+                    let block = wait.map(|wait| Patience::heard(now, wait));
+                    let id = RequestId::of_follower(from, incarnation, number);
+                    self.on_forward(id, is_behind, block, requests, turn.tables)?;
+                }
             }
             Message::Waits { incarnation, number, memo } if incarnation == self.incarnation => {
                 self.on_waits(number, memo)
             }
             Message::Gone { incarnation, number } => {
-                let tag = Tag { member: from, incarnation, number };
-                self.inbox.remove(tag);
-                self.waits.remove(Owner::Member(tag), turn.tables);
+                self.cancel(RequestId::of_follower(from, incarnation, number), turn.tables);
             }
             Message::Replies { incarnation, number, replies }
                 if incarnation == self.incarnation =>
@@ -238,27 +238,23 @@ impl Engine {
 
     fn on_forward(
         &mut self,
-        (term, tag): (Term, Tag),
-        (is_behind, patience): (bool, Option<Patience>),
+        id: RequestId,
+        is_behind: bool,
+        block: Option<Patience>,
         requests: &[u8],
         tables: &Tables,
     ) -> Result<(), &'static str> {
-        self.follow_role();
-        // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they were not
-        // logged.
-        if self.raft.leads() != Some(term) {
-            return Ok(());
-        }
         reached(Hook::ForwardTaken);
-        if self.inbox.is_new(tag) {
-            self.on_new_request(tag.member, tables);
-            return self
-                .inbox
-                .take(tag, (is_behind, patience), requests)
-                .then_some(())
-                .ok_or(MALFORMED);
+        let (member, incarnation, number) = id.to_fields();
+        if self.inbox.is_new(member, incarnation, number) {
+            self.on_new_request(member, tables);
+            let is_queued =
+                !self.inbox.is_full() && self.inbox.push(id, is_behind, block, requests);
+            return is_queued.then_some(()).ok_or(MALFORMED);
         }
-        patience.iter().for_each(|again| self.on_repeated(tag, is_behind, again, tables));
+        if let Some(block) = block {
+            self.on_repeated(id, is_behind, block.is_over, tables);
+        }
         Ok(())
     }
 

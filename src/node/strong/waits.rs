@@ -4,11 +4,14 @@
 //! Only the leader ends a wait, by running its request again. So a client is never told that it has timed out while the
 //! leader gives it an element. Waits last for one term. After that, their nodes send them to the next leader.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use super::{
-    inbox::{Job, Owner},
-    notes::Tag,
+    job::{Job, JobId},
+    request_id::{Guest, RequestId},
 };
 use base::{
     members::Votes,
@@ -28,7 +31,7 @@ pub(super) struct Waits {
     /// All waits by number, which is the order in which they started.
     all: BTreeMap<u64, Waiter>,
     last: u64,
-    numbers: BTreeMap<Owner, u64>,
+    numbers: BTreeMap<JobId, u64>,
     timeouts: BTreeSet<(Instant, u64)>,
     /// The remaining waits on the key that is being served.
     due: Due,
@@ -42,12 +45,8 @@ pub(super) struct Waits {
 struct Waiter {
     /// The blocked request. None while it is being run.
     job: Option<Job>,
-    owner: Owner,
     wait: Wait,
     until: Option<Instant>,
-    /// Whether the link of the client's node has closed. The client may be gone too, so it is not served until that
-    /// node resends the command.
-    is_suspended: bool,
 }
 
 impl Waits {
@@ -68,17 +67,16 @@ impl Waits {
     pub(super) fn add(&mut self, job: Job, wait: Wait, until: Option<Instant>, tables: &Tables) {
         self.last += 1;
         let number = if planted(Mutant::ServesTheLast) { !self.last } else { self.last };
-        let owner = job.owner();
-        let is_suspended = matches!(&job, Job::Forwarded(forwarded) if forwarded.is_suspended);
+        let id = job.id();
         self.queues.add(number, &wait, tables);
         self.timeouts.extend(until.map(|until| (until, number)));
-        self.numbers.insert(owner, number);
-        self.all.insert(number, Waiter { job: Some(job), owner, wait, until, is_suspended });
+        self.numbers.insert(id, number);
+        self.all.insert(number, Waiter { job: Some(job), wait, until });
     }
 
-    /// Returns the next wait to run, and whether it has timed out. [`Waits::put_back`] or [`Waits::remove`] must be
+    /// Returns the next wait to run. [`Waits::put_back`] or [`Waits::remove`] must be
     /// called next.
-    pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<(Job, bool)> {
+    pub(super) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<Job> {
         loop {
             let ready = self.due.poll(&mut self.queues, tables);
             let (number, is_over) = match ready.or_else(|| self.again.pop()) {
@@ -86,8 +84,14 @@ impl Waits {
                 None if self.timeouts.first()?.0 <= now => (self.timeouts.pop_first()?.1, true),
                 None => return None,
             };
-            if let Some(waiter) = self.all.get_mut(&number).filter(|waiter| !waiter.is_suspended) {
-                return Some((waiter.job.take()?, is_over));
+            let waiter = self.all.get_mut(&number);
+            if let Some(mut job) =
+                waiter.and_then(|waiter| waiter.job.take_if(|job| !job.is_suspended))
+            {
+                if is_over {
+                    job.expire();
+                }
+                return Some(job);
             }
         }
     }
@@ -95,15 +99,15 @@ impl Waits {
     /// Returns a job that is still blocked to its original position in the queue.
     pub(super) fn put_back(&mut self, job: Job) {
         if let Some(waiter) =
-            self.numbers.get(&job.owner()).and_then(|number| self.all.get_mut(number))
+            self.numbers.get(&job.id()).and_then(|number| self.all.get_mut(number))
         {
             waiter.job = Some(job);
         }
     }
 
-    pub(super) fn remove(&mut self, owner: Owner, tables: &Tables) {
+    pub(super) fn remove(&mut self, id: JobId, tables: &Tables) {
         let Some((number, waiter)) =
-            self.numbers.remove(&owner).and_then(|number| self.all.remove_entry(&number))
+            self.numbers.remove(&id).and_then(|number| self.all.remove_entry(&number))
         else {
             return;
         };
@@ -111,11 +115,12 @@ impl Waits {
         waiter.until.iter().for_each(|until| _ = self.timeouts.remove(&(*until, number)));
     }
 
-    pub(super) fn remove_all(&mut self, tags: std::ops::RangeInclusive<Tag>, tables: &Tables) {
-        let gone = self.numbers.range(Owner::Member(*tags.start())..=Owner::Member(*tags.end()));
-        Vec::from_iter(gone.map(|(owner, _)| *owner))
-            .into_iter()
-            .for_each(|owner| self.remove(owner, tables));
+    /// Drops the waits of a guest whose link has closed.
+    pub(super) fn remove_guest(&mut self, guest: Guest, tables: &Tables) {
+        let id = |number| JobId::Remote(RequestId::of_guest(guest, number));
+        for id in Vec::from_iter(self.numbers.range(id(0)..=id(u64::MAX)).map(|(id, _)| *id)) {
+            self.remove(id, tables);
+        }
     }
 
     pub(super) fn run_all_again(&mut self) {
@@ -124,10 +129,10 @@ impl Waits {
 
     /// Handles a wait that its node has resent, because its link is back or, with `ends`, because the wait must end at
     /// once. Returns its job.
-    pub(super) fn renew(&mut self, owner: Owner, ends: bool, tables: &Tables) -> Option<&mut Job> {
-        let number = *self.numbers.get(&owner)?;
+    pub(super) fn renew(&mut self, id: JobId, ends: bool, tables: &Tables) -> Option<&mut Job> {
+        let number = *self.numbers.get(&id)?;
         let waiter = self.all.get_mut(&number)?;
-        if std::mem::take(&mut waiter.is_suspended) {
+        if waiter.job.as_ref()?.is_suspended {
             self.queues.touch(&waiter.wait, tables);
             self.again.extend(tables.layout().map(|_| number));
         }
@@ -137,10 +142,13 @@ impl Waits {
         waiter.job.as_mut()
     }
 
-    pub(super) fn on_silenced(&mut self, member: NodeId) {
+    /// Suspends the waits of a follower whose link has closed.
+    pub(super) fn suspend(&mut self, member: NodeId) {
         self.silenced.add(member);
-        for number in self.numbers.range(Self::owners(member)).map(|(_, number)| number) {
-            self.all.get_mut(number).into_iter().for_each(|waiter| waiter.is_suspended = true);
+        for (_, number) in self.numbers.range(ids_of(member)) {
+            if let Some(job) = self.all.get_mut(number).and_then(|waiter| waiter.job.as_mut()) {
+                job.is_suspended = true;
+            }
         }
     }
 
@@ -153,20 +161,16 @@ impl Waits {
     /// Drops the waits that a member has not resent on its new link.
     pub(super) fn remove_suspended(&mut self, member: NodeId, tables: &Tables) {
         self.silenced.retract(member);
-        let own = self.numbers.range(Self::owners(member));
-        let gone = own
-            .filter(|(_, number)| self.all.get(number).is_some_and(|waiter| waiter.is_suspended));
-        Vec::from_iter(gone.map(|(owner, _)| *owner))
-            .into_iter()
-            .for_each(|owner| self.remove(owner, tables));
+        let jobs = self.numbers.range(ids_of(member));
+        let jobs = jobs.filter_map(|(_, number)| self.all.get(number)?.job.as_ref());
+        for id in Vec::from_iter(jobs.filter(|job| job.is_suspended).map(Job::id)) {
+            self.remove(id, tables);
+        }
     }
+}
 
-    const fn owners(member: NodeId) -> std::ops::RangeInclusive<Owner> {
-        let first = Tag { member, incarnation: 0, number: 0 };
-        Owner::Member(first)..=Owner::Member(Tag {
-            member,
-            incarnation: u64::MAX,
-            number: u64::MAX,
-        })
-    }
+/// Returns the range that contains the ids of all batches of a follower.
+fn ids_of(member: NodeId) -> RangeInclusive<JobId> {
+    let id = |bound| JobId::Remote(RequestId::of_follower(member, bound, bound));
+    id(0)..=id(u64::MAX)
 }

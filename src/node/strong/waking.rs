@@ -2,13 +2,13 @@
 
 use super::{
     engine::{Engine, Turn},
-    inbox::{Job, Owner},
-    lead::{ENTRY_SIZE_MAX, Ran},
+    job::{Job, JobId, Source},
+    lead::ENTRY_SIZE_MAX,
     message::Message,
-    notes::Tag,
-    session::{Attempt, Batch, Ending, Patience, Session},
+    request_id::{RequestId, Sender},
+    session::{Attempt, Batch, Ending, Session},
     settle::Spent,
-    shard::GUEST,
+    shard::{Due, Said},
 };
 use crate::LinkId;
 use base::{
@@ -66,9 +66,9 @@ impl Engine {
         (patience.is_over, self.work.is_left) = (true, true);
         if matches!(session.attempt, Attempt::Routed) {
             self.routed.push_back(link);
-        } else if self.waits.renew(Owner::Own(link), true, tables).is_none()
-            && let Some(leader) = self.raft.leader()
-        {
+        } else if let Some(job) = self.waits.renew(JobId::Client(link), true, tables) {
+            job.expire();
+        } else if let Some(leader) = self.raft.leader() {
             self.send_attempt(leader, link, !self.content.is_whole());
         }
     }
@@ -116,25 +116,10 @@ impl Engine {
 impl Engine {
     /// Blocks a request until one of its keys is ready or it times out.
     pub(super) fn park(&mut self, mut job: Job, wait: Wait, tables: &Tables) {
-        let patience = match &mut job {
-            Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
-            Job::Own(link) => {
-                self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut())
-            }
-        };
-        let Some(patience) = patience else { return };
-        let until = wait.timeout_ms.map(|ms| patience.end(Millis(ms)));
-        patience.memo = Some(wait.state.clone());
-        match &job {
-            Job::Forwarded(forwarded) => self.tell_waits(forwarded.tag, &wait.state),
-            Job::Own(link) => {
-                self.sessions
-                    .get_mut(*link)
-                    .into_iter()
-                    .for_each(|session| session.attempt = Attempt::Parked);
-                self.sessions.park(*link);
-            }
-        }
+        let Some(block) = &mut job.block else { return };
+        let until = wait.timeout_ms.map(|ms| block.end(Millis(ms)));
+        block.memo = Some(wait.state.clone());
+        self.report_blocked(job.id(), &wait.state);
         reached(Hook::WaitBegun);
         self.waits.add(job, wait, until, tables);
     }
@@ -143,27 +128,18 @@ impl Engine {
     /// are left, because the entry is full or the turn's budget is spent.
     pub(super) fn wake(&mut self, turn: &mut Turn<'_>, now: Instant, spent: &mut Spent) -> bool {
         while self.work.changes.len() < ENTRY_SIZE_MAX && !spent.is_enough(&self.lua) {
-            let Some((mut job, is_over)) = self.waits.poll(now, turn.tables) else { return true };
-            let patience = match &mut job {
-                Job::Forwarded(forwarded) => forwarded.patience.as_mut(),
-                Job::Own(link) => {
-                    self.sessions.get_mut(*link).and_then(|session| session.patience.as_mut())
-                }
-            };
-            patience.into_iter().for_each(|patience| patience.is_over |= is_over);
+            let Some(job) = self.waits.poll(now, turn.tables) else { return true };
             spent.add_request();
-            let ran = self.run_requests(turn, &job, spent);
-            if matches!(ran, Ran::Waits(_)) {
+            if self.run_watched(turn, &job, spent).is_some() {
                 self.waits.put_back(job);
                 continue;
             }
             reached(Hook::WaitEnded);
-            self.waits.remove(job.owner(), turn.tables);
-            if let Job::Own(link) = job {
-                self.sessions.unpark(link, turn.now.mono);
+            self.waits.remove(job.id(), turn.tables);
+            if let JobId::Client(client) = job.id() {
+                self.sessions.unpark(client, turn.now.mono);
             }
             self.work.deadline.get_or_insert(turn.now.mono + self.timing.request);
-            self.work.is_left |= matches!(ran, Ran::Elsewhere);
         }
         false
     }
@@ -171,8 +147,8 @@ impl Engine {
     /// Suspends the blocking commands of a member whose link has closed, including those that have not blocked yet.
     /// Their clients may be gone too.
     pub(super) fn suspend_waits(&mut self, member: NodeId) {
-        self.waits.on_silenced(member);
-        self.inbox.on_silenced(member);
+        self.waits.suspend(member);
+        self.inbox.suspend(member);
     }
 
     /// Drops a member's suspended commands when it forwards a new request. On a new link, a member first resends all
@@ -181,42 +157,64 @@ impl Engine {
     pub(super) fn on_new_request(&mut self, member: NodeId, tables: &Tables) {
         if self.waits.is_silenced(member) {
             self.waits.remove_suspended(member, tables);
-            self.inbox.remove_suspended(member);
+            self.inbox.remove_if(|job| job.is_suspended && job.id().is_from(member));
         }
     }
 
-    /// Handles a blocking command that a member has resent, and that this leader has already accepted.
+    /// Drops a batch whose client is gone, unless it has already run.
+    pub(super) fn cancel(&mut self, id: RequestId, tables: &Tables) {
+        self.inbox.remove_if(|job| job.id() == JobId::Remote(id));
+        self.waits.remove(JobId::Remote(id), tables);
+    }
+
+    /// Handles a blocking command that another node has resent, and that this leader has already accepted. With `ends`
+    /// it must stop blocking.
     pub(super) fn on_repeated(
         &mut self,
-        tag: Tag,
+        id: RequestId,
         is_behind: bool,
-        again: &Patience,
+        ends: bool,
         tables: &Tables,
     ) {
-        let parked = self.waits.renew(Owner::Member(tag), again.is_over, tables);
+        let id = JobId::Remote(id);
+        let parked = self.waits.renew(id, ends, tables);
         let is_parked = parked.is_some();
-        let forwarded = match parked {
-            Some(Job::Forwarded(forwarded)) => Some(&mut **forwarded),
-            Some(Job::Own(_)) | None => self.inbox.find(tag),
-        };
-        let Some(forwarded) = forwarded else { return };
-        forwarded.is_behind |= is_behind;
-        forwarded.is_suspended = false;
-        forwarded.patience.iter_mut().for_each(|patience| patience.is_over |= again.is_over);
-        if let Some(memo) = forwarded
-            .patience
-            .as_ref()
-            .and_then(|patience| patience.memo.clone())
-            .filter(|_| is_parked)
+        let Some(job) = parked.or_else(|| self.inbox.find(id)) else { return };
+        if let Source::Remote { is_behind: was_behind, .. } = &mut job.source {
+            *was_behind |= is_behind;
+        }
+        job.is_suspended = false;
+        if ends {
+            job.expire();
+        }
+        if let Some(state) = job.block.as_ref().and_then(|block| block.memo.clone())
+            && is_parked
         {
-            self.tell_waits(tag, &memo);
+            self.report_blocked(id, &state);
         }
     }
 
-    fn tell_waits(&mut self, tag @ Tag { member, incarnation, number }: Tag, memo: &[u8]) {
-        if member == GUEST {
-            return self.tell_guest_waits(tag, memo);
+    /// Tells the client's node that a command is blocked, and which state it has saved.
+    fn report_blocked(&mut self, id: JobId, state: &[u8]) {
+        match id {
+            JobId::Client(client) => {
+                if let Some(Session { attempt, patience: Some(patience), .. }) =
+                    self.sessions.get_mut(client)
+                {
+                    *attempt = Attempt::Parked;
+                    patience.memo = Some(state.to_vec());
+                }
+                self.sessions.park(client);
+            }
+            JobId::Remote(RequestId {
+                sender: Sender::Follower { member, incarnation },
+                number,
+            }) => {
+                self.post.send(member, &Message::Waits { incarnation, number, memo: state });
+            }
+            JobId::Remote(RequestId { sender: Sender::Guest(guest), number }) => {
+                self.guests.owe(Due::Now, guest, number, Said::Waits(state.to_vec()));
+            }
         }
-        self.post.send(member, &Message::Waits { incarnation, number, memo });
     }
 }

@@ -6,11 +6,11 @@
 
 use super::{
     backlog::Succession,
-    guest::Guest,
     guests::{Due, Said},
     moves::Arrival,
     transfer::{Obstacle, Progress, Step, Transfer},
 };
+use crate::strong::request_id::Guest;
 use crate::strong::{
     engine::{Engine, Turn},
     pieces::{ChangePiece, Joiner},
@@ -199,7 +199,7 @@ impl Engine {
             Progress::Owned | Progress::Taken(_) => self.all_committed(),
             Progress::Refused(_) => Due::Now,
         };
-        self.guests.owe(due, arrival.guest.tag(arrival.attempt), Said::Moved(progress));
+        self.guests.owe(due, arrival.guest, arrival.attempt, Said::Moved(progress));
     }
 }
 

@@ -1,10 +1,8 @@
 //! A leader's pending responses to its guests, the nodes that relay requests to its shard. Everything but the receipts
 //! and the backlog lasts for one term.
 
-use super::{
-    backlog::Backlog, guest::Guest, receipts::Receipts, tracked::Tracked, transfer::Progress,
-};
-use crate::strong::notes::Tag;
+use super::{backlog::Backlog, receipts::Receipts, tracked::Tracked, transfer::Progress};
+use crate::strong::request_id::Guest;
 use base::record::Version;
 use data::{
     command::Spec,
@@ -28,7 +26,7 @@ pub(crate) enum Said {
 
 /// When a response may be sent.
 #[derive(Clone, Copy, Debug, Hash)]
-pub(super) enum Due {
+pub(in crate::strong) enum Due {
     Committed(Index),
     /// Once the leader is confirmed in this round, and everything up to this version is committed (L3, L4).
     Confirmed(Round, Version),
@@ -40,9 +38,9 @@ pub(in crate::strong) struct Guests {
     pub(in crate::strong) receipts: Receipts,
     pub(in crate::strong) backlog: Backlog,
     pub(in crate::strong) tracked: Tracked,
-    /// The batches whose outcome a guest has asked for, each with an index that was committed before the batch could be
-    /// logged.
-    pub(super) inquiries: Vec<(Tag, Index)>,
+    /// The batches whose outcome a guest has asked for: the guest, the batch number, and an index that was committed
+    /// before the batch could be logged.
+    pub(super) inquiries: Vec<(Guest, u64, Index)>,
     /// The hashes of the keys that guests have used in this turn, if eviction needs them.
     pub(super) used: Option<Vec<u8>>,
     owed: Vec<(Due, Guest, u64, Said)>,
@@ -51,7 +49,7 @@ pub(in crate::strong) struct Guests {
 
 impl Guests {
     #[inline]
-    pub(super) fn note_use(&mut self, requests: &Requests) {
+    pub(in crate::strong) fn note_use(&mut self, requests: &Requests) {
         let Some(used) = &mut self.used else { return };
         for args in
             (0..requests.len()).flat_map(|at| requests.commands(at).chain([requests.args(at)]))
@@ -61,8 +59,8 @@ impl Guests {
         }
     }
 
-    pub(super) fn owe(&mut self, due: Due, tag: Tag, said: Said) {
-        self.owed.push((due, Guest(tag.incarnation), tag.number, said));
+    pub(in crate::strong) fn owe(&mut self, due: Due, guest: Guest, number: u64, said: Said) {
+        self.owed.push((due, guest, number, said));
     }
 
     #[inline]
@@ -81,7 +79,7 @@ impl Guests {
 
     /// Drops everything pending for a guest whose link has closed. The guest asks again on its next link.
     pub(super) fn forget(&mut self, guest: Guest) {
-        self.inquiries.retain(|(tag, _)| tag.incarnation != guest.0);
+        self.inquiries.retain(|(from, ..)| *from != guest);
         self.owed.retain(|(_, to, ..)| *to != guest);
         self.due.retain(|(to, ..)| *to != guest);
         self.tracked.forget(guest);

@@ -11,12 +11,12 @@
 //! | `tracked`, `notices` | the keys that clients at other shards have cached; the messages about them |
 //! | `served` | which changes in a log make cached values stale |
 //! | `spread` | how many members hold a write that a shard has acknowledged |
-//! | `guest`, `guests` | the id of a guest; a leader's pending responses to guests |
+//! | `guests` | a leader's pending responses to guests |
 //! | `moves` | the slots that are moving to or from this shard |
 //! | `throttle` | when the next keys of a move may be sent, or deleted |
 //! | `doubts` | whether the log may have been rolled back |
 //! | `routing` | engine methods that hand the requests of this node's clients to the router |
-//! | `hosting` | engine methods that run the requests that guests relay |
+//! | `hosting` | engine methods that accept the requests that guests relay |
 //! | `departing`, `arriving` | engine methods that send slots, and that receive them |
 //! | `setback` | engine methods that keep a shard from serving while its log may be rolled back |
 //! | `layouts` | engine methods that change the layout, and call the others during a turn |
@@ -25,7 +25,6 @@ mod arriving;
 mod backlog;
 mod departing;
 mod doubts;
-mod guest;
 mod guests;
 mod hosting;
 mod layouts;
@@ -43,12 +42,10 @@ mod transfer;
 pub(super) use backlog::Backlog;
 pub(crate) use backlog::{Released, Succession, notes_in};
 pub(crate) use doubts::{Certainty, Setback};
-pub(crate) use guest::Guest;
-pub(super) use guests::Guests;
 pub(crate) use guests::Said;
+pub(super) use guests::{Due, Guests};
 pub(super) use moves::Moves;
 pub(crate) use notices::{Interest, Notice};
-pub(super) use receipts::GUEST;
 pub(crate) use routing::Routed;
 pub(crate) use served::Served;
 pub(crate) use setback::unsure;

@@ -3,11 +3,11 @@
 
 use super::{
     doubts::Doubts,
-    guest::Guest,
     throttle::Throttle,
     transfer::{Obstacle, Transfer},
 };
 use crate::strong::pieces::{Joiner, Slices, Splitter};
+use crate::strong::request_id::Guest;
 use base::{
     probe::{Flaw, flawed},
     record::Version,
@@ -113,12 +113,15 @@ impl Moves {
         ended
     }
 
-    /// Returns the error for the members' own writes that add data, if this leader of one of several shards is full. A
-    /// member does not check for room if it believes that another shard owns the key.
+    /// Returns the error for writes that add data, if this leader is full. A guest can't see that. A member can, but
+    /// with several shards it does not check for room if it believes that another shard owns the key.
     #[inline]
-    pub(in crate::strong) fn shortage_for_members(&self) -> Option<&'static str> {
-        let is_sharded = || self.committed.as_ref().is_some_and(|(_, layout)| layout.is_sharded());
-        self.shortage.filter(|_| is_sharded() && !flawed(Flaw::LeadsWhenFull))
+    pub(in crate::strong) fn shortage_for(&self, is_guest: bool) -> Option<&'static str> {
+        self.shortage.filter(|_| match &self.committed {
+            _ if is_guest => !flawed(Flaw::HostsWhenFull),
+            Some((_, layout)) => layout.is_sharded() && !flawed(Flaw::LeadsWhenFull),
+            None => false,
+        })
     }
 
     pub(super) fn leave_over(&mut self, slots: &Slots) {

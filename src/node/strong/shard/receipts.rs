@@ -2,18 +2,18 @@
 //! entries that it applies, and keeps them for a while. So any later leader can tell a guest the outcome of its
 //! requests, or that they were never run (S4).
 
-use crate::strong::notes::{Note, Tag};
+use crate::strong::{
+    notes::Note,
+    request_id::{RequestId, Sender},
+};
 use base::{
     probe::{Flaw, flawed},
-    record::NodeId,
     time::{Instant, Millis},
 };
 use data::tx::Replies;
 use raft::Index;
 use std::collections::VecDeque;
 
-/// The member id in the tag of a relayed batch. The tag's incarnation field then holds the guest's id.
-pub(in crate::strong) const GUEST: NodeId = NodeId(u16::MAX);
 /// How long receipts are kept: several times as long as a guest waits for an answer.
 const AGE_MAX: Millis = Millis(10_000);
 /// Maximum bytes of receipts: a few seconds' worth under the heaviest load.
@@ -34,12 +34,12 @@ pub(in crate::strong) struct Receipts {
     busy_at: Instant,
     /// A stack of the batches whose notes have started, with None for those that were not relayed. The notes of an
     /// unblocked command may be nested in those of another batch.
-    begun: Vec<Option<(Tag, Replies)>>,
+    begun: Vec<Option<(RequestId, Replies)>>,
 }
 
 #[derive(Clone, Debug, Hash)]
 struct Receipt {
-    tag: Tag,
+    id: RequestId,
     index: Index,
     at: Instant,
     replies: Replies,
@@ -49,19 +49,19 @@ impl Receipts {
     pub(in crate::strong) fn add(
         &mut self,
         (now, index): (Instant, Index),
-        tag: Tag,
+        id: RequestId,
         replies: Replies,
     ) {
         self.size += RECEIPT_COST + replies.size();
-        self.kept.push_back(Receipt { tag, index, at: now, replies });
+        self.kept.push_back(Receipt { id, index, at: now, replies });
     }
 
     /// Handles a note of an entry that is being applied.
     #[inline]
     pub(in crate::strong) fn on_note(&mut self, at: (Instant, Index), note: &Note<'_>) {
         match *note {
-            Note::Begin { tag, .. } if tag.member == GUEST => {
-                self.begun.push(Some((tag, Replies::default())))
+            Note::Begin { id, .. } if matches!(id.sender, Sender::Guest(_)) => {
+                self.begun.push(Some((id, Replies::default())))
             }
             _ if self.begun.is_empty() => {}
             Note::Begin { .. } => self.begun.push(None),
@@ -73,8 +73,8 @@ impl Receipts {
                     .for_each(|(_, replies)| replies.push(reply));
             }
             Note::End(_) => {
-                if let Some((tag, replies)) = self.begun.pop().flatten() {
-                    self.add(at, tag, replies);
+                if let Some((id, replies)) = self.begun.pop().flatten() {
+                    self.add(at, id, replies);
                 }
             }
             _ => {}
@@ -115,9 +115,9 @@ impl Receipts {
 
     /// Returns the logged replies to a prefix of a batch, which can only be in an entry after `since`, or None if the
     /// outcome is unknown. The batch's other requests are in no applied entry.
-    pub(super) fn find(&self, tag: Tag, since: Index) -> Option<Replies> {
+    pub(super) fn find(&self, id: RequestId, since: Index) -> Option<Replies> {
         let mut later = self.kept.iter().rev().take_while(|receipt| receipt.index > since);
-        let found = later.find(|receipt| receipt.tag == tag && !flawed(Flaw::ForgetsReceipts));
+        let found = later.find(|receipt| receipt.id == id && !flawed(Flaw::ForgetsReceipts));
         let is_whole = self.known_after <= since || flawed(Flaw::TrustsMissingReceipts);
         found.map(|receipt| receipt.replies.clone()).or_else(|| is_whole.then(Replies::default))
     }
@@ -126,20 +126,21 @@ impl Receipts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::strong::request_id::Guest;
 
-    const fn tag(number: u64) -> Tag {
-        Tag { member: GUEST, incarnation: 7, number }
+    const fn id(number: u64) -> RequestId {
+        RequestId::of_guest(Guest(7), number)
     }
 
     fn count(receipts: &Receipts, number: u64, since: u64) -> Option<usize> {
-        receipts.find(tag(number), Index(since)).map(|replies| replies.len())
+        receipts.find(id(number), Index(since)).map(|replies| replies.len())
     }
 
     #[test]
     fn absence_counts_only_while_no_receipt_of_that_time_is_missing() {
         let (mut receipts, at) = (Receipts::default(), (Instant::ZERO, Index(5)));
         receipts.before_entries(Index(3));
-        let begin = Note::Begin { tag: tag(1), wall_ms: 0 };
+        let begin = Note::Begin { id: id(1), wall_ms: 0 };
         for note in [begin, Note::Reply(b"+OK\r\n"), Note::End(Default::default())] {
             receipts.on_note(at, &note);
         }

@@ -3,10 +3,10 @@
 //! while no guest has registered anything.
 
 use super::{
-    guest::Guest,
     notices::{Interest, Notice},
     served::Served,
 };
+use crate::strong::request_id::Guest;
 use base::probe::{Flaw, flawed};
 use data::{
     messages::{Listening, Reader},

@@ -173,8 +173,7 @@ fn must_wait(error: &io::Error) -> bool {
 
 pub(super) fn encode(busy: &Busy) -> Vec<u8> {
     let Busy { cluster, member, incarnation, guest, request } = *busy;
-    let RequestId { member: forwarder, origin, number } =
-        request.unwrap_or(RequestId { member: NodeId(0), origin: 0, number: 0 });
+    let (forwarder, origin, number) = request.map_or((NodeId(0), 0, 0), RequestId::to_fields);
     let mut bytes = Vec::new();
     Frame::Busy { cluster, member, incarnation, guest, forwarder, origin, number }
         .encode(&mut bytes);
@@ -186,6 +185,6 @@ fn decode(frame: Frame<'_>) -> Option<Busy> {
     else {
         return None;
     };
-    let request = (number != 0).then_some(RequestId { member: forwarder, origin, number });
+    let request = (number != 0).then_some(RequestId::from_fields(forwarder, origin, number));
     Some(Busy { cluster, member, incarnation, guest, request })
 }

@@ -30,7 +30,7 @@ const HEARTBEAT: Millis = Millis(5);
 const LONG: Millis = Millis(600_000);
 const PATIENCE: Duration = Duration::from_secs(60);
 const ROUTE: NodeId = NodeId(1);
-const REQUEST: RequestId = RequestId { member: NodeId(2), origin: 3, number: 4 };
+const REQUEST: RequestId = RequestId::from_fields(NodeId(2), 3, 4);
 const FRAME: Busy = Busy { cluster: 5, member: NodeId(6), incarnation: 7, guest: 8, request: None };
 
 #[test]

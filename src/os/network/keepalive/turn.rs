@@ -61,9 +61,10 @@ pub(super) struct Activity {
 impl Running {
     fn set(&self, request: Option<RequestId>) {
         let Some(request) = request else { return self.number.store(0, Relaxed) };
-        self.member.store(request.member.0, Relaxed);
-        self.origin.store(request.origin, Relaxed);
-        self.number.store(request.number, Relaxed);
+        let (member, origin, number) = request.to_fields();
+        self.member.store(member.0, Relaxed);
+        self.origin.store(origin, Relaxed);
+        self.number.store(number, Relaxed);
     }
 }
 
@@ -91,7 +92,7 @@ impl Turn {
     pub(super) fn request(&self) -> Option<RequestId> {
         let Running { member, origin, number } = &*self.running;
         let (member, origin) = (NodeId(member.load(Relaxed)), origin.load(Relaxed));
-        Some(RequestId { member, origin, number: number.load(Relaxed) })
+        Some(RequestId::from_fields(member, origin, number.load(Relaxed)))
             .filter(|request| request.number != 0)
     }
 
