@@ -39,7 +39,7 @@ impl Claims<'_> {
         if watermarks.awaited().is_some_and(|donor| !linked(donor)) {
             return Some("it waits for the GC watermark of a member that is not connected");
         }
-        (self.strong.digests.differed > 0)
+        (self.strong.digests().differed > 0)
             .then_some("it has found that its keys differ from the leader's")
     }
 

@@ -51,7 +51,7 @@ impl Node {
     /// Resumes the strong databases after the log is replayed. The only member of a cluster accepts a backup or a data
     /// loss at once, as it has nobody to consult.
     fn resume_strong(&mut self, now: Now, found: &Found) {
-        self.strong.raft.learn_map(&self.map().clone());
+        self.strong.learn_map(&self.map().clone());
         self.replica.old.look_again();
         if self.members.len() == 1 {
             self.strong.adopt_backup(&self.replica.store.strong);
@@ -181,7 +181,7 @@ impl Node {
             self.checkpoint.want();
         }
         let may_rotate = self.strong.may_begin_checkpoint()
-            && (self.strong.raft.term().0 > 0 || !self.replica.old.may_go_back());
+            && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.has_unwritten() {
             self.supersede();
             self.replica.group_commit.log_with(|room, out| self.strong.write(room, out));

@@ -340,7 +340,7 @@ impl Node {
         if map.epoch <= self.map().epoch {
             return;
         }
-        self.strong.raft.learn_map(&map);
+        self.strong.learn_map(&map);
         let bytes = self.membership.log_chosen(&map, &mut self.replica.group_commit);
         self.send_frames(now);
         exchange!(self, now).say_to_all(&Frame::Map { map: &bytes });

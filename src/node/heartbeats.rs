@@ -55,7 +55,7 @@ impl Node {
 
     /// Notes how long the disk has been working on the same batch, and how long it has lacked committed entries.
     pub(crate) fn watch_stalls(&mut self, now: Now) {
-        let (batch, raft) = (self.replica.group_commit.under_way(), &self.strong.raft);
+        let (batch, raft) = (self.replica.group_commit.under_way(), self.strong.raft());
         self.capacity.stalls.look(now.mono, batch, raft.leader_commit(), raft.durable());
     }
 

@@ -421,7 +421,7 @@ impl Node {
 
     /// The Raft state of the strong databases.
     pub const fn raft(&self) -> &Raft {
-        &self.strong.raft
+        self.strong.raft()
     }
 
     /// Returns the last committed entry that is applied to the tables. Returns `None` unless the tables match the log
@@ -477,7 +477,7 @@ impl Node {
     pub(crate) fn survey(&self) -> Survey<'_> {
         let Self { membership, members, peers, replica, voting, strong, .. } = self;
         let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
-        let (raft, finds_no_leader) = (&strong.raft, strong.finds_no_leader());
+        let (raft, finds_no_leader) = (strong.raft(), strong.finds_no_leader());
         Survey { membership, members, peers, replica, voting, raft, is_idle, finds_no_leader }
     }
 

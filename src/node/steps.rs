@@ -373,9 +373,9 @@ impl Node {
         {
             self.checkpoint.want();
         }
-        if self.strong.raft.committed_map().epoch > self.map().epoch {
+        if self.strong.raft().committed_map().epoch > self.map().epoch {
             reached(Hook::MapChosen);
-            self.adopt(now, self.strong.raft.committed_map().clone());
+            self.adopt(now, self.strong.raft().committed_map().clone());
         }
     }
 
@@ -383,7 +383,7 @@ impl Node {
     pub(crate) fn can_drop_old_records(&self) -> bool {
         self.replica.old.dropped() < self.strong.founding().next_slot
             && self.strong.is_whole()
-            && self.strong.applied().index <= self.strong.raft.durable()
+            && self.strong.applied().index <= self.strong.raft().durable()
     }
 
     /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
@@ -427,7 +427,7 @@ impl Node {
             || self.peers.clock.is_wrong()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full
-            || (self.strong.raft.leads().is_some() && !self.is_dialed_by_quorum());
+            || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
         let is_mixed = !self.peers.all_have_keepalive
             || self.shards.as_ref().is_some_and(|shards| shards.has_old_guests());

@@ -127,7 +127,7 @@ impl View<'_> {
     }
 
     fn digest_problem(&self) -> Option<(Kind, String)> {
-        let (differed, checked) = (self.strong.digests.differed, self.strong.digests.checked);
+        let (differed, checked) = (self.strong.digests().differed, self.strong.digests().checked);
         let text = || {
             format!(
                 "keys of this node differ from the leader's, in {differed} of {checked} comparisons since its \
@@ -249,7 +249,7 @@ impl View<'_> {
         if !is_late || !self.recovery.votes() || !self.peers.have_quorum() {
             return None;
         }
-        let why = match self.strong.raft.leader() {
+        let why = match self.strong.raft().leader() {
             None => "this node hears no leader; check the network between the members".to_owned(),
             Some(_) if !is_founded => {
                 "the leader begins the log, with the keys of an earlier release if there are any; wait".to_owned()

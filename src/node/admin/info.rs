@@ -332,8 +332,8 @@ fn log(view: &View<'_>, text: &mut String) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }
     line(text, format_args!("leader:{}", view.leader().map_or("", |id| members.name(id))));
-    line(text, format_args!("term:{}", strong.raft.term().0));
-    line(text, format_args!("commit_index:{}", strong.raft.leader_commit().0));
+    line(text, format_args!("term:{}", strong.raft().term().0));
+    line(text, format_args!("commit_index:{}", strong.raft().leader_commit().0));
     line(text, format_args!("applied_index:{}", strong.applied().index.0));
 }
 

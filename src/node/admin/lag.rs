@@ -54,7 +54,7 @@ struct Ends {
 impl Lag {
     pub(super) fn look(&mut self, now: Instant, peer: &Peer, strong: &Engine) {
         self.marks.retain(|(ends, _)| ends.are_ahead_of(peer, strong));
-        let log = strong.raft.leads().map_or(Index(0), |_| strong.raft.last().index);
+        let log = strong.raft().leads().map_or(Index(0), |_| strong.raft().last().index);
         let ends = Ends { stream: (peer.generation, peer.outbox.end()), log };
         let is_full = self.marks.len() == MARKS_MAX;
         match self.marks.back_mut() {

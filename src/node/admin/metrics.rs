@@ -131,7 +131,7 @@ impl View<'_> {
     fn cluster_metrics(&self, out: &mut Metrics) {
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
         out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.recovery.votes()).0);
-        let (raft, applied) = (&self.strong.raft, self.strong.applied());
+        let (raft, applied) = (self.strong.raft(), self.strong.applied());
         let elections = self.strong.elections.0.get();
         let leads = |id| (self.members.name(id), u8::from(raft.leader() == Some(id)));
         out.begin("leader", "Whether this node knows the member to lead.")

@@ -60,7 +60,7 @@ impl View<'_> {
         let (reached, count, needed) = self.peers.tally(self.recovery.votes());
         let own = Part::own(self);
         let reach = if reached >= needed { "reached" } else { "not reached" };
-        let (leader, term) = (self.leader(), self.strong.raft.term().0);
+        let (leader, term) = (self.leader(), self.strong.raft().term().0);
         let (requests, size) = self.in_progress;
         let mut text = String::new();
         // Writing to a string can't fail.
@@ -90,7 +90,8 @@ impl View<'_> {
             Some(id) => line(format_args!("leader     {id} {}, term {term}", members.name(id))),
             None => line(format_args!("leader     none known, term {term}")),
         }
-        let (commit, applied) = (self.strong.raft.leader_commit().0, self.strong.applied().index.0);
+        let (commit, applied) =
+            (self.strong.raft().leader_commit().0, self.strong.applied().index.0);
         let rest =
             if leader == Some(me) { "" } else { "; only the leader knows how far the others are" };
         line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));

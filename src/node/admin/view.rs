@@ -62,7 +62,7 @@ impl View<'_> {
     /// Returns the current leader, which may be this node. A leader that is not yet in this node's configuration has no
     /// name, and is returned as `None`.
     pub(super) fn leader(&self) -> Option<NodeId> {
-        self.strong.raft.leader().filter(|leader| self.members.ids().any(|id| id == *leader))
+        self.strong.raft().leader().filter(|leader| self.members.ids().any(|id| id == *leader))
     }
 
     /// Returns the number of slots that a member leads, for tools that count slots. The leader leads all slots of its

@@ -129,7 +129,7 @@ impl Locate {
         let mut text = String::new();
         for member in copies.members.ids() {
             let name = copies.members.name(member);
-            let leads = self.db == Db::STRONG && copies.strong.raft.leader() == Some(member);
+            let leads = self.db == Db::STRONG && copies.strong.raft().leader() == Some(member);
             let leads = if leads { ", leads" } else { "" };
             let holding = self.held.get(&member).copied();
             let what = holding

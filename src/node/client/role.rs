@@ -42,7 +42,7 @@ impl Executor<'_> {
     /// Returns the member that clients of the main port see as master, or `None` if this node does not serve. During an
     /// election it does serve, because requests wait here for the new leader.
     fn master_of_main_port(&self) -> Option<NodeId> {
-        let (raft, me) = (&self.strong.raft, self.members.me());
+        let (raft, me) = (self.strong.raft(), self.members.me());
         let is_in_reach = |id: &NodeId| *id == me || self.peers.in_reach().contains(*id);
         let is_late = |since| since + self.setup.timing.request <= self.now.mono;
         match raft.leader().filter(|id| raft.is_serving() && is_in_reach(id)) {

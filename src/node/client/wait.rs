@@ -109,7 +109,9 @@ impl Local {
         } else if wrote.majority {
             Holds::Perhaps
         } else {
-            strong.acknowledged().map_or_else(|| Holds::Asked(strong.raft.ask()), Holds::Entry)
+            strong
+                .acknowledged()
+                .map_or_else(|| Holds::Asked(strong.ask_read_index()), Holds::Entry)
         };
         Self { needed, holds }
     }
@@ -118,14 +120,14 @@ impl Local {
     /// must be forced.
     fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
         if let Holds::Asked(question) = self.holds {
-            let answered = (strong.raft.readable() >= question).then(|| strong.raft.commit());
+            let answered = (strong.raft().readable() >= question).then(|| strong.raft().commit());
             match answered.or_else(|| strong.acknowledged()) {
                 Some(entry) => self.holds = Holds::Entry(entry),
                 None if !strong.is_serving() => self.holds = Holds::Perhaps,
                 None => {}
             }
         }
-        if matches!(self.holds, Holds::Entry(entry) if strong.raft.durable() >= entry) {
+        if matches!(self.holds, Holds::Entry(entry) if strong.raft().durable() >= entry) {
             if self.needed && syncs {
                 group_commit.force_sync();
             }
@@ -189,7 +191,7 @@ impl Waiting {
         let (sure, wrote) = (quorum - 1, self.wrote);
         // For each consistency level: how many members hold its writes, and how many can at most.
         let followers =
-            || strong.raft.followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
+            || strong.raft().followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
         let of_log = (followers().filter(|has| *has).count().max(sure), followers().count());
         let of_streams = (streams, if wrote.alone && !wrote.is_doubted { usize::MAX } else { 0 });
         let of_others = |spread: Spread| {

@@ -78,7 +78,7 @@ impl Feeding {
         if self.term != Some(term) {
             return Some(());
         }
-        let index = strong.raft.last().index;
+        let index = strong.raft().last().index;
         if let Some(since) = since {
             // A log that was restored may end before `since`. The listener will see that as a gap.
             let read = if since <= index { since } else { strong.backlog().last };
@@ -94,7 +94,7 @@ impl Feeding {
             left.of_mut(topic).insert(name.into(), number);
         })?;
         heard.truncate(HEARD_MAX - 1);
-        heard.push_back(Heard { number, index, round: strong.raft.confirm() });
+        heard.push_back(Heard { number, index, round: strong.confirm_leadership() });
         self.owes = true;
         Some(())
     }
@@ -183,7 +183,7 @@ impl Listener {
                     Change::Note(note).encode(&mut notes);
                 }
             });
-            let (after, last, confirmed) = (self.told, self.read, strong.raft.confirmed());
+            let (after, last, confirmed) = (self.told, self.read, strong.raft().confirmed());
             let heard = self.heard.pop_front_if(|of| of.index <= last && of.round <= confirmed);
             let is_awaited = after < last && (tells_progress || after < backlog.last_release);
             if has_gap || is_awaited || heard.is_some() || !notes.is_empty() {

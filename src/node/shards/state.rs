@@ -139,7 +139,7 @@ pub(crate) struct Abroad<'a> {
 
 impl Outlook<'_> {
     pub(super) fn role(&self, strong: &Engine) -> Role {
-        let (layout, leader) = (strong.committed_layout(), strong.raft.leader());
+        let (layout, leader) = (strong.committed_layout(), strong.raft().leader());
         Role {
             cluster: layout.map_or(0, |layout| layout.plan.cluster),
             shard: layout.map_or(ShardId::FIRST, |layout| layout.me),
@@ -175,8 +175,8 @@ impl Outlook<'_> {
         let contact = |member: &NodeId| directory.contact(*member, Mode::Cluster, members);
         Doors {
             id: members.cluster_id(),
-            term: strong.raft.term().0,
-            leader: strong.raft.leader(),
+            term: strong.raft().term().0,
+            leader: strong.raft().leader(),
             contacts: reached.iter().chain(&others).map(contact).collect(),
             reached: reached.len() as u8,
         }

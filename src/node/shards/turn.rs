@@ -81,7 +81,7 @@ impl Shards {
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) {
-        let in_reach = strong.connected.with(Votes::from_iter(strong.raft.leader()));
+        let in_reach = strong.connected.with(Votes::from_iter(strong.raft().leader()));
         let planner = Planner {
             now: turn.now.mono,
             was_busy_lately: turn.now.mono < self.busy_at + self.timing.request,

@@ -57,7 +57,7 @@ const SILENCES_UNTIL_STUCK: u64 = 4;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Engine {
-    pub(crate) raft: Raft,
+    pub(super) raft: Raft,
     pub(crate) lua: lua::Engine,
     pub(crate) hooks: Hooks,
     pub(super) deadlines: Deadlines,
@@ -67,7 +67,7 @@ pub(crate) struct Engine {
     pub(crate) expired: u64,
     /// Number of elections that this node has started, not counting pre-votes, and the term of the last one.
     pub(crate) elections: (Count, Term),
-    pub(crate) digests: Digests,
+    pub(super) digests: Digests,
     pub(crate) subscriptions: Subscriptions,
     pub(crate) news: News,
     /// Whether the initial import (founding) is not done, and this node neither has keys nor has lost any. Its empty

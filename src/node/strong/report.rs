@@ -1,9 +1,9 @@
 //! Log statistics for operators and for WAIT.
 
-use super::engine::Engine;
-use base::record::NodeId;
+use super::{digests::Digests, engine::Engine};
+use base::{members::Map, record::NodeId};
 use data::crossings::Crossings;
-use raft::Index;
+use raft::{Index, Question, Raft, Round};
 
 /// How far a follower lags behind the leader's log.
 #[derive(Clone, Copy, Debug, Default)]
@@ -17,6 +17,34 @@ pub(crate) struct Lacks {
 }
 
 impl Engine {
+    pub(crate) const fn raft(&self) -> &Raft {
+        &self.raft
+    }
+
+    /// See [`Raft::ask`].
+    pub(crate) const fn ask_read_index(&mut self) -> Question {
+        self.raft.ask()
+    }
+
+    /// See [`Raft::confirm`].
+    pub(crate) fn confirm_leadership(&mut self) -> Round {
+        self.raft.confirm()
+    }
+
+    /// See [`Raft::learn_map`].
+    pub(crate) fn learn_map(&mut self, map: &Map) {
+        self.raft.learn_map(map);
+    }
+
+    /// See [`Raft::write_commit`].
+    pub(crate) fn write_commit(&mut self, index: Index) -> bool {
+        self.raft.write_commit(index)
+    }
+
+    pub(crate) const fn digests(&self) -> &Digests {
+        &self.digests
+    }
+
     /// On a leader: returns the index up to which a follower's log is known to match.
     pub(crate) fn matched(&self, member: NodeId) -> Option<Index> {
         self.raft.followers().find(|(id, ..)| *id == member).map(|(_, matched, _)| matched)

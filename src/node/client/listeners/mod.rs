@@ -256,5 +256,5 @@ impl Listeners {
 
 /// Returns the time by which the log must confirm a subscription. A sole voter waits for its disk without a deadline.
 pub(super) fn deadline(now: Now, strong: &Engine, timing: &Timing) -> Instant {
-    if strong.raft.is_sole_voter() { Instant::FAR } else { now.mono + timing.request }
+    if strong.raft().is_sole_voter() { Instant::FAR } else { now.mono + timing.request }
 }

@@ -88,7 +88,7 @@ impl Witness {
 
     /// Whether this node will write no more keys of the moving slots, even after a restart.
     fn has_stopped(&self, bench: &mut Bench<'_>) -> bool {
-        let is_written = flawed(Flaw::ForgetsFrozen) || bench.strong.raft.write_commit(self.entry);
+        let is_written = flawed(Flaw::ForgetsFrozen) || bench.strong.write_commit(self.entry);
         let is_drained =
             bench.quorum.has_ended_before(self.first_task) || flawed(Flaw::TellsUndrained);
         is_written && is_drained && !bench.has_long_write
