@@ -104,10 +104,10 @@ macro_rules! frames {
 
         $(
             $(#[$about])*
+            #[macro_export]
             macro_rules! $group {
                 () => { $($crate::wire::Frame::$name { .. })|+ };
             }
-            pub(crate) use $group;
         )+
     };
 }
@@ -131,8 +131,8 @@ frames! {
         90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: rest }
         /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
         91 Keepalive
-        /// Only after a `Keepalive`: the fields of [`crate::Busy`]. The last three identify its request, unless
-        /// `number` is 0.
+        /// Only after a `Keepalive`: the sender is alive, but in a long turn. The last three fields identify the
+        /// request that it runs, unless `number` is 0.
         92 Busy {
             cluster: u64, member: node, incarnation: u64, guest: u64, forwarder: node, origin: u64, number: u64
         }
@@ -405,7 +405,9 @@ impl<'a> Draw<'a> {
 
 impl<'a> Frame<'a> {
     /// Returns the frame's position in the dialer's stream, if it is part of the stream.
-    pub(crate) const fn stream_pos(&self) -> Option<u64> {
+    #[inline]
+    #[must_use]
+    pub const fn stream_pos(&self) -> Option<u64> {
         match *self {
             Self::Record { pos, .. } | Self::Flush { pos, .. } => Some(pos),
             opening!()

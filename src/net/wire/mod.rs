@@ -23,12 +23,10 @@ mod greeting;
 mod lists;
 mod step;
 
-pub use crate::strong::name_of_message;
+
 pub use contact::Contact;
 pub use frames::{Frame, Hello, Watermark, Welcome};
-pub(crate) use frames::{
-    answers, horizon, identities, membership, notices, opening, questions, stream,
-};
+
 pub use greeting::{Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS};
 pub use lists::{
     bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,

@@ -20,7 +20,7 @@ use base::{
 pub const PROTOCOL: u16 = 13;
 /// The version of the previous release, which is the oldest that this one talks to.
 pub const PROTOCOL_PREVIOUS: u16 = 18;
-/// Adds [`crate::Busy`] frames, entries in pieces, and values above 16 MiB.
+/// Adds [`Busy`](super::Frame::Busy) frames, entries in pieces, and values above 16 MiB.
 pub const PROTOCOL_NEWEST: u16 = 19;
 /// The versions of the two releases before Raft. Their hellos are decoded only to explain the refusal.
 pub const PROTOCOL_OLDEST: u16 = 9;
