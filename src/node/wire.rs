@@ -2,4 +2,6 @@
 
 pub use crate::strong::name_of_message;
 pub use net::wire::*;
-pub(crate) use net::{answers, horizon, identities, membership, notices, opening, questions, stream};
+pub(crate) use net::{
+    answers, horizon, identities, membership, notices, opening, questions, stream,
+};

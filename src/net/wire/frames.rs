@@ -1,104 +1,21 @@
 //! The frames between members: for each its kind on the wire, its name, and its fields in order.
 //!
-//! [`Frame`], its encoding and its decoding follow from the table below. A field's type names its
-//! encoding in [`super::fields`]: integers are little-endian, `sized` bytes have their length in
-//! 16 bits before them, and `rest` is what remains of the frame. Each group of the table is also a
-//! pattern, as in `match frame { .., answers!() => .. }`, which matches every frame of the group.
+//! Each line has the syntax of [`messages!`](crate::messages). Each group of the table is also a pattern, as in
+//! `match frame { .., answers!() => .. }`, which matches every frame of the group.
 
-#[cfg(test)]
-use super::tests::Draw;
-use super::{
-    FRAME_HEAD, FrameError, FrameStep, MAGIC,
-    fields::{Body, Fields},
-};
+use super::{FRAME_HEAD, FrameError, FrameStep, MAGIC};
+use crate::encoding::{self, Body, Encoding, Plain, Rest, Short};
 use base::record::{Db, NodeId, Version};
 
-/// Maps the name of an encoding to the Rust type of a field.
-macro_rules! wire {
-    (u8) => { u8 };
-    (u16) => { u16 };
-    (u32) => { u32 };
-    (u64) => { u64 };
-    (u128) => { u128 };
-    (flag) => { bool };
-    (db) => { Db };
-    (node) => { NodeId };
-    (version) => { Version };
-    (pair) => { (u64, u64) };
-    (sized) => { &'a [u8] };
-    (rest) => { &'a [u8] };
-    (hello) => { Hello<'a> };
-    (introduction) => { Hello<'a> };
-    (welcome) => { Welcome };
-    (watermark) => { Watermark<'a> };
-}
-
 macro_rules! frames {
-    ($(
-        $(#[$about:meta])*
-        $group:ident {
-            $(
-                $(#[$doc:meta])*
-                $kind:literal $name:ident
-                $({ $($field:ident: $wire:ident),+ })?
-                $(($inner:ident))?
-            )+
-        }
-    )+) => {
-        /// One message between members.
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-        pub enum Frame<'a> {
-            $($(
-                $(#[$doc])*
-                $name $({ $($field: wire!($wire)),+ })? $((wire!($inner)))?,
-            )+)+
-        }
-
-        impl<'a> Frame<'a> {
-            const fn kind(&self) -> u8 {
-                match self {
-                    $($(Self::$name { .. } => $kind,)+)+
-                }
-            }
-
-            fn encode_fields(&self, body: Body<'_>) {
-                let _written = match *self {
-                    $($(
-                        Self::$name $({ $($field),+ })? $(($inner))? => {
-                            body $($(.$wire($field))+)? $(.$inner($inner))?
-                        }
-                    )+)+
-                };
-            }
-
-            fn decode(kind: u8, fields: &'a [u8], size: usize) -> FrameStep<'a> {
-                let malformed = FrameStep::Broken(FrameError::Body { kind });
-                let mut fields = Fields::of(fields);
-                match kind {
-                    $($(
-                        $kind => {
-                            $($(let Some($field) = fields.$wire() else { return malformed };)+)?
-                            $(let Some($inner) = fields.$inner() else { return malformed };)?
-                            if !fields.is_empty() {
-                                return malformed;
-                            }
-                            let frame = Self::$name $({ $($field),+ })? $(($inner))?;
-                            FrameStep::Complete { frame, consumed: size }
-                        }
-                    )+)+
-                    _ => FrameStep::Broken(FrameError::Kind(kind)),
-                }
-            }
-
-            #[cfg(test)]
-            pub(super) fn draw(kind: u8, draw: &mut Draw<'a>) -> Option<Self> {
-                Some(match kind {
-                    $($(
-                        $kind => Self::$name
-                            $({ $($field: draw.$wire()),+ })? $((draw.$inner()))?,
-                    )+)+
-                    _ => return None,
-                })
+    ($($(#[$about:meta])* $group:ident {$(
+        $(#[$doc:meta])* $kind:literal $([$marker:expr])? $name:ident $({ $($named:tt)+ })? $(($($inner:tt)+))?,
+    )+})+) => {
+        crate::declare! {
+            /// One message between members.
+            #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+            pub enum Frame<'a> {
+                $($($(#[$doc])* $kind $([$marker])? $name $({ $($named)+ })? $(($($inner)+))?,)+)+
             }
         }
 
@@ -115,140 +32,140 @@ macro_rules! frames {
 frames! {
     /// The handshake of a link: the dialer's hello, the answer to it, and where the dialer's stream starts.
     opening {
-        7 Hello(hello)
-        14 Welcome(welcome)
+        7 [MAGIC] Hello(hello: Hello<'a>),
+        14 Welcome(welcome: Welcome),
         /// Rejects a hello, with a reason in plain text. `incarnation` is the highest known incarnation of the dialer,
         /// 0 if none.
-        12 Refuse { incarnation: u64, reason: rest }
+        12 Refuse { incarnation: u64, reason: &'a [u8] as Rest },
         /// The stream of session `generation` resumes at `pos`, or starts if `pos` is 0. Each new session of an
         /// incarnation has a higher generation.
-        2 Begin { generation: u64, pos: u64 }
+        2 Begin { generation: u64, pos: u64 },
         /// Instead of a hello: a starting node asks for the configuration and, if `add` is set, to be added to it.
-        58 Join { add: flag, address: rest }
+        58 Join { add: bool, address: &'a [u8] as Rest },
         /// Instead of a hello: a node wants to talk to the receiver's shard. `guest` is the sender's random id, and
         /// `plan` the number of its plan (the target assignment of slots). Everything that follows on the link is a
         /// message between shards.
-        90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: rest }
+        90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: &'a [u8] as Rest },
         /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
-        91 Keepalive
+        91 Keepalive,
         /// Only after a `Keepalive`: the sender is alive, but in a long turn. The last three fields identify the
         /// request that it runs, unless `number` is 0.
         92 Busy {
-            cluster: u64, member: node, incarnation: u64, guest: u64, forwarder: node, origin: u64, number: u64
-        }
+            cluster: u64, member: NodeId, incarnation: u64, guest: u64, forwarder: NodeId, origin: u64, number: u64
+        },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
-        59 Joined { from: node, address: sized, delay: sized, map: rest }
+        59 Joined { from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, map: &'a [u8] as Rest },
     }
 
     /// The dialer's stream. `pos` is the byte position in the stream at which the frame starts.
     stream {
         /// A write whose version the sender has assigned.
-        11 Record { pos: u64, record: rest }
+        11 Record { pos: u64, record: &'a [u8] as Rest },
         /// A flush: records of the database up to this version are dead.
-        6 Flush { pos: u64, db: db, version: version }
+        6 Flush { pos: u64, db: Db, version: Version },
     }
 
     /// The dialer's requests, which are not part of its stream. An answer repeats the request's `id` or `nonce`.
     questions {
         /// A heartbeat. `asked_ms` is the time on the sender's own clock, and is repeated in the answer.
-        9 Ping { asked_ms: u64 }
-        49 Watermark(watermark)
+        9 Ping { asked_ms: u64 },
+        49 Watermark(watermark: Watermark<'a>),
         /// Repair: the digests of the slots from `first` on, each over `span` slots, and the version
         /// of the last flush.
-        3 Compare { db: db, flushed: version, first: u32, span: u32, digests: rest }
+        3 Compare { db: Db, flushed: Version, first: u32, span: u32, digests: &'a [u8] as Rest },
         /// Repair: versions and keys that the sender holds. See [`offers`](super::offers).
-        8 Offer { db: db, entries: rest }
+        8 Offer { db: Db, entries: &'a [u8] as Rest },
         /// Repair: a record that the receiver lacks.
-        4 Copy { record: rest }
+        4 Copy { record: &'a [u8] as Rest },
         /// Asks which version of a key the receiver holds. `number` selects one of the strong databases.
-        47 Locate { id: u64, db: db, number: u8, key: rest }
+        47 Locate { id: u64, db: Db, number: u8, key: &'a [u8] as Rest },
         /// The cluster has formed with these data directories, one for each member in the order of their ids.
-        24 Formation { directory_ids: rest }
+        24 Formation { directory_ids: &'a [u8] as Rest },
         /// The sender does not vote; `why` is the numeric code of the reason.
-        53 Waiting { why: u8 }
+        53 Waiting { why: u8 },
         /// The first member starts a disaster recovery start. Without directory ids, this asks the receiver not to vote
         /// meanwhile. With the ids of all members, it asks the receiver to merge the data of all members.
-        50 DisasterStart { nonce: u64, directory_ids: rest }
+        50 DisasterStart { nonce: u64, directory_ids: &'a [u8] as Rest },
         /// The sender may have lost data.
-        42 Recover { nonce: u64 }
+        42 Recover { nonce: u64 },
         /// Asks which versions of these keys the receiver holds. See [`keys`](super::keys).
-        33 Query { id: u64, db: db, keys: rest }
+        33 Query { id: u64, db: Db, keys: &'a [u8] as Rest },
         /// Asks for the records of these keys.
-        34 QueryFull { id: u64, db: db, keys: rest }
+        34 QueryFull { id: u64, db: Db, keys: &'a [u8] as Rest },
         /// A learner without data asks for the record of a key in database 2.
-        62 Relay { id: u64, key: rest }
+        62 Relay { id: u64, key: &'a [u8] as Rest },
         /// Asks for the clients that have a name.
-        80 ListClients { id: u64 }
+        80 ListClients { id: u64 },
     }
 
     /// The answers of the side that accepted the link.
     answers {
         /// The stream of this session is applied and durable up to `pos`.
-        1 Ack { generation: u64, pos: u64 }
+        1 Ack { generation: u64, pos: u64 },
         /// Answers a `Ping`. `wall_ms` is the sender's wall clock, in Unix milliseconds.
-        10 Pong { asked_ms: u64, wall_ms: u64 }
+        10 Pong { asked_ms: u64, wall_ms: u64 },
         /// Answers a `Compare` with a bit for each digest that differs, and the version of the last flush. A `Compare`
         /// without digests ends a repair pass, and its answer has no bits.
-        5 Differ { db: db, flushed: version, bits: rest }
+        5 Differ { db: Db, flushed: Version, bits: &'a [u8] as Rest },
         /// Answers an `Offer` with a bit for each entry that is wanted, and a bit for each entry whose key was deleted.
-        13 Want { bits: sized, dead: rest }
+        13 Want { bits: &'a [u8] as Short, dead: &'a [u8] as Rest },
         /// Answers a `Locate`. `flags` are [`TOMBSTONE`](super::TOMBSTONE) and [`SILENT`](super::SILENT).
-        48 Located { id: u64, version: version, flags: u8 }
+        48 Located { id: u64, version: Version, flags: u8 },
         /// Whether the sender votes, because the cluster has formed with its data. Sent when that changes.
-        25 Formed { directory_id: u64, formed: flag }
+        25 Formed { directory_id: u64, formed: bool },
         /// Answers a `DisasterStart`: the sender does not vote or, if `merged` is set, has merged durably.
-        51 DisasterStarting { nonce: u64, directory_id: u64, merged: flag }
+        51 DisasterStarting { nonce: u64, directory_id: u64, merged: bool },
         /// Answers a `Relay` with the record, or with no bytes if there is none.
-        15 Answer { id: u64, answer: rest }
+        15 Answer { id: u64, answer: &'a [u8] as Rest },
         /// Answers a `Recover`: the sender votes, and has logged that the dialer's earlier incarnations have ended.
-        43 Recorded { nonce: u64 }
+        43 Recorded { nonce: u64 },
         /// Earlier incarnations of a member have ended, and may have lost what they acknowledged.
-        41 Known { member: node, incarnation: u64 }
+        41 Known { member: NodeId, incarnation: u64 },
         /// Answers a `Query` with one entry for each key. A key that the sender does not hold was deleted if its
         /// version was at most `watermark`, the GC watermark, which is 0 if unknown. See [`states`](super::states).
-        16 Answers { id: u64, db: db, watermark: u64, entries: rest }
+        16 Answers { id: u64, db: Db, watermark: u64, entries: &'a [u8] as Rest },
         /// Answers a `QueryFull` with one entry for each key, empty if no record is held. See
         /// [`records`](super::records).
-        27 FullAnswers { id: u64, db: db, records: rest }
+        27 FullAnswers { id: u64, db: Db, records: &'a [u8] as Rest },
         /// After a `Welcome` and after each change: the digest of the sender's users, and how far it trusts them.
-        68 Users { trust: u8, digest: u128 }
+        68 Users { trust: u8, digest: u128 },
         /// Answers a `ListClients` with those clients' lines of CLIENT LIST.
-        81 Clients { id: u64, lines: rest }
+        81 Clients { id: u64, lines: &'a [u8] as Rest },
         /// Before a `Pong`, after a change: whether the sender can store writes, and a bitmap of the members to which
         /// it has no link.
-        84 Health { condition: u8, unreached: u64 }
+        84 Health { condition: u8, unreached: u64 },
     }
 
     /// Membership changes. Either side can send `Map`.
     membership {
         /// The sender's configuration. Precedes everything that it sends under that configuration, even a `Welcome` or
         /// `Refuse`.
-        57 Map { map: rest }
+        57 Map { map: &'a [u8] as Rest },
         /// Answers a `Ping` during a membership change: whether the sender has completed its repair passes of databases
         /// 1 and 2, and the size of its data.
-        64 Report { epoch: u32, shown: flag, bytes: u64 }
+        64 Report { epoch: u32, shown: bool, bytes: u64 },
     }
 
     /// Identities and addresses. Either side can send `Cluster`, the dialer sends `Address`, and the accepting side
     /// sends the rest.
     identities {
         /// The identity of the sender's cluster: before a `Welcome`, and when the sender learns it.
-        65 Cluster { identity: u64 }
+        65 Cluster { identity: u64 },
         /// Before a `Refuse`: while this incarnation of the dialer ran, another process has answered
         /// as the same member, at this address.
-        66 Duplicate { incarnation: u64, address: rest }
+        66 Duplicate { incarnation: u64, address: &'a [u8] as Rest },
         /// The sender reaches a member at an address that differs from the one in the configuration.
-        67 Address { member: node, address: rest }
+        67 Address { member: NodeId, address: &'a [u8] as Rest },
         /// Before a `Welcome`: at the sender the numbers 1 and 2 name strong databases.
-        75 AllStrong
+        75 AllStrong,
         /// Before a `Welcome`, in protocol 19: the sender has not decided yet whether the numbers 1 and 2 name strong
         /// databases, and takes the value of a member that has.
-        76 Undecided
+        76 Undecided,
         /// Before a `Welcome`: this incarnation of the sender has a sentinel port. `address` is where clients reach
         /// the sender; empty if that is where the members do.
-        82 Sentinel { incarnation: u64, port: u16, address: rest }
+        82 Sentinel { incarnation: u64, port: u16, address: &'a [u8] as Rest },
         /// Like `Sentinel`, for a cluster port. `address` is where clients reach that port.
-        83 ClusterPort { incarnation: u64, port: u16, address: rest }
+        83 ClusterPort { incarnation: u64, port: u16, address: &'a [u8] as Rest },
     }
 
     /// Removing tombstones while members are away. Either side can send `Horizon`, the accepting side sends
@@ -256,150 +173,89 @@ frames! {
     horizon {
         /// The sender's horizon and GC watermark. Sent before a `Welcome`, after a `Begin`, and when the horizon rises.
         /// A sender that is `behind` sends 0 as its horizon.
-        69 Horizon { behind: flag, hlc: u64, watermark: u64, incarnations: rest }
+        69 Horizon { behind: bool, hlc: u64, watermark: u64, incarnations: &'a [u8] as Rest },
         /// The coordinator wants to raise the horizon to `hlc` among the members in the bitmap `members`. `ready` is
         /// whether it has sent them all that it holds.
-        70 Round { hlc: u64, members: u64, ready: flag }
+        70 Round { hlc: u64, members: u64, ready: bool },
         /// The sender has prepared this round, and waits for the outcome of all rounds up to it.
-        71 Prepared { hlc: u64 }
+        71 Prepared { hlc: u64 },
         /// Answers a `Prepared`: these rounds have ended. If one of them has raised the horizon, the new horizon was
         /// sent before this frame.
-        72 RoundOver { hlc: u64 }
+        72 RoundOver { hlc: u64 },
         /// The sender is catching up, and asks for a repair pass.
-        73 ShowAll
+        73 ShowAll,
     }
 
     /// Frames that either side can send.
     notices {
         /// The last durable frame of the sender's log. Sent before anything that relies on the log containing it.
-        56 Logged { last: u64 }
+        56 Logged { last: u64 },
         /// The version of the last flush that the sender knows.
-        44 Flushed { db: db, version: version }
+        44 Flushed { db: Db, version: Version },
         /// A message about the strong databases, or a part of a long one.
-        74 Strong { is_last: flag, part: rest }
+        74 Strong { is_last: bool, part: &'a [u8] as Rest },
     }
 }
 
-/// Defines structs for fields that are passed around together, each with the name of its encoding.
-macro_rules! structs {
-    ($(
-        $(#[$doc:meta])*
-        $codec:ident $name:ident $(<$life:lifetime>)? {
-            $($(#[$note:meta])* $field:ident: $wire:ident,)+
-        }
-    )+) => {
-        $(
-            $(#[$doc])*
-            #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-            pub struct $name $(<$life>)? {
-                $($(#[$note])* pub $field: wire!($wire),)+
-            }
-
-            #[cfg(test)]
-            impl<'a> Draw<'a> {
-                fn $codec(&mut self) -> wire!($codec) {
-                    $name { $($field: self.$wire(),)+ }
-                }
-            }
-        )+
-
-        trait WriteStructs<'a> {
-            $(fn $codec(self, from: wire!($codec)) -> Self;)+
-            fn hello(self, hello: Hello<'a>) -> Self;
-        }
-
-        impl<'a> WriteStructs<'a> for Body<'a> {
-            $(fn $codec(self, from: wire!($codec)) -> Self {
-                self$(.$wire(from.$field))+
-            })+
-
-            fn hello(self, hello: Hello<'a>) -> Self {
-                self.rest(&MAGIC).introduction(hello)
-            }
-        }
-
-        trait ReadStructs<'a> {
-            $(fn $codec(&mut self) -> Option<wire!($codec)>;)+
-            fn hello(&mut self) -> Option<Hello<'a>>;
-        }
-
-        impl<'a> ReadStructs<'a> for Fields<'a> {
-            $(fn $codec(&mut self) -> Option<wire!($codec)> {
-                Some($name { $($field: self.$wire()?,)+ })
-            })+
-
-            fn hello(&mut self) -> Option<Hello<'a>> {
-                self.bytes(MAGIC.len()).filter(|magic| *magic == MAGIC)?;
-                self.introduction()
-            }
-        }
-    };
-}
-
-structs! {
-    /// Identifies the dialer, the member that it means to reach, and its cluster. On the wire it is preceded by
-    /// [`MAGIC`].
-    introduction Hello<'a> {
+crate::messages! {
+    /// Identifies the dialer, the member that it means to reach, and its cluster.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Hello<'a> {
         /// The version of the protocol.
-        protocol: u16,
+        pub protocol: u16,
         /// The hash of the list of founders.
-        cluster: u64,
+        pub cluster: u64,
         /// Number of slots in the dialer's cluster.
-        slots: u32,
-        from: node,
-        to: node,
-        incarnation: u64,
+        pub slots: u32,
+        pub from: NodeId,
+        pub to: NodeId,
+        pub incarnation: u64,
         /// The first incarnation of the dialer's data directory; 0 if the cluster can't be formed with that directory.
-        directory_id: u64,
+        pub directory_id: u64,
         /// Whether the dialer votes, because the cluster has formed with its data.
-        formed: flag,
+        pub formed: bool,
         /// An encoded [`Greeting`](super::Greeting).
-        members: rest,
+        pub members: &'a [u8] as Rest,
     }
 
     /// The answer that accepts a hello.
-    welcome Welcome {
-        incarnation: u64,
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Welcome {
+        pub incarnation: u64,
         /// The last session of the dialer that the sender knows, 0 if none. `pos` is how far the sender has applied
         /// that session's stream.
-        generation: u64,
-        pos: u64,
+        pub generation: u64,
+        pub pos: u64,
         /// The sender's wall clock, in Unix milliseconds, read after the hello arrived.
-        wall_ms: u64,
+        pub wall_ms: u64,
         /// This field and `formed` are as in a [`Hello`], but describe the sender of the welcome.
-        directory_id: u64,
-        formed: flag,
+        pub directory_id: u64,
+        pub formed: bool,
         /// The last incarnation in which the dialer reported its log position, and that position.
-        logged: pair,
+        pub logged: (u64, u64),
     }
 
     /// How far the sender knows that deletions have reached all members. Applies after the part of its stream that
     /// precedes this frame.
-    watermark Watermark<'a> {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Watermark<'a> {
         /// Whether a repair pass starts, which offers everything that the sender holds.
-        begins: flag,
+        pub begins: bool,
         /// Whether the sender lacks nothing up to `hlc`. If not, it only passes on a watermark that it has received.
-        sound: flag,
+        pub sound: bool,
         /// A clock reading that, as far as the sender knows, no member's GC watermark exceeds.
-        clock: u64,
+        pub clock: u64,
         /// The sender assigns no more versions up to this clock reading, and the receiver was offered or sent every
         /// version that any of the sender's incarnations has assigned. 0 if the sender can't promise that.
-        promised: u64,
+        pub promised: u64,
         /// The GC watermark: all members have applied everything up to it.
-        hlc: u64,
+        pub hlc: u64,
         /// The incarnations for which `hlc` holds, one for each member; empty if the sender knows of no watermark. See
         /// [`incarnations`](super::incarnations).
-        incarnations: sized,
+        pub incarnations: &'a [u8] as Short,
         /// How far the sender has applied each member's stream: one entry for each member, or empty. See
         /// [`marks`](super::marks).
-        row: rest,
-    }
-}
-
-#[cfg(test)]
-impl<'a> Draw<'a> {
-    fn hello(&mut self) -> Hello<'a> {
-        self.introduction()
+        pub row: &'a [u8] as Rest,
     }
 }
 
@@ -421,10 +277,10 @@ impl<'a> Frame<'a> {
     }
 
     /// Appends the frame's bytes to `out`.
+    #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        out.extend_from_slice(&[0, 0, 0, 0, self.kind()]);
-        self.encode_fields(Body::of(out));
+        Plain::write(self, Body::of(out).u32(0));
         let size = (out.len() - start - 4) as u32;
         if let Some(head) = out.get_mut(start..start + 4) {
             head.copy_from_slice(&size.to_le_bytes());
@@ -444,9 +300,16 @@ impl<'a> Frame<'a> {
         let Some(body) = rest.get(..size) else {
             return FrameStep::Incomplete { need: 4 + size };
         };
-        let Some((&kind, fields)) = body.split_first() else {
-            return FrameStep::Broken(FrameError::Kind(0));
-        };
-        Self::decode(kind, fields, 4 + size)
+        match encoding::decode::<Plain, _>(body) {
+            Some(frame) => FrameStep::Complete { frame, consumed: 4 + size },
+            None => FrameStep::Broken(Self::error(body.first().copied().unwrap_or_default())),
+        }
+    }
+
+    /// Returns the error for a frame of this kind that can't be decoded.
+    #[cold]
+    fn error(kind: u8) -> FrameError {
+        let exists = <Plain as Encoding<'a, Self>>::KINDS.iter().any(|kinds| kinds.contains(&kind));
+        if exists { FrameError::Body { kind } } else { FrameError::Kind(kind) }
     }
 }

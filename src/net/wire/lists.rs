@@ -3,10 +3,11 @@
 //! A list is written by calling a `push_` function for each entry. The iterator that reads it yields `None` for a
 //! malformed entry, and nothing after that.
 
-use super::fields::{Body, Fields};
+use crate::encoding::{Body, Fields};
 use base::record::Version;
 
 /// Appends one entry of [`directory_ids`].
+#[inline]
 pub fn push_directory_id(directory_ids: &mut Vec<u8>, directory_id: u64) {
     Body::of(directory_ids).u64(directory_id);
 }
@@ -17,6 +18,7 @@ pub fn directory_ids(directory_ids: &[u8]) -> impl Iterator<Item = Option<u64>> 
 }
 
 /// Appends one entry of [`keys`].
+#[inline]
 pub fn push_key(keys: &mut Vec<u8>, key: &[u8]) {
     Body::of(keys).sized(key);
 }
@@ -27,6 +29,7 @@ pub fn keys(keys: &[u8]) -> impl Iterator<Item = Option<&[u8]>> + Clone {
 }
 
 /// Appends one entry of [`incarnations`].
+#[inline]
 pub fn push_incarnation(incarnations: &mut Vec<u8>, incarnation: u64) {
     Body::of(incarnations).u64(incarnation);
 }
@@ -37,6 +40,7 @@ pub fn incarnations(incarnations: &[u8]) -> impl Iterator<Item = Option<u64>> {
 }
 
 /// Appends one entry of [`marks`].
+#[inline]
 pub fn push_mark(marks: &mut Vec<u8>, incarnation: u64, hlc: u64) {
     Body::of(marks).pair((incarnation, hlc));
 }
@@ -47,6 +51,7 @@ pub fn marks(marks: &[u8]) -> impl Iterator<Item = Option<(u64, u64)>> {
 }
 
 /// Appends one entry of [`offers`].
+#[inline]
 pub fn push_offer(entries: &mut Vec<u8>, version: Version, key: &[u8]) {
     Body::of(entries).version(version).sized(key);
 }
@@ -57,6 +62,7 @@ pub fn offers(entries: &[u8]) -> impl Iterator<Item = Option<(Version, &[u8])>> 
 }
 
 /// Appends one entry of [`records`].
+#[inline]
 pub fn push_record(records: &mut Vec<u8>, record: &[u8]) {
     Body::of(records).long(record);
 }
@@ -67,6 +73,7 @@ pub fn records(records: &[u8]) -> impl Iterator<Item = Option<&[u8]>> {
 }
 
 /// Appends one entry of [`states`].
+#[inline]
 pub fn push_state(entries: &mut Vec<u8>, version: Version, is_record: bool) {
     Body::of(entries).version(version).flag(is_record);
 }
@@ -76,11 +83,13 @@ pub fn states(entries: &[u8]) -> impl Iterator<Item = Option<(Version, bool)>> {
     list(entries, |fields| Some((fields.version()?, fields.flag()?)))
 }
 
+#[inline]
 pub fn bit(bits: &[u8], index: usize) -> bool {
     bits.get(index / 8).is_some_and(|byte| byte >> (index % 8) & 1 == 1)
 }
 
 /// Sets a bit. `bits` grows as needed.
+#[inline]
 pub fn set_bit(bits: &mut Vec<u8>, index: usize) {
     if bits.len() <= index / 8 {
         bits.resize(index / 8 + 1, 0);

@@ -14,7 +14,7 @@
 
 use base::{
     members::MAP_SIZE_MAX,
-    record::{KEY_SIZE_MAX, RECORD_SIZE_MAX, fields},
+    record::{KEY_SIZE_MAX, RECORD_SIZE_MAX},
 };
 
 mod contact;
@@ -22,7 +22,6 @@ mod frames;
 mod greeting;
 mod lists;
 mod step;
-
 
 pub use contact::Contact;
 pub use frames::{Frame, Hello, Watermark, Welcome};

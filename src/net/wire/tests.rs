@@ -1,81 +1,29 @@
 //! Tests that frames read back as they were written, and that malformed ones are refused.
 
-use proptest::{
-    prelude::{any, prop_assert, prop_assert_eq, proptest},
-    sample::select,
-};
+use proptest::prelude::{any, prop_assert, prop_assert_eq, proptest};
 
 use super::*;
-use base::{
-    record::{Db, NodeId, Version},
-    rng::Rng,
+use crate::{
+    encoding::{Encoding, Plain},
+    golden::damaged,
 };
+use base::record::{Db, NodeId, Version};
 
 /// Returns the frame kinds that exist. The gaps are kinds of earlier releases.
 fn kinds() -> Vec<u8> {
-    let exists =
-        |kind: &u8| Frame::draw(*kind, &mut Draw { rng: Rng::new(0), pool: &[] }).is_some();
-    (0..=u8::MAX).filter(exists).collect()
+    let mut kinds =
+        Vec::from_iter(<Plain as Encoding<'_, Frame<'_>>>::KINDS.iter().cloned().flatten());
+    kinds.sort_unstable();
+    kinds
 }
 
-/// Generates the fields of a frame: numbers from a seed, and byte strings from a pool.
-pub(super) struct Draw<'a> {
-    rng: Rng,
-    pool: &'a [u8],
-}
-
-impl<'a> Draw<'a> {
-    pub(super) fn u8(&mut self) -> u8 {
-        self.rng.bits() as u8
-    }
-
-    pub(super) fn u16(&mut self) -> u16 {
-        self.rng.bits() as u16
-    }
-
-    pub(super) fn u32(&mut self) -> u32 {
-        self.rng.bits() as u32
-    }
-
-    pub(super) fn u64(&mut self) -> u64 {
-        self.rng.bits()
-    }
-
-    pub(super) fn u128(&mut self) -> u128 {
-        u128::from(self.u64()) << 64 | u128::from(self.u64())
-    }
-
-    pub(super) fn flag(&mut self) -> bool {
-        self.rng.below(2) == 1
-    }
-
-    pub(super) fn db(&mut self) -> Db {
-        Db::ALL[self.rng.below(Db::COUNT as u64) as usize]
-    }
-
-    pub(super) fn node(&mut self) -> NodeId {
-        NodeId(self.u16())
-    }
-
-    pub(super) fn version(&mut self) -> Version {
-        Version::from_bits(self.u128())
-    }
-
-    pub(super) fn pair(&mut self) -> (u64, u64) {
-        (self.u64(), self.u64())
-    }
-
-    pub(super) fn sized(&mut self) -> &'a [u8] {
-        &self.pool[..self.rng.below(self.pool.len() as u64 + 1) as usize]
-    }
-
-    pub(super) const fn rest(&mut self) -> &'a [u8] {
-        self.pool
-    }
-}
-
-fn frame(kind: u8, seed: u64, pool: &[u8]) -> Frame<'_> {
-    Frame::draw(kind, &mut Draw { rng: Rng::new(seed), pool }).expect("a kind of frame")
+/// Returns the recorded bytes and debug text of one frame of each kind.
+fn golden() -> impl Iterator<Item = (Vec<u8>, &'static str)> {
+    include_str!("../../../tests/golden/frames.txt").lines().map(|line| {
+        let (hex, text) = line.split_once(' ').expect("two parts");
+        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
+        ((0..hex.len()).step_by(2).map(byte).collect(), text)
+    })
 }
 
 fn encoded(frame: &Frame<'_>) -> Vec<u8> {
@@ -84,63 +32,37 @@ fn encoded(frame: &Frame<'_>) -> Vec<u8> {
     bytes
 }
 
-type Push<'a> = &'a dyn Fn(&mut Vec<u8>, u64, u32, &[u8]);
-
-proptest! {
-    #[test]
-    fn every_frame_reads_back_at_any_cut(
-        kind in select(kinds()),
-        seed in any::<u64>(),
-        pool in proptest::collection::vec(any::<u8>(), 0..80),
-        cut in any::<proptest::sample::Index>(),
-    ) {
-        let frame = frame(kind, seed, &pool);
-        let bytes = encoded(&frame);
-        prop_assert_eq!(bytes[4], kind);
-        let whole = FrameStep::Complete { frame, consumed: bytes.len() };
-        prop_assert_eq!(Frame::next(&bytes, 1000), whole);
-        let cut = cut.index(bytes.len());
-        let need = if cut < 4 { FRAME_HEAD } else { bytes.len() };
-        prop_assert_eq!(Frame::next(&bytes[..cut], 1000), FrameStep::Incomplete { need });
+#[test]
+fn a_frame_is_incomplete_at_any_cut() {
+    for (bytes, text) in golden() {
+        for cut in 0..bytes.len() {
+            let need = if cut < 4 { FRAME_HEAD } else { bytes.len() };
+            assert_eq!(Frame::next(&bytes[..cut], 1000), FrameStep::Incomplete { need }, "{text}");
+        }
     }
+}
 
-    /// A body that is truncated within its fixed part is refused. Truncated within its variable part, it reads as a
-    /// different frame.
-    #[test]
-    fn cut_bodies_never_read_as_the_whole(
-        kind in select(kinds()),
-        seed in any::<u64>(),
-        pool in proptest::collection::vec(any::<u8>(), 0..80),
-    ) {
-        let frame = frame(kind, seed, &pool);
-        let bytes = encoded(&frame);
-        for size in 0..bytes.len() - FRAME_HEAD {
-            let mut cut = bytes[..FRAME_HEAD + size].to_vec();
-            cut[..4].copy_from_slice(&(size as u32 + 1).to_le_bytes());
-            match Frame::next(&cut, 1000) {
-                FrameStep::Complete { frame: read, consumed } => {
-                    prop_assert_eq!(consumed, cut.len());
-                    prop_assert!(read != frame);
-                    prop_assert_eq!(encoded(&read), cut);
+/// A body that was cut, extended or changed is refused, or reads as another frame that has exactly those bytes.
+#[test]
+fn a_damaged_body_never_reads_as_the_original() {
+    for (original, text) in golden() {
+        let kind = original[4];
+        for body in damaged(&original[FRAME_HEAD..]) {
+            let bytes = [&(body.len() as u32 + 1).to_le_bytes()[..], &[kind], &body].concat();
+            match Frame::next(&bytes, 1000) {
+                FrameStep::Complete { frame, consumed } => {
+                    assert_eq!((consumed, &encoded(&frame)), (bytes.len(), &bytes), "{text}");
                 }
-                FrameStep::Broken(error) => prop_assert_eq!(error, FrameError::Body { kind }),
-                FrameStep::Incomplete { .. } => prop_assert!(false, "its size is declared"),
+                FrameStep::Broken(error) => assert_eq!(error, FrameError::Body { kind }, "{text}"),
+                FrameStep::Incomplete { .. } => panic!("{text} has its declared size"),
             }
         }
     }
+}
 
-    #[test]
-    fn frames_without_a_variable_part_have_one_size(kind in select(kinds()), seed in any::<u64>()) {
-        let mut bytes = encoded(&frame(kind, seed, &[]));
-        let fixed = bytes.len() == encoded(&frame(kind, seed, &[0; 40])).len();
-        bytes.push(0);
-        bytes[0] += 1;
-        if fixed {
-            let broken = FrameStep::Broken(FrameError::Body { kind });
-            prop_assert_eq!(Frame::next(&bytes, 1000), broken);
-        }
-    }
+type Push<'a> = &'a dyn Fn(&mut Vec<u8>, u64, u32, &[u8]);
 
+proptest! {
     #[test]
     fn lists_read_back(
         entries in proptest::collection::vec(
@@ -231,16 +153,12 @@ fn flags_are_zero_or_one() {
 /// Checks one frame of each kind against its golden bytes and text. Only a new [`PROTOCOL`] may change the bytes.
 #[test]
 fn the_bytes_of_each_kind_are_as_ever() {
-    let golden = include_str!("../../../tests/golden/frames.txt").lines();
-    for (kind, line) in kinds().into_iter().zip(golden.clone()) {
-        let (hex, text) = line.split_once(' ').expect("two parts");
-        let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("a byte");
-        let bytes: Vec<u8> = (0..hex.len()).step_by(2).map(byte).collect();
+    for (kind, (bytes, text)) in kinds().into_iter().zip(golden()) {
         let FrameStep::Complete { frame, .. } = Frame::next(&bytes, 1000) else {
             panic!("{text} is not read");
         };
         assert_eq!((bytes[4], format!("{frame:?}").as_str()), (kind, text));
         assert_eq!(encoded(&frame), bytes, "{text}");
     }
-    assert_eq!(golden.count(), kinds().len());
+    assert_eq!(golden().count(), kinds().len());
 }

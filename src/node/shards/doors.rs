@@ -4,21 +4,43 @@ use crate::{
     cluster::{Peer, Shard},
     wire::Contact,
 };
-use base::record::{
-    NodeId,
-    fields::{Body, Fields},
-};
+use base::{members::MEMBERS_MAX, record::NodeId};
+use net::encoding::{self, Plain, Repeated};
 
-/// The advertised cluster ports of one shard, as reported by one of its members.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Doors {
-    /// The ID by which clients know the shard.
-    pub(super) id: u64,
-    pub(super) term: u64,
-    pub(super) leader: Option<NodeId>,
-    /// The members' addresses. The first `reached` are those that the reporting member can reach.
-    pub(super) contacts: Vec<Contact>,
-    pub(super) reached: u8,
+net::messages! {
+    /// The advertised cluster ports of one shard, as reported by one of its members.
+    #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+    pub(super) struct Doors {
+        /// The ID by which clients know the shard.
+        pub(super) id: u64,
+        pub(super) term: u64,
+        pub(super) leader: Option<NodeId> as Padded,
+        /// Number of `contacts`, from the first on, that the reporting member can reach.
+        pub(super) reached: u8,
+        pub(super) contacts: Vec<Contact> as ContactList,
+    }
+}
+
+/// A flag, and then an id even if the flag is not set.
+struct Padded;
+/// A list preceded by its size in bytes.
+struct ContactList;
+
+net::encodings! {
+    Option<NodeId> as Padded:
+        |id, out| out.flag(id.is_some()).node(id.unwrap_or(NodeId(0))),
+        |fields| Some(fields.flag()?.then_some(fields.node()?));
+    Vec<Contact> as ContactList:
+        |contacts, out| {
+            let mut list = Vec::new();
+            contacts.iter().for_each(|contact| contact.encode(&mut list));
+            out.long(&list)
+        },
+        |fields| decode_contacts(fields.long()?);
+}
+
+fn decode_contacts(list: &[u8]) -> Option<Vec<Contact>> {
+    encoding::decode::<Repeated<Plain, MEMBERS_MAX>, _>(list)
 }
 
 impl Doors {
@@ -40,18 +62,31 @@ impl Doors {
             nodes,
         }
     }
+}
 
-    pub(super) fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
-        let mut list = Vec::new();
-        self.contacts.iter().for_each(|contact| contact.encode(&mut list));
-        let out = out.u64(self.id).u64(self.term).flag(self.leader.is_some());
-        out.node(self.leader.unwrap_or(NodeId(0))).u8(self.reached).long(&list)
-    }
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::members::MemberAddress;
 
-    pub(super) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        let (id, term, is_led, leader) =
-            (fields.u64()?, fields.u64()?, fields.flag()?, fields.node()?);
-        let (reached, contacts) = (fields.u8()?, Contact::decode_all(fields.long()?)?);
-        Some(Self { id, term, leader: is_led.then_some(leader), contacts, reached })
+    #[test]
+    fn a_list_reads_back_unless_it_is_cut_or_too_long() {
+        let contact = |(member, text): (u16, &str)| Contact {
+            member: NodeId(member),
+            address: MemberAddress::parse(text).expect("valid"),
+            is_advertised: member == 1,
+        };
+        let all = [(0, "localhost:7000"), (1, "db1:7001"), (300, "[2001:db8::1]:7")].map(contact);
+        let (mut list, mut ends) = (Vec::new(), vec![0]);
+        for one in &all {
+            one.encode(&mut list);
+            ends.push(list.len());
+        }
+        for size in 0..=list.len() {
+            let whole = ends.iter().position(|end| *end == size);
+            let read = list.get(..size).and_then(decode_contacts);
+            assert_eq!(read.as_deref(), whole.and_then(|count| all.get(..count)), "{size}");
+        }
+        assert_eq!(decode_contacts(&list.repeat(MEMBERS_MAX / 3 + 1)), None);
     }
 }

@@ -3,29 +3,29 @@
 
 use base::{
     members::{MEMBERS_MAX, Votes},
-    record::{
-        NodeId,
-        fields::{Body, Fields},
-    },
+    record::NodeId,
     shards::{Plan, ShardId},
 };
 use data::crossings::Crossings;
+use net::encoding::Utf8;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Maximum number of command names in a refusal, and maximum bytes of the names that one member reports.
 const NAMED_MAX: usize = 5;
 const NAMES_SIZE_MAX: usize = 256;
 
-/// One member's count of cross-slot requests. It contains no keys, because the resulting refusal is stored in the plan,
-/// which every user may read.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) struct Count {
-    member: NodeId,
-    /// Identifies the survey: the ID of the last cluster that the plan lists as joining.
-    occasion: ShardId,
-    requests: u64,
-    /// The names of the commands, separated by spaces.
-    commands: String,
+net::messages! {
+    /// One member's count of cross-slot requests. It contains no keys, because the resulting refusal is stored in the
+    /// plan, which every user may read.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(super) struct Count {
+        member: NodeId,
+        /// Identifies the survey: the ID of the last cluster that the plan lists as joining.
+        occasion: ShardId,
+        requests: u64,
+        /// The names of the commands, separated by spaces.
+        commands: String as Utf8<NAMES_SIZE_MAX>,
+    }
 }
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -58,24 +58,6 @@ impl Count {
             requests: found.count(),
             commands: Vec::from_iter(names).join(" "),
         }
-    }
-
-    pub(super) fn encode(&self, out: Body<'_>) {
-        out.node(self.member)
-            .u16(self.occasion.0)
-            .u64(self.requests)
-            .long(self.commands.as_bytes());
-    }
-
-    pub(super) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        let (member, occasion, requests) = (fields.node()?, ShardId(fields.u16()?), fields.u64()?);
-        let commands = fields.long().filter(|names| names.len() <= NAMES_SIZE_MAX)?;
-        Some(Self {
-            member,
-            occasion,
-            requests,
-            commands: str::from_utf8(commands).ok()?.to_owned(),
-        })
     }
 }
 

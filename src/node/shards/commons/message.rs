@@ -3,174 +3,127 @@
 use crate::client::{keeper::Change, library::Text, scripts::KEPT_SIZE_MAX};
 use base::{
     proto::{Style, reply::error_code},
-    record::{
-        KEY_SIZE_MAX, Version,
-        fields::{Body, Fields},
-    },
+    record::{KEY_SIZE_MAX, Version},
 };
 use data::{
-    command::{
-        op::Answer,
-        script::{HASH_SIZE, Hash},
-    },
+    command::{op::Answer, script::Hash},
     messages::Events,
 };
-use std::sync::Arc;
+use net::encoding::{Counted, Long, Plain, Utf8};
+use std::borrow::Cow;
 
-/// A message from a node to the leader.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) enum Query {
-    Change(u64, Change),
-    Compare {
-        /// Version of the last SCRIPT FLUSH that the node has applied.
-        flushed: Version,
-        /// The hash of each of the node's scripts, and whether it came from SCRIPT LOAD.
-        held: Vec<(Hash, bool)>,
-        /// Scripts that the first shard may lack.
-        new: Vec<Text>,
-    },
-    /// The node has everything that the leader had when this sync round started.
-    Synced(u64),
-}
-
-/// A message from the leader to a node.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) enum Reply {
-    /// The answer to the change with this number. The plan that contains the change was sent earlier.
-    Changed(u64, Answer<'static>),
-    Compared {
-        round: u64,
-        /// The node's scripts that the leader lacks.
-        surplus: Vec<Hash>,
-        /// Scripts that the node lacks; only the first ones if `has_more` is set.
-        texts: Vec<Text>,
-        has_more: bool,
-    },
-    /// Something has changed, and the sync round with this number starts.
-    Round(u64),
-}
-
-impl Query {
-    pub(in crate::shards) fn encode(&self, out: Body<'_>) {
-        match self {
-            Self::Change(number, change) => encode_change(change, out.u8(30).u64(*number)),
-            Self::Compare { flushed, held, new } => {
-                let out = out.u8(31).version(*flushed);
-                list(new, list(held, out, |out, it| out.rest(&it.0).flag(it.1)), encode_text)
-            }
-            Self::Synced(round) => out.u8(32).u64(*round),
-        };
+net::messages! {
+    /// A message from a node to the leader.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Query {
+        30 Change(number: u64, change: Change),
+        31 Compare {
+            /// Version of the last SCRIPT FLUSH that the node has applied.
+            flushed: Version,
+            /// The hash of each of the node's scripts, and whether it came from SCRIPT LOAD.
+            held: Vec<(Hash, bool)> as Counted,
+            /// Scripts that the first shard may lack.
+            new: Vec<Text> as Counted,
+        },
+        /// The node has everything that the leader had when this sync round started.
+        32 Synced(round: u64),
     }
 
-    pub(in crate::shards) fn decode(kind: u8, fields: &mut Fields<'_>) -> Option<Self> {
-        Some(match kind {
-            30 => Self::Change(fields.u64()?, decode_change(fields)?),
-            31 => Self::Compare {
-                flushed: fields.version()?,
-                held: items(fields, |fields| Some((decode_hash(fields)?, fields.flag()?)))?,
-                new: items(fields, decode_text)?,
+    /// A message from the leader to a node.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Reply {
+        /// The answer to the change with this number. The plan that contains the change was sent earlier.
+        30 Changed(number: u64, answer: Answer<'static> as ChangeResult),
+        31 Compared {
+            round: u64,
+            has_more: bool,
+            /// The node's scripts that the leader lacks.
+            surplus: Vec<Hash> as Counted,
+            /// Scripts that the node lacks; only the first ones if `has_more` is set.
+            texts: Vec<Text> as Counted,
+        },
+        /// Something has changed, and the sync round with this number starts.
+        32 Round(round: u64),
+    }
+}
+
+/// Keyspace events as in `notify-keyspace-events`.
+struct EventFlags;
+/// The answers that a change can have.
+struct ChangeResult;
+
+net::codec! {
+    enum Change as Plain {
+        1 (names as Counted<Long>) => Change::DeleteUsers(names),
+        2 (events as EventFlags) => Change::Events(events),
+        3 () => Change::FlushScripts,
+        4 (text as Long<KEPT_SIZE_MAX>) => Change::LoadScript(text),
+        5 (name as Long<KEY_SIZE_MAX> where !<Box<[u8]>>::as_ref(&name).contains(&0), rules as Counted<Long>)
+            => Change::SetUser { name, rules },
+        6 (all) => Change::StrongDatabases(all),
+    }
+
+    enum Answer<'static> as ChangeResult {
+        0 () => Answer::Ok,
+        1 (error as Utf8 where has_code(Cow::as_ref(&error))) => Answer::Error(error),
+        2 (count) => Answer::Integer(count),
+    } else {
+        // The hash of a loaded script is not sent, because the client's node knows it.
+        _ => Answer::Ok,
+    }
+
+    struct Text as Plain {
+        (is_loaded, bytes as Long<KEPT_SIZE_MAX>) => Text { is_loaded, bytes },
+    }
+}
+
+net::encodings! {
+    Events as EventFlags:
+        |events, out| out.long(events.to_string().as_bytes()),
+        |fields| Events::parse(fields.long()?);
+}
+
+fn has_code(error: &str) -> bool {
+    error_code(error.as_bytes(), Style::Plain).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data::command::script::HASH_SIZE;
+    use std::sync::Arc;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        let words = || vec![Box::from(&b"one"[..]), Box::from(&b"two"[..])];
+        let texts = || vec![Text { is_loaded: true, bytes: Arc::from(&b"return 1"[..]) }];
+        let queries = [
+            Query::Change(1, Change::DeleteUsers(words())),
+            Query::Change(1, Change::Events(Events::parse(b"KEA").unwrap())),
+            Query::Change(1, Change::FlushScripts),
+            Query::Change(1, Change::LoadScript(Arc::from(&b"return 1"[..]))),
+            Query::Change(1, Change::SetUser { name: Box::from(&b"ann"[..]), rules: words() }),
+            Query::Change(1, Change::StrongDatabases(true)),
+            Query::Compare {
+                flushed: Version::from_bits(1),
+                held: vec![([2; HASH_SIZE], true)],
+                new: texts(),
             },
-            32 => Self::Synced(fields.u64()?),
-            _ => return None,
-        })
-    }
-}
-
-impl Reply {
-    pub(in crate::shards) fn encode(&self, out: Body<'_>) {
-        match self {
-            Self::Changed(number, answer) => {
-                let out = out.u8(30).u64(*number);
-                match answer {
-                    Answer::Error(error) => out.u8(1).long(error.as_bytes()),
-                    Answer::Integer(count) => out.u8(2).u64(count.cast_unsigned()),
-                    // The hash of a loaded script is not sent, because the client's node knows it.
-                    _ => out.u8(0),
-                }
-            }
-            Self::Compared { round, surplus, texts, has_more } => {
-                let out = out.u8(31).u64(*round).flag(*has_more);
-                list(texts, list(surplus, out, |out, hash| out.rest(hash)), encode_text)
-            }
-            Self::Round(round) => out.u8(32).u64(*round),
-        };
-    }
-
-    pub(in crate::shards) fn decode(kind: u8, fields: &mut Fields<'_>) -> Option<Self> {
-        let number = fields.u64()?;
-        Some(match kind {
-            30 => Self::Changed(number, decode_answer(fields)?),
-            31 => Self::Compared {
-                round: number,
-                has_more: fields.flag()?,
-                surplus: items(fields, decode_hash)?,
-                texts: items(fields, decode_text)?,
+            Query::Synced(1),
+        ];
+        net::assert_golden!("accounts-query", Query, queries);
+        let replies = [
+            Reply::Changed(1, Answer::Ok),
+            Reply::Changed(1, Answer::Error("ERR no".into())),
+            Reply::Changed(1, Answer::Integer(-2)),
+            Reply::Compared {
+                round: 1,
+                surplus: vec![[2; HASH_SIZE]],
+                texts: texts(),
+                has_more: true,
             },
-            32 => Self::Round(number),
-            _ => return None,
-        })
+            Reply::Round(1),
+        ];
+        net::assert_golden!("accounts-reply", Reply, replies);
     }
-}
-
-fn encode_change<'o>(change: &Change, out: Body<'o>) -> Body<'o> {
-    match change {
-        Change::DeleteUsers(names) => list(names, out.u8(1), |out, name| out.long(name)),
-        Change::Events(events) => out.u8(2).long(events.to_string().as_bytes()),
-        Change::FlushScripts => out.u8(3),
-        Change::LoadScript(text) => out.u8(4).long(text),
-        Change::SetUser { name, rules } => {
-            list(rules, out.u8(5).long(name), |out, rule| out.long(rule))
-        }
-        Change::StrongDatabases(all) => out.u8(6).flag(*all),
-    }
-}
-
-fn decode_change(fields: &mut Fields<'_>) -> Option<Change> {
-    let words = |fields: &mut Fields<'_>| items(fields, |fields| fields.long().map(Box::from));
-    let is_name = |name: &&[u8]| name.len() <= KEY_SIZE_MAX && !name.contains(&0);
-    Some(match fields.u8()? {
-        1 => Change::DeleteUsers(words(fields)?),
-        2 => Change::Events(Events::parse(fields.long()?)?),
-        3 => Change::FlushScripts,
-        4 => Change::LoadScript(decode_script(fields)?),
-        5 => Change::SetUser { name: fields.long().filter(is_name)?.into(), rules: words(fields)? },
-        6 => Change::StrongDatabases(fields.flag()?),
-        _ => return None,
-    })
-}
-
-fn decode_answer(fields: &mut Fields<'_>) -> Option<Answer<'static>> {
-    Some(match fields.u8()? {
-        0 => Answer::Ok,
-        1 => {
-            let error = fields.long().filter(|error| error_code(error, Style::Plain).is_some())?;
-            Answer::Error(str::from_utf8(error).ok()?.to_owned().into())
-        }
-        2 => Answer::Integer(fields.u64()?.cast_signed()),
-        _ => return None,
-    })
-}
-
-fn encode_text<'o>(out: Body<'o>, text: &Text) -> Body<'o> {
-    out.flag(text.is_loaded).long(&text.bytes)
-}
-
-fn decode_text(fields: &mut Fields<'_>) -> Option<Text> {
-    Some(Text { is_loaded: fields.flag()?, bytes: decode_script(fields)? })
-}
-
-fn decode_script(fields: &mut Fields<'_>) -> Option<Arc<[u8]>> {
-    fields.long().filter(|text| text.len() <= KEPT_SIZE_MAX).map(Arc::from)
-}
-
-fn decode_hash(fields: &mut Fields<'_>) -> Option<Hash> {
-    fields.bytes(HASH_SIZE)?.try_into().ok()
-}
-
-fn list<'o, T>(all: &[T], out: Body<'o>, add: impl Fn(Body<'o>, &T) -> Body<'o>) -> Body<'o> {
-    all.iter().fold(out.u32(all.len() as u32), add)
-}
-
-fn items<T>(fields: &mut Fields<'_>, one: impl Fn(&mut Fields<'_>) -> Option<T>) -> Option<Vec<T>> {
-    (0..fields.u32()?).map(|_| one(fields)).collect()
 }

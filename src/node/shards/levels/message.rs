@@ -1,92 +1,96 @@
-//! Messages between shards about databases 1 and 2. Each message is encoded as its kind, a u8, followed by its fields
-//! in order.
+//! Messages between shards about databases 1 and 2.
 
 use crate::strong::{Guest, Obstacle};
 use base::{
     proto::{Style, reply::error_code},
-    record::{
-        Db, NodeId, VALUE_SIZE_MAX,
-        fields::{Body, Fields},
-    },
+    record::{Db, NodeId, VALUE_SIZE_MAX},
     shards::{Move, ShardId, SlotSet},
     time::Instant,
 };
 use data::command::op::{self, Action, Expiry, KeptOp, Op, Refusal, TimeForm, Unit};
+use net::encoding::{Counted, Flagged, Long, Plain, Repeated, Rest, Short, Utf8};
+use std::borrow::Cow;
 
 /// Maximum number of tasks in one part.
 pub(super) const TASKS_MAX: usize = 256;
-const REFUSALS: [Refusal; 4] =
-    [Refusal::ExpireTime, Refusal::Frequency, Refusal::IdleTime, Refusal::NotAnInteger];
 
-/// A message from the node that dialed the link (the guest).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) enum Question {
-    /// A step of the move attempt with this ID.
-    Move(u64, Step),
-    Part(Part),
-}
+net::messages! {
+    /// A message from the node that dialed the link (the guest).
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Question {
+        /// A step of the move attempt with this ID.
+        Move(id: u64, step: Step) = {
+            1 (id as MoveId, moving) => Question::Move(id, Step::Begin(moving)),
+            2 (id, values as Rest) => Question::Move(id, Step::Values(values)),
+            3 (id, size) => Question::Move(id, Step::End(size)),
+            4 (id, member, digest) => Question::Move(id, Step::Holds(member, digest)),
+        },
+        0 Part(part: Part),
+    }
 
-/// A message from the node that accepted the link (the host).
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) enum Answer {
-    Move(u64, Progress),
-    Part(Back),
-}
+    /// A message from the node that accepted the link (the host).
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Answer {
+        Move(id: u64, progress: Progress) = {
+            1 (id, size) => Answer::Move(id, Progress::Taken(size)),
+            2 (id) => Answer::Move(id, Progress::Ready),
+            3 (id, reason) => Answer::Move(id, Progress::Refused(reason)),
+        },
+        0 Part(back: Back),
+    }
 
-/// A message received in this turn, with its sender.
-#[derive(Clone, Debug, Hash)]
-pub(in crate::shards) enum Mail {
-    Answer(ShardId, Answer),
-    Question(Guest, Question),
-}
+    /// A batch of tasks of one client, in order.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) struct Part {
+        pub(super) number: u64,
+        /// Deadline by the host's clock. After it none of the tasks gets a version.
+        pub(super) until: Instant,
+        /// New versions must be above this reading of that shard's hybrid clocks.
+        pub(super) clock: u64,
+        pub(super) tasks: Vec<(Db, Task)> as Repeated<InDatabase, TASKS_MAX>,
+    }
 
-/// A batch of tasks of one client, in order.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) struct Part {
-    pub(super) number: u64,
-    /// Deadline by the host's clock. After it none of the tasks gets a version.
-    pub(super) until: Instant,
-    /// New versions must be above this reading of that shard's hybrid clocks.
-    pub(super) clock: u64,
-    pub(super) tasks: Vec<(Db, Task)>,
-}
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(super) enum Task {
+        /// Counts the keys in as many of these slots as the host chooses.
+        1 Count(slots: SlotSet),
+        /// Flushes the whole database, if the host serves one of these slots.
+        2 Flush(slots: SlotSet),
+        0 Op(op: KeptOp as Operation),
+        /// Scans one page, which stops before slot `end`.
+        3 Scan { cursor: u64, end: u32, count: u64, pattern: Option<Box<[u8]>> as Flagged<Long> },
+    }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Task {
-    /// Counts the keys in as many of these slots as the host chooses.
-    Count(SlotSet),
-    /// Flushes the whole database, if the host serves one of these slots.
-    Flush(SlotSet),
-    Op(KeptOp),
-    /// Scans one page, which stops before slot `end`.
-    Scan {
-        cursor: u64,
-        end: u32,
-        count: u64,
-        pattern: Option<Box<[u8]>>,
-    },
-}
+    /// The answer to a part.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) struct Back {
+        pub(super) number: u64,
+        /// The host's monotonic time, and its hybrid clock.
+        pub(super) now: Instant,
+        pub(super) clock: u64,
+        /// The outcomes of the first tasks. The remaining ones exceeded the size limit, and were not started.
+        pub(super) outcomes: Vec<Outcome> as Repeated<Plain, TASKS_MAX>,
+    }
 
-/// The answer to a part.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(in crate::shards) struct Back {
-    pub(super) number: u64,
-    /// The host's monotonic time, and its hybrid clock.
-    pub(super) now: Instant,
-    pub(super) clock: u64,
-    /// The outcomes of the first tasks. The remaining ones exceeded the size limit, and were not started.
-    pub(super) outcomes: Vec<Outcome>,
-}
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(super) enum Outcome {
+        3..=8 Answer(answer: op::Answer<'static> as Operation),
+        /// The slots that a flush or count has covered, and for a count the number of their keys.
+        1 Covered(slots: SlotSet, count: u64),
+        /// The next cursor, and the keys found.
+        2 Page(cursor: u64, keys: Vec<Vec<u8>> as Counted<Short>),
+        /// The task was not started, and may be sent again.
+        0 Refused,
+    }
 
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Outcome {
-    Answer(op::Answer<'static>),
-    /// The slots that a flush or count has covered, and for a count the number of their keys.
-    Covered(SlotSet, u64),
-    /// The next cursor, and the keys found.
-    Page(u64, Vec<Vec<u8>>),
-    /// The task was not started, and may be sent again.
-    Refused,
+    /// A key and its value, sent to another shard. The version is not transferred.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(super) struct Value<'a> {
+        pub(super) db: Db where is_leaderless(db),
+        pub(super) key: &'a [u8] as Short,
+        pub(super) value: &'a [u8] as Long<VALUE_SIZE_MAX>,
+        pub(super) expires_at_ms: Option<u64>,
+    }
 }
 
 /// A message about a slot move, sent to a leader.
@@ -113,242 +117,183 @@ pub(in crate::shards) enum Progress {
     Taken(u64),
 }
 
-/// A key and its value, sent to another shard. The version is not transferred.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Value<'a> {
-    pub(super) db: Db,
-    pub(super) key: &'a [u8],
-    pub(super) value: &'a [u8],
-    pub(super) expires_at_ms: Option<u64>,
+/// A message received in this turn, with its sender.
+#[derive(Clone, Debug, Hash)]
+pub(in crate::shards) enum Mail {
+    Answer(ShardId, Answer),
+    Question(Guest, Question),
 }
 
-impl Question {
-    pub(in crate::shards) fn encode(&self, out: Body<'_>) {
-        match self {
-            Self::Part(Part { number, until, clock, tasks }) => {
-                let out = out.u8(0).u64(*number).u64(until.as_micros()).u64(*clock);
-                tasks.iter().fold(out, |out, (db, task)| task.encode(out.db(*db)))
-            }
-            Self::Move(_, Step::Begin(moving)) => moving.encode(out.u8(1)),
-            Self::Move(name, Step::Values(values)) => out.u8(2).u64(*name).rest(values),
-            Self::Move(name, Step::End(size)) => out.u8(3).u64(*name).u64(*size),
-            Self::Move(name, Step::Holds(member, digest)) => {
-                out.u8(4).u64(*name).node(*member).u128(*digest)
-            }
+/// A type of the crate `data`, within a task or an outcome.
+struct Operation;
+/// The number of database 1 or 2, and then a task.
+struct InDatabase;
+/// The ID of the move that follows. It is not sent, because the receiver computes it.
+struct MoveId;
+
+net::codec! {
+    enum Action as Operation {
+        0 () => Action::Get,
+        1 () => Action::Set { expiry: Expiry::Never },
+        2 (time) => Action::Set { expiry: Expiry::At(time) },
+        3 (span) => Action::Set { expiry: Expiry::In(span) },
+        4 () => Action::Delete,
+        5 () => Action::Exists,
+        6 (unit as Operation, range) => Action::BitCount { unit, range },
+        7 () => Action::Digest,
+        8 () => Action::Encoding,
+        9 (offset) => Action::GetBit { offset },
+        10 (start, end) => Action::GetRange { start, end },
+        11 () => Action::RefCount,
+        12 (refusal as Operation) => Action::Refused(refusal),
+        13 () => Action::Strlen,
+        14 (millis, absolute) => Action::Ttl { form: TimeForm { millis, absolute } },
+        15 () => Action::Type,
+        16 () => Action::Version,
+    } else {
+        Action::Set { expiry: Expiry::Keep } => Action::Set { expiry: Expiry::Never },
+    }
+
+    enum Unit as Operation {
+        0 () => Unit::Byte,
+        1 () => Unit::Bit,
+    }
+
+    enum Refusal as Operation {
+        0 () => Refusal::ExpireTime,
+        1 () => Refusal::Frequency,
+        2 () => Refusal::IdleTime,
+        3 () => Refusal::NotAnInteger,
+    }
+
+    struct Op<'a> as Operation {
+        (key as Short, value as Long<VALUE_SIZE_MAX>, action as Operation) => Op { key, value, action },
+    }
+
+    enum op::Answer<'static> as Operation {
+        3 () => op::Answer::Ok,
+        4 () => op::Answer::Nil,
+        5 (number) => op::Answer::Integer(number),
+        6 (value as Operation) => op::Answer::Bulk(value),
+        7 (word as Utf8 where is_line(Cow::as_ref(&word))) => op::Answer::Status(word),
+        8 (text as Utf8 where is_error(Cow::as_ref(&text))) => op::Answer::Error(text),
+    } else {
+        other => never_sent(other),
+    }
+}
+
+net::encodings! {
+    KeptOp as Operation:
+        |kept, out| Self::write(&kept.op(), out),
+        |fields| Self::read(fields).map(|op: Op<'_>| op.kept());
+    Cow<'static, [u8]> as Operation:
+        |value, out| out.long(value),
+        |fields| Some(fields.long()?.to_vec().into());
+    (Db, Task) as InDatabase:
+        |task, out| Plain::write(task, out),
+        |fields| Plain::read(fields).filter(|(db, _)| is_leaderless(*db));
+    u64 as MoveId: |_, out| out, |fields| Some(Move::decode(&mut fields.clone())?.name());
+}
+
+fn is_leaderless(db: Db) -> bool {
+    [Db::QUORUM, Db::EVENTUAL].contains(&db)
+}
+
+fn is_line(text: &str) -> bool {
+    !text.contains(char::is_control)
+}
+
+fn is_error(text: &str) -> bool {
+    is_line(text) && error_code(text.as_bytes(), Style::Plain).is_some()
+}
+
+fn never_sent(answer: &op::Answer<'_>) -> op::Answer<'static> {
+    unreachable!("no operation on one key answers {answer:?}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::shards::Owner;
+
+    #[test]
+    fn questions_keep_their_bytes() {
+        let moving = Move { slots: 1..2, to: Owner { shard: ShardId(3), epoch: 4 }, at_ms: 5 };
+        let scan = |pattern| Task::Scan { cursor: 4, end: 5, count: 6, pattern };
+        let others = [
+            Task::Count(SlotSet::of(4..5)),
+            Task::Flush(SlotSet::of(4..5)),
+            scan(None),
+            scan(Some(Box::from(&b"a*"[..]))),
+        ];
+        let operations =
+            actions().map(|action| Task::Op(Op { key: b"key", value: b"value", action }.kept()));
+        let part = |task| {
+            Question::Part(Part {
+                number: 1,
+                until: Instant::from_micros(2),
+                clock: 3,
+                tasks: vec![(Db::QUORUM, task)],
+            })
         };
+        let steps = [
+            Question::Move(moving.name(), Step::Begin(moving)),
+            Question::Move(1, Step::Values(b"values".to_vec())),
+            Question::Move(1, Step::End(2)),
+            Question::Move(1, Step::Holds(NodeId(2), 3)),
+        ];
+        let samples = others.into_iter().chain(operations).map(part).chain(steps);
+        net::assert_golden!("levels-question", Question, Vec::from_iter(samples));
     }
 
-    pub(in crate::shards) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        Some(match fields.u8()? {
-            0 => Self::Part(Part {
-                number: fields.u64()?,
-                until: Instant::from_micros(fields.u64()?),
-                clock: fields.u64()?,
-                tasks: list(fields, |fields| Some((level(fields)?, Task::decode(fields)?)))?,
-            }),
-            1 => Move::decode(fields).map(|of| Self::Move(of.name(), Step::Begin(of)))?,
-            2 => Self::Move(fields.u64()?, Step::Values(fields.rest()?.to_vec())),
-            3 => Self::Move(fields.u64()?, Step::End(fields.u64()?)),
-            4 => Self::Move(fields.u64()?, Step::Holds(fields.node()?, fields.u128()?)),
-            _ => return None,
-        })
-    }
-}
-
-impl Answer {
-    pub(in crate::shards) fn encode(&self, out: Body<'_>) {
-        match self {
-            Self::Part(Back { number, now, clock, outcomes }) => {
-                let out = out.u8(0).u64(*number).u64(now.as_micros()).u64(*clock);
-                outcomes.iter().fold(out, |out, outcome| outcome.encode(out))
-            }
-            Self::Move(name, Progress::Taken(size)) => out.u8(1).u64(*name).u64(*size),
-            Self::Move(name, Progress::Ready) => out.u8(2).u64(*name),
-            Self::Move(name, Progress::Refused(why)) => out.u8(3).u64(*name).u8(*why as u8),
-        };
+    #[test]
+    fn answers_keep_their_bytes() {
+        let outcomes = vec![
+            Outcome::Refused,
+            Outcome::Covered(SlotSet::of(4..5), 6),
+            Outcome::Page(4, vec![b"one".to_vec(), b"two".to_vec()]),
+            Outcome::Answer(op::Answer::Ok),
+            Outcome::Answer(op::Answer::Nil),
+            Outcome::Answer(op::Answer::Integer(-4)),
+            Outcome::Answer(op::Answer::Bulk(b"value"[..].into())),
+            Outcome::Answer(op::Answer::Status("string".into())),
+            Outcome::Answer(op::Answer::Error("ERR no".into())),
+        ];
+        let samples = [
+            Answer::Part(Back { number: 1, now: Instant::from_micros(2), clock: 3, outcomes }),
+            Answer::Move(1, Progress::Taken(2)),
+            Answer::Move(1, Progress::Ready),
+            Answer::Move(1, Progress::Refused(Obstacle::Full)),
+        ];
+        net::assert_golden!("levels-answer", Answer, samples);
+        let value =
+            |expires_at_ms| Value { db: Db::EVENTUAL, key: b"key", value: b"value", expires_at_ms };
+        net::assert_golden!("levels-value", Value, [value(None), value(Some(1))]);
     }
 
-    pub(in crate::shards) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        Some(match fields.u8()? {
-            0 => Self::Part(Back {
-                number: fields.u64()?,
-                now: Instant::from_micros(fields.u64()?),
-                clock: fields.u64()?,
-                outcomes: list(fields, Outcome::decode)?,
-            }),
-            1 => Self::Move(fields.u64()?, Progress::Taken(fields.u64()?)),
-            2 => Self::Move(fields.u64()?, Progress::Ready),
-            3 => Self::Move(fields.u64()?, Progress::Refused(Obstacle::decode(fields)?)),
-            _ => return None,
-        })
+    fn actions() -> [Action; 21] {
+        [
+            Action::Get,
+            Action::Set { expiry: Expiry::Never },
+            Action::Set { expiry: Expiry::At(4) },
+            Action::Set { expiry: Expiry::In(-4) },
+            Action::Delete,
+            Action::Exists,
+            Action::BitCount { range: None, unit: Unit::Byte },
+            Action::BitCount { range: Some((4, -5)), unit: Unit::Bit },
+            Action::Digest,
+            Action::Encoding,
+            Action::GetBit { offset: 4 },
+            Action::GetRange { start: 4, end: -5 },
+            Action::RefCount,
+            Action::Refused(Refusal::ExpireTime),
+            Action::Refused(Refusal::Frequency),
+            Action::Refused(Refusal::IdleTime),
+            Action::Refused(Refusal::NotAnInteger),
+            Action::Strlen,
+            Action::Ttl { form: TimeForm { millis: true, absolute: false } },
+            Action::Type,
+            Action::Version,
+        ]
     }
-}
-
-impl Task {
-    fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
-        match self {
-            Self::Op(kept) => {
-                let Op { key, value, action } = kept.op();
-                encode_action(action, out.u8(0).sized(key).long(value))
-            }
-            Self::Count(slots) => slots.encode(out.u8(1)),
-            Self::Flush(slots) => slots.encode(out.u8(2)),
-            Self::Scan { cursor, end, count, pattern } => {
-                let out = out.u8(3).u64(*cursor).u32(*end).u64(*count).flag(pattern.is_some());
-                pattern.iter().fold(out, |out, pattern| out.long(pattern))
-            }
-        }
-    }
-
-    fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        Some(match fields.u8()? {
-            0 => {
-                let (key, value) = (fields.sized()?, value(fields)?);
-                Self::Op(Op { key, value, action: decode_action(fields)? }.kept())
-            }
-            1 => Self::Count(SlotSet::decode(fields)?),
-            2 => Self::Flush(SlotSet::decode(fields)?),
-            3 => Self::Scan {
-                cursor: fields.u64()?,
-                end: fields.u32()?,
-                count: fields.u64()?,
-                pattern: if fields.flag()? { Some(fields.long()?.into()) } else { None },
-            },
-            _ => return None,
-        })
-    }
-}
-
-impl Outcome {
-    fn encode<'o>(&self, out: Body<'o>) -> Body<'o> {
-        use op::Answer::{Bulk, Error, Integer, List, Nil, NotSet, Ok, Status, Written};
-        match self {
-            Self::Refused => out.u8(0),
-            Self::Covered(slots, count) => slots.encode(out.u8(1)).u64(*count),
-            Self::Page(cursor, keys) => {
-                let out = out.u8(2).u64(*cursor).u32(keys.len() as u32);
-                keys.iter().fold(out, |out, key| out.sized(key))
-            }
-            Self::Answer(Ok) => out.u8(3),
-            Self::Answer(Nil) => out.u8(4),
-            Self::Answer(Integer(number)) => out.u8(5).u64(*number as u64),
-            Self::Answer(Bulk(value)) => out.u8(6).long(value),
-            Self::Answer(Status(word)) => out.u8(7).long(word.as_bytes()),
-            Self::Answer(Error(text)) => out.u8(8).long(text.as_bytes()),
-            Self::Answer(other @ (List(_) | NotSet | Written(_))) => {
-                unreachable!("no operation on one key answers {other:?}")
-            }
-        }
-    }
-
-    fn decode(fields: &mut Fields<'_>) -> Option<Self> {
-        use op::Answer::{Bulk, Error, Integer, Nil, Ok, Status};
-        let line = |fields: &mut Fields<'_>| {
-            let text = str::from_utf8(fields.long()?).ok()?;
-            (!text.contains(char::is_control)).then(|| text.to_owned())
-        };
-        let has_code = |text: &String| error_code(text.as_bytes(), Style::Plain).is_some();
-        Some(match fields.u8()? {
-            0 => Self::Refused,
-            1 => Self::Covered(SlotSet::decode(fields)?, fields.u64()?),
-            2 => Self::Page(
-                fields.u64()?,
-                (0..fields.u32()?).map(|_| fields.sized().map(Vec::from)).collect::<Option<_>>()?,
-            ),
-            3 => Self::Answer(Ok),
-            4 => Self::Answer(Nil),
-            5 => Self::Answer(Integer(fields.u64()? as i64)),
-            6 => Self::Answer(Bulk(fields.long()?.to_vec().into())),
-            7 => Self::Answer(Status(line(fields)?.into())),
-            8 => Self::Answer(Error(line(fields).filter(has_code)?.into())),
-            _ => return None,
-        })
-    }
-}
-
-impl<'a> Value<'a> {
-    pub(super) fn encode(self, out: &mut Vec<u8>) {
-        let out = Body::of(out).db(self.db).sized(self.key).long(self.value);
-        self.expires_at_ms.into_iter().fold(out.flag(self.expires_at_ms.is_some()), Body::u64);
-    }
-
-    pub(super) fn decode(fields: &mut Fields<'a>) -> Option<Self> {
-        Some(Self {
-            db: level(fields)?,
-            key: fields.sized()?,
-            value: value(fields)?,
-            expires_at_ms: if fields.flag()? { Some(fields.u64()?) } else { None },
-        })
-    }
-}
-
-/// Decodes the rest of a message as a list of at most [`TASKS_MAX`] items.
-fn list<T>(fields: &mut Fields<'_>, item: impl Fn(&mut Fields<'_>) -> Option<T>) -> Option<Vec<T>> {
-    let mut all = Vec::new();
-    while !fields.is_empty() {
-        (all.len() < TASKS_MAX).then_some(())?;
-        all.push(item(fields)?);
-    }
-    Some(all)
-}
-
-fn level(fields: &mut Fields<'_>) -> Option<Db> {
-    fields.db().filter(|db| [Db::QUORUM, Db::EVENTUAL].contains(db))
-}
-
-fn value<'a>(fields: &mut Fields<'a>) -> Option<&'a [u8]> {
-    fields.long().filter(|value| value.len() <= VALUE_SIZE_MAX)
-}
-
-fn encode_action(action: Action, out: Body<'_>) -> Body<'_> {
-    let signed = |(start, end): (i64, i64)| (start as u64, end as u64);
-    match action {
-        Action::Get => out.u8(0),
-        Action::Set { expiry: Expiry::Keep | Expiry::Never } => out.u8(1),
-        Action::Set { expiry: Expiry::At(time) } => out.u8(2).u64(time as u64),
-        Action::Set { expiry: Expiry::In(span) } => out.u8(3).u64(span as u64),
-        Action::Delete => out.u8(4),
-        Action::Exists => out.u8(5),
-        Action::BitCount { range, unit } => {
-            let out = out.u8(6).flag(unit == Unit::Bit).flag(range.is_some());
-            range.map(signed).into_iter().fold(out, Body::pair)
-        }
-        Action::Digest => out.u8(7),
-        Action::Encoding => out.u8(8),
-        Action::GetBit { offset } => out.u8(9).u32(offset),
-        Action::GetRange { start, end } => out.u8(10).pair(signed((start, end))),
-        Action::RefCount => out.u8(11),
-        Action::Refused(refusal) => out.u8(12).u8(refusal as u8),
-        Action::Strlen => out.u8(13),
-        Action::Ttl { form } => out.u8(14).flag(form.millis).flag(form.absolute),
-        Action::Type => out.u8(15),
-        Action::Version => out.u8(16),
-    }
-}
-
-fn decode_action(fields: &mut Fields<'_>) -> Option<Action> {
-    let signed = |(start, end): (u64, u64)| (start as i64, end as i64);
-    Some(match fields.u8()? {
-        0 => Action::Get,
-        1 => Action::Set { expiry: Expiry::Never },
-        2 => Action::Set { expiry: Expiry::At(fields.u64()? as i64) },
-        3 => Action::Set { expiry: Expiry::In(fields.u64()? as i64) },
-        4 => Action::Delete,
-        5 => Action::Exists,
-        6 => Action::BitCount {
-            unit: if fields.flag()? { Unit::Bit } else { Unit::Byte },
-            range: if fields.flag()? { Some(signed(fields.pair()?)) } else { None },
-        },
-        7 => Action::Digest,
-        8 => Action::Encoding,
-        9 => Action::GetBit { offset: fields.u32()? },
-        10 => fields.pair().map(signed).map(|(start, end)| Action::GetRange { start, end })?,
-        11 => Action::RefCount,
-        12 => Action::Refused(*REFUSALS.get(usize::from(fields.u8()?))?),
-        13 => Action::Strlen,
-        14 => Action::Ttl { form: TimeForm { millis: fields.flag()?, absolute: fields.flag()? } },
-        15 => Action::Type,
-        16 => Action::Version,
-        _ => return None,
-    })
 }

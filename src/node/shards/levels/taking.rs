@@ -17,6 +17,7 @@ use base::{
     time::Instant,
 };
 use log::Batch;
+use net::encoding::{Encoding, Plain};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Taking {
@@ -63,7 +64,7 @@ impl Taking {
         while !fields.is_empty() {
             let is_meant =
                 |value: &Value<'_>| self.moving.slots.contains(&Slot::of(value.key, slots).0);
-            let Some(value) = Value::decode(&mut fields).filter(is_meant) else {
+            let Some(value) = Plain::read(&mut fields).filter(is_meant) else {
                 return self.end(bench, Progress::Refused(Obstacle::Misfit));
             };
             self.write(bench, value);

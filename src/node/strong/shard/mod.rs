@@ -51,4 +51,4 @@ pub(crate) use served::Served;
 pub(crate) use setback::unsure;
 pub(crate) use spread::Spread;
 pub(super) use tracked::Tracked;
-pub(crate) use transfer::{Obstacle, Progress, Transfer};
+pub(crate) use transfer::{Obstacle, Transfer};

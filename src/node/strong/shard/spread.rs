@@ -1,12 +1,14 @@
 //! How widely a write is certainly replicated once its shard has acknowledged it. That is all that WAIT knows about a
 //! relayed write.
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(crate) struct Spread {
-    /// Size of the majority that has the write, minus one.
-    pub(crate) others: u8,
-    /// Whether those members have synced the write to disk.
-    pub(crate) is_synced: bool,
+net::messages! {
+    #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+    pub(crate) struct Spread {
+        /// Size of the majority that has the write, minus one.
+        pub(crate) others: u8,
+        /// Whether those members have synced the write to disk.
+        pub(crate) is_synced: bool,
+    }
 }
 
 impl Spread {
