@@ -11,7 +11,7 @@
 //! | file | routes |
 //! |---|---|
 //! | `node` | the inputs and outputs of a driver |
-//! | `serving` | client input |
+//! | `serving` | client input, which the folder `commands` executes |
 //! | `busy` | long turns, of this node and of others |
 //! | `postponing` | the deadlines that those turns delay |
 //! | `discovery` | queries on the sentinel port and the cluster port |
@@ -28,7 +28,7 @@
 //!
 //! | component | owns |
 //! |---|---|
-//! | `client` | client connections ([`conn`]), their users, and their requests outside the databases |
+//! | `client` | client connections ([`conn`]), their users, and their requests that wait outside the databases |
 //! | `links`, `congestion`, `peers` | the links between members, and what this node knows of each member |
 //! | `replica` | this node's copy of the data, and the logging of its changes |
 //! | `strong` | the strong databases, on Raft |
@@ -57,6 +57,7 @@ pub use crate::{
     capacity::disk::{Fullness, Space},
     claims::Claims,
     client::state::Connected,
+    commands::Loading,
     driver::{
         Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, LogRead, NodeConfig,
         Origin, Proof, SentinelOptions,
@@ -79,6 +80,7 @@ mod chains;
 mod claims;
 mod client;
 mod cluster;
+mod commands;
 mod congestion;
 mod ctx;
 mod deadlines;

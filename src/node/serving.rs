@@ -7,13 +7,12 @@ use crate::{
     admin::{monitor::Feed, view::View},
     capacity,
     client::{
-        self, About, Clients, Copies, Executor, Holding, Input, Inquiry,
+        self, Clients, Copies, Holding, Input,
         accounts::is_local,
         admission::{HAS_SHARDS, Trust},
         default_user, flush,
-        state::Client,
     },
-    cluster::Asked,
+    commands::Call,
     conn::{Role, Ticket, Wait},
     ctx::Ctx,
     directory::Mode,
@@ -218,142 +217,31 @@ impl Node {
     }
 
     pub(crate) fn run_client(&mut self, now: Now, link: LinkId, input: Input<'_>) {
-        let (clients, resumes) =
-            (self.clients.census(&self.strong), matches!(input, Input::Resume));
-        let (table, accounts) = (&mut self.clients.table, &mut self.clients.accounts);
-        if !accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
+        let (table, resumes) = (&mut self.clients.table, matches!(input, Input::Resume));
+        if !self.clients.accounts.lets_in(link, resumes, table, &mut self.admin.stats) {
             return;
         }
-        let mut sent_first_line = false;
-        table.run(now, link, |client, limits| {
-            let Client { connection, wrote, asked, client_info, proof, .. } = client;
-            if let Input::Bytes(bytes) = input {
-                client_info.heard = now.mono;
-                self.admin.stats.traffic.on_received(bytes.len());
-            }
-            let mut executor = Executor {
-                now,
-                link,
-                setup: &self.setup,
-                links: &self.links,
-                directory: &self.directory,
-                cluster_port: self.cluster_port.as_deref(),
-                recovery: &self.voting.recovery,
-                strong: &mut self.strong,
-                quorum: &mut self.quorum,
-                levels: self.levels.as_deref_mut().filter(|levels| levels.is_on()),
-                fan_outs: &mut self.clients.fan_outs,
-                listeners: &mut self.clients.listeners,
-                scripts: &mut self.clients.scripts,
-                rng: &mut self.rng,
-                replica: &mut self.replica,
-                peers: &mut self.peers,
-                members: &self.members,
-                stats: &mut self.admin.stats,
-                observer: &mut self.admin.observer,
-                capacity: &mut self.capacity,
-                accounts,
-                proof: proof.as_ref(),
-                client_info: *client_info,
-                clients,
-                checkpoint: &mut self.checkpoint,
-                removal: &self.removal,
-                numbering: &mut self.numbering,
-                formation: &self.voting.formation,
-                inquiries: &mut self.clients.inquiries,
-                wrote,
-                asked,
-                timed: None,
-            };
-            let was_undecided = connection.is_undecided();
-            input.give(connection, limits, &mut self.clients.workspace, &mut executor);
-            client_info.login = executor.client_info.login;
-            sent_first_line = !was_undecided && connection.is_undecided();
-        });
+        table.begin_run(link);
+        let (limits, client) = (*table.limits(), table.current());
+        if let Input::Bytes(bytes) = input {
+            client.client_info.heard = now.mono;
+            self.admin.stats.traffic.on_received(bytes.len());
+        }
+        let was_undecided = client.connection.is_undecided();
+        let mut workspace = std::mem::take(&mut self.clients.workspace);
+        input.feed(&mut Call::new(self, now, link), &limits, &mut workspace);
+        self.clients.workspace = workspace;
+        let table = &mut self.clients.table;
+        let sent_first_line = !was_undecided && table.current().connection.is_undecided();
+        table.end_run(now);
         if matches!(input, Input::Eof | Input::Shutdown) && table.get(link).is_some() {
             self.strong.end_wait(link, Ending::Left, &self.replica.store.strong);
         }
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
         }
-        for inquiry in std::mem::take(&mut self.clients.inquiries) {
-            self.inquire(now, inquiry);
-        }
-        self.clients.table.feed_monitors(&mut self.admin);
+        table.feed_monitors(&mut self.admin);
         self.forget_closed();
-    }
-
-    /// Answers a request about the node, or starts the work that will answer it.
-    #[inline(never)]
-    fn inquire(&mut self, now: Now, Inquiry { link, ticket, about }: Inquiry) {
-        let place = (link, ticket);
-        let text = match about {
-            About::Change(change) => return self.send_change(now, place, change),
-            About::Clients(errand) => {
-                let (clients, feed, mut copies) = self.copies(now);
-                return clients.begin(place, errand, feed, &mut copies);
-            }
-            About::CrossSlot { json, shows_keys } => {
-                self.admin.stats.cross_slot.report(now.mono, &self.crossings(), json, shows_keys)
-            }
-            About::Failover(to, timeout) => return self.begin_failover(now, place, &to, timeout),
-            About::FailoverAbort => return self.abort_failover(now, place),
-            About::Members { json: false } => self.list_members(now),
-            About::Members { json: true } => self.list_members_json(now),
-            About::MembersChange(change) => return self.begin_change(now, place, change),
-            About::MemoryDoctor => self.view(now).account().judge(),
-            About::MemoryStats => {
-                let account = self.view(now).account();
-                return self.reply(link, ticket, |reply| account.write(reply));
-            }
-            About::NewLimits => {
-                let settings = &self.admin.observer.settings;
-                return self.clients.table.follow(settings, &self.setup.limits);
-            }
-            About::Page(get) => {
-                let client = self.clients.table.get(link);
-                let is_open = client.is_some_and(|client| client.connection.serves_only_pages());
-                let page = self.view(now).page(get, self.displacement(), is_open);
-                return self.reply(link, ticket, page);
-            }
-            About::Shards { json } => self.list_shards(now, json),
-            About::ShardsRecover => {
-                let done = self.recover_shard();
-                return self.reply(link, ticket, |reply| match done {
-                    Ok(()) => reply.ok(),
-                    Err(why) => reply.error(why),
-                });
-            }
-            About::Shutdown => {
-                self.stopping.stops = true;
-                // As in Redis, the connection is closed without a reply.
-                self.reply(link, ticket, |_| {});
-                return self.clients.table.shut(link);
-            }
-            About::Unblock(id, ending) => {
-                let named =
-                    self.clients.table.iter().find(|(_, client)| client.connection.id() == id);
-                let waits = |link: &LinkId| {
-                    self.strong.is_waiting(*link) && !self.strong.is_ending_wait(*link)
-                };
-                let Some(waiting) = named.map(|(link, _)| link).filter(waits) else {
-                    return self.reply(link, ticket, |reply| reply.integer(0));
-                };
-                self.strong.end_wait(waiting, ending, &self.replica.store.strong);
-                return self.clients.unblocks.begin(place, waiting);
-            }
-            About::Status => {
-                let change = self.progress(now).map(|progress| progress.text);
-                self.view(now).status(self.displacement(), change)
-            }
-            About::StatusJson => self.view(now).status_json(self.displacement()),
-            About::StrongDatabases(all) => return self.switch_numbering(now, place, all),
-            About::Topology(question) => {
-                let Some(port) = &mut self.cluster_port else { return };
-                return port.ask(Asked { link, ticket, question });
-            }
-        };
-        self.reply(link, ticket, |reply| reply.lines(&text));
     }
 
     /// Writes a reply, if the client is still connected.
@@ -516,7 +404,7 @@ impl Node {
         (clients, &mut admin.observer.feed, copies)
     }
 
-    fn view(&self, now: Now) -> View<'_> {
+    pub(crate) fn view(&self, now: Now) -> View<'_> {
         View {
             now,
             setup: &self.setup,

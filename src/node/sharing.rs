@@ -3,7 +3,10 @@
 
 use crate::{
     Node,
-    client::{keeper::Change, state::Caller},
+    client::{
+        keeper::{Change, Keeper},
+        state::Caller,
+    },
 };
 use base::{
     probe::{Flaw, flawed},
@@ -29,6 +32,17 @@ macro_rules! keeper {
 pub(crate) use keeper;
 
 impl Node {
+    /// Borrows the parts of the node that change users and scripts.
+    pub(crate) fn keeper(&mut self, now: Now) -> Keeper<'_> {
+        keeper!(self, now)
+    }
+
+    /// Whether the cluster has several shards, so that the leader of the first shard makes all changes to users and
+    /// scripts.
+    pub(crate) fn has_several_shards(&self) -> bool {
+        self.clients.accounts.roster().is_some() || self.replica.store.strong.sharded().is_some()
+    }
+
     /// Forwards a client's change to the leader of the first shard, which must make it.
     pub(crate) fn send_change(&mut self, now: Now, caller: Caller, change: Change) {
         self.ensure_shards();

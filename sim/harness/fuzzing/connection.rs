@@ -1,37 +1,37 @@
-//! Fuzzes a client connection. The replies must be the same however the input is split into chunks.
-
-use std::collections::{BTreeMap, VecDeque};
+//! Fuzzes a client connection. The replies must be the same however the input is split into chunks, and no request may
+//! make a node panic.
 
 use super::{lua::carry_out, requests::LIMITS};
+use crate::cluster::{Cluster, Setup};
 use base::{
     limits::Limits,
-    proto::Workspace,
-    record::{Db, Version},
+    proto::{Args, Workspace, reply::ReplyWriter},
+    time::Millis,
 };
 use data::{
-    command::{
-        Command,
-        op::{Action, Held},
-    },
+    command::{Spec, spec::Run},
     lua::Engine,
-    store::strong::Tables,
-    tx::{Replies, Requests},
+    store::strong::{StrongDb, Tables},
+    tx::{Context, Replies, Requests},
 };
-use node::conn::{After, Connection, Done, Host, Request, Submission, Ticket};
+use node::{
+    Loading,
+    conn::{Connection, Input},
+};
 
-/// A minimal store: the real commands for the strong databases, and a `BTreeMap` for the other two.
+/// A connection whose commands on keys run at once, on tables of their own.
 struct Store {
+    connection: Connection,
+    workspace: Workspace,
     tables: Tables,
     lua: Engine,
-    map: BTreeMap<(Db, Vec<u8>), Vec<u8>>,
-    /// For each submitted batch of requests, the replies that the connection has not received yet.
-    runs: VecDeque<(Ticket, After, Replies)>,
 }
 
 /// Runs one input. Its first byte chooses the chunk size.
 pub fn connection(data: &[u8]) {
     in_any_dialect(data);
     as_text(data);
+    at_node(data);
 }
 
 fn in_any_dialect(data: &[u8]) {
@@ -55,104 +55,82 @@ fn as_text(data: &[u8]) {
     assert!(!stays || !whole.contains(&b'\r'), "plain replies are lines that end with LF");
 }
 
+/// Sends the input to a whole node, which also executes the server commands and those of databases 1 and 2. Its replies
+/// are not compared, because some of them show buffer sizes and times.
+fn at_node(data: &[u8]) {
+    let Some((_, bytes)) = data.split_first() else { return };
+    let limits = Limits { script_steps_max: 5000, script_memory_max: 1 << 20, ..LIMITS };
+    let mut cluster = Cluster::new(Setup { nodes: 1, limits, ..Setup::default() });
+    cluster.advance(Millis(100));
+    let client = cluster.connect(0);
+    cluster.send(client, bytes);
+    cluster.half_close(client);
+    cluster.advance(Millis(100));
+    assert!(cluster.node(0).is_none_or(|node| node.miscounted() == 0));
+}
+
 /// Returns all replies to `input`. The client writes and reads in chunks of `piece` bytes.
 fn talk(input: &[u8], piece: usize) -> Vec<u8> {
-    let mut connection = Connection::new();
-    let mut workspace = Workspace::default();
     let limits = Limits { script_steps_max: 5000, script_memory_max: 1 << 20, ..Limits::DEFAULT };
     let (tables, lua) = (Tables::new(1, 0), Engine::new(&limits));
-    let mut store = Store { tables, lua, map: BTreeMap::new(), runs: VecDeque::new() };
+    let mut store =
+        Store { connection: Connection::new(), workspace: Workspace::default(), tables, lua };
     let mut replies = Vec::new();
     for bytes in input.chunks(piece) {
-        while connection.is_paused() {
-            take(&mut connection, piece, &mut replies);
-            store.resume(&mut connection, &mut workspace);
+        while store.connection.is_paused() {
+            store.read(piece, &mut replies);
         }
-        if !connection.wants_read() {
+        if !store.connection.wants_read() {
             break;
         }
-        assert!(connection.first_key(bytes).is_none_or(|(_, key)| key.len() < bytes.len()));
-        connection.handle_bytes(bytes, &LIMITS, &mut workspace, &mut store);
-        store.resume(&mut connection, &mut workspace);
+        assert!(store.connection.first_key(bytes).is_none_or(|(_, key)| key.len() < bytes.len()));
+        store.feed(Input::Bytes(bytes));
     }
-    connection.handle_eof(&LIMITS, &mut workspace, &mut store);
-    store.resume(&mut connection, &mut workspace);
-    while !connection.is_finished() {
-        assert!(!connection.output().is_empty(), "an ended connection owes replies or is finished");
-        take(&mut connection, piece, &mut replies);
-        store.resume(&mut connection, &mut workspace);
+    store.feed(Input::Eof);
+    while !store.connection.is_finished() {
+        assert!(
+            !store.connection.output().is_empty(),
+            "an ended connection owes replies or is finished"
+        );
+        store.read(piece, &mut replies);
     }
     replies
 }
 
-fn take(connection: &mut Connection, piece: usize, replies: &mut Vec<u8>) {
-    let taken = connection.output().len().min(piece);
-    replies.extend_from_slice(&connection.output()[..taken]);
-    connection.consume(taken);
-}
-
 impl Store {
-    /// Hands all pending replies to the connection, including those of requests that were waiting for earlier replies.
-    fn resume(&mut self, connection: &mut Connection, workspace: &mut Workspace) {
-        connection.resume(&LIMITS, workspace, self);
-        while let Some((ticket, after, replies)) = self.runs.pop_front() {
-            if let After::Select(db) = after {
-                connection.select_strong(db);
+    fn feed(&mut self, input: Input<'_>) {
+        let Self { connection, workspace, tables, lua } = self;
+        let answer = |called: &'static Spec, args: Args<'_>, reply: &mut ReplyWriter<'_>| {
+            if matches!(called.run, Run::Never) || called.name == "watch" {
+                return false;
             }
-            if after == After::Watch {
-                connection.reply(ticket, &LIMITS, |reply| reply.ok());
-            } else {
-                connection.give(replies.bytes(0, replies.len()));
-                connection.end_place(true, &LIMITS);
-            }
-            connection.resume(&LIMITS, workspace, self);
-        }
-    }
-}
-
-impl Host for Store {
-    fn execute(&mut self, request: Request<'_>) -> Done {
-        let (Request { db, command, mut reply, .. }, map) = (request, &mut self.map);
-        match *command {
-            Command::Op { op } => {
-                let place = (db, op.key.to_vec());
-                let held = |value| Held { value, expires_at_ms: None, version: Version::NONE };
-                op.answer(map.get(&place).map(Vec::as_slice).map(held), 0).write(&mut reply);
-                match op.action {
-                    Action::Delete => drop(map.remove(&place)),
-                    Action::Set { .. } => drop(map.insert(place, op.value.to_vec())),
-                    _ => {}
-                }
-            }
-            Command::Del { keys } => {
-                let deleted = keys.iter().filter(|key| map.remove(&(db, key.to_vec())).is_some());
-                reply.integer(deleted.count() as i64);
-            }
-            Command::Exists { keys } => {
-                let held = keys.iter().filter(|key| map.contains_key(&(db, key.to_vec())));
-                reply.integer(held.count() as i64);
-            }
-            Command::DbSize => reply.integer(map.len() as i64),
-            _ => reply.ok(),
-        }
-        Done::Now(None)
+            let mut requests = Requests::new(Context {
+                db: StrongDb::FIRST,
+                style: reply.style(),
+                all_are_strong: false,
+                user: None,
+                shortage: None,
+                reader: None,
+                extent: Default::default(),
+            });
+            requests.push_run((called, args), &[]);
+            let mut replies = Replies::default();
+            carry_out(&requests, (tables, lua), &mut replies);
+            reply.one_written(replies.bytes(0, replies.len()));
+            true
+        };
+        input.feed(
+            &mut Loading { connection, refusal: "ERR this needs a node", answer },
+            &LIMITS,
+            workspace,
+        );
     }
 
-    fn submit(&mut self, request: Submission<'_>) -> Result<(), String> {
-        let mut requests = Requests::new(request.context.clone());
-        match request.transaction {
-            Some((commands, watched)) => {
-                requests.push_transaction(request.called, watched, commands)
-            }
-            None if matches!(request.called.name, "records" | "snapshot") => {
-                return Err("ERR no copy here".to_owned());
-            }
-            None => requests.push_run((request.called, request.args), request.more),
-        }
-        let run = self.runs.pop_back_if(|(ticket, ..)| *ticket == request.ticket);
-        let mut replies = run.map(|(.., replies)| replies).unwrap_or_default();
-        carry_out(&requests, (&mut self.tables, &mut self.lua), &mut replies);
-        self.runs.push_back((request.ticket, request.after, replies));
-        Ok(())
+    /// Reads at most `piece` bytes of output, and lets the connection go on.
+    fn read(&mut self, piece: usize, replies: &mut Vec<u8>) {
+        let taken = self.connection.output().len().min(piece);
+        replies.extend_from_slice(&self.connection.output()[..taken]);
+        self.connection.consume(taken);
+        self.feed(Input::Resume);
     }
 }

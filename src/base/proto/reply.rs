@@ -65,6 +65,11 @@ impl<'a> ReplyWriter<'a> {
         self.style
     }
 
+    /// Changes the style, for the reply to a command that changes the protocol. No list may be open.
+    pub const fn set_style(&mut self, style: Style) {
+        self.style = style;
+    }
+
     #[inline]
     pub fn ok(&mut self) {
         if self.style == Style::Plain { self.simple("OK") } else { self.out.extend(b"+OK\r\n") }

@@ -1,89 +1,23 @@
-//! HELLO and COMMAND: what clients ask about the server and its commands.
+//! Describes commands in the format of the replies to COMMAND.
 
 use super::{
     error::CommandError,
-    glob,
-    request::CommandAsk,
     spec::{CATEGORIES, Group, Keys, Spec},
-    table::TABLE,
 };
 use base::proto::{Args, reply::ReplyWriter};
 
 /// The Redis version that the server reports, and whose commands it implements.
 pub const REDIS_VERSION: &str = "7.4.0";
 
-/// Writes the reply to HELLO. `mode` and `role` use Redis' terms. `says_redis` is whether the server names itself
-/// `redis` instead of `quorate`.
-pub fn hello(
-    version: i64,
-    id: i64,
-    says_redis: bool,
-    (mode, role): (&str, &str),
-    reply: &mut ReplyWriter<'_>,
-) {
-    reply.map(7);
-    reply.bulk(b"server");
-    reply.bulk(if says_redis { b"redis" } else { b"quorate" });
-    reply.bulk(b"version");
-    reply.bulk(REDIS_VERSION.as_bytes());
-    reply.bulk(b"proto");
-    reply.integer(version);
-    reply.bulk(b"id");
-    reply.integer(id);
-    reply.bulk(b"mode");
-    reply.bulk(mode.as_bytes());
-    reply.bulk(b"role");
-    reply.bulk(role.as_bytes());
-    reply.bulk(b"modules");
-    reply.array(0);
-}
-
-/// Answers COMMAND and its subcommands.
-pub fn commands(ask: CommandAsk, names: Args<'_>, reply: &mut ReplyWriter<'_>) {
-    let operand = names.get(0).unwrap_or_default();
-    match ask {
-        CommandAsk::Count => reply.integer(TABLE.len() as i64),
-        CommandAsk::GetKeys => keys(names, false, reply),
-        CommandAsk::GetKeysAndFlags => keys(names, true, reply),
-        CommandAsk::List => list(|_| true, reply),
-        CommandAsk::ListMatching => {
-            let pattern = operand.to_ascii_lowercase();
-            list(|spec| glob::matches(&pattern, spec.name.as_bytes()), reply);
-        }
-        CommandAsk::ListOfCategory => list(|spec| spec.is_of(operand), reply),
-        CommandAsk::ListOfModule => list(|_| false, reply),
-        CommandAsk::Info if names.is_empty() => {
-            reply.array(TABLE.len());
-            TABLE.iter().for_each(|spec| info(spec, reply));
-        }
-        CommandAsk::Info => {
-            reply.array(names.len());
-            names.iter().for_each(|name| match Spec::named(name) {
-                Some(spec) => info(spec, reply),
-                None => reply.null(),
-            });
-        }
-        CommandAsk::Docs if names.is_empty() => {
-            reply.map(TABLE.len());
-            TABLE.iter().for_each(|spec| docs(spec, reply));
-        }
-        CommandAsk::Docs => {
-            let named = names.iter().filter_map(Spec::named);
-            reply.map(named.clone().count());
-            named.for_each(|spec| docs(spec, reply));
-        }
-    }
-}
-
-/// Lists the names of commands and subcommands.
-pub(super) fn list(wanted: impl Fn(&Spec) -> bool, reply: &mut ReplyWriter<'_>) {
+/// Writes the names of the wanted commands and subcommands.
+pub fn list(wanted: impl Fn(&Spec) -> bool, reply: &mut ReplyWriter<'_>) {
     let wanted: Vec<&Spec> = Spec::all().filter(|spec| wanted(spec)).collect();
     reply.array(wanted.len());
     wanted.iter().for_each(|spec| reply.bulk(spec.name.as_bytes()));
 }
 
 /// Answers COMMAND GETKEYS, or GETKEYSANDFLAGS if `flags` is set: lists the keys of `request` without executing it.
-fn keys(request: Args<'_>, flags: bool, reply: &mut ReplyWriter<'_>) {
+pub fn keys(request: Args<'_>, flags: bool, reply: &mut ReplyWriter<'_>) {
     let spec = match Spec::of(request) {
         Ok(spec) if spec.keys.is_empty() => {
             return reply.error("ERR The command has no key arguments");
@@ -107,7 +41,7 @@ fn keys(request: Args<'_>, flags: bool, reply: &mut ReplyWriter<'_>) {
     }
 }
 
-fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
+pub fn info(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     reply.array(10);
     reply.bulk(spec.name.as_bytes());
     reply.integer(i64::from(spec.arity));
@@ -171,7 +105,7 @@ fn words(words: &[impl AsRef<str>], reply: &mut ReplyWriter<'_>) {
     words.iter().for_each(|word| reply.simple(word.as_ref()));
 }
 
-fn docs(spec: &'static Spec, reply: &mut ReplyWriter<'_>) {
+pub fn docs(spec: &Spec, reply: &mut ReplyWriter<'_>) {
     let subs = spec.subcommands();
     let plain = subs.is_empty() && !spec.name.contains('|');
     let arguments = if plain { arguments(spec.usage) } else { Vec::new() };
@@ -243,24 +177,19 @@ fn arguments(usage: &'static str) -> Vec<Argument> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use base::{
-        buffer::OutBuf,
-        limits::Limits,
-        proto::{Dialect, Progress, Step, Style, Workspace, next_request},
-    };
+    use crate::command::table::TABLE;
+    use base::{buffer::OutBuf, proto::Style};
 
     #[test]
     fn all_commands_are_described_in_every_style() {
-        let (buf, mut workspace, limits) = (b"x\n", Workspace::new(), Limits::DEFAULT);
-        let (dialect, mut progress) = (Dialect::Text, Progress::default());
-        let step = next_request(buf, dialect, false, &limits, &mut workspace, &mut progress);
-        let Step::Complete { args, .. } = step else { panic!("{step:?}") };
         for style in [Style::Plain, Style::Resp, Style::Resp3] {
-            for ask in [CommandAsk::Info, CommandAsk::Docs, CommandAsk::List] {
+            for describe in [docs, info] {
                 let mut out = OutBuf::new();
-                commands(ask, args.from(1), &mut ReplyWriter::new(&mut out, style));
+                TABLE
+                    .iter()
+                    .for_each(|spec| describe(spec, &mut ReplyWriter::new(&mut out, style)));
                 let text = String::from_utf8_lossy(out.pending()).into_owned();
-                assert!(text.contains("config|get"), "{ask:?} {style:?}: {text}");
+                assert!(text.contains("config|get"), "{style:?}: {text}");
             }
         }
     }

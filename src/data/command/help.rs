@@ -49,7 +49,7 @@ fn line(spec: &Spec) -> String {
 }
 
 /// Returns the lines of the reply to CONFIG HELP and similar subcommands, in Redis' format.
-pub(super) fn subcommands(command: &str) -> Vec<String> {
+pub fn subcommands(command: &str) -> Vec<String> {
     let title = format!("{command} <subcommand> [<arg> [value] [opt] ...]. Subcommands are:");
     let mut lines = vec![title];
     for sub in lookup(command.as_bytes()).into_iter().flat_map(Spec::subcommands) {

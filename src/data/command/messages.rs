@@ -5,8 +5,8 @@
 
 use super::{
     error::CommandError::{self, Fixed},
-    parse::{of_subcommand, word},
-    request::{Command, Fact, Subscribe},
+    parse::{optional_word, word},
+    request::Subscribe,
     run::words::Done,
     spec::{Group, Parsed, Run::Function, Spec, specs},
     time_limit::TimeLimit,
@@ -23,32 +23,25 @@ const _: () = assert!(CHANNEL_SIZE_MAX == 131_072 && PATTERN_SIZE_MAX == 4096);
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "subscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
-        "SUBSCRIBE channel [channel ...]" "Receive the messages of channels"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "SUBSCRIBE channel [channel ...]" "Receive the messages of channels";
     "unsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
-        "UNSUBSCRIBE [channel ...]" "Stop receiving the messages of these channels, or of all"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "UNSUBSCRIBE [channel ...]" "Stop receiving the messages of these channels, or of all";
     "publish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "PUBLISH channel message" "Send a message, and return how many subscribers of all nodes get it"
         in_log => Function(|tx, a, reply| publish(Topic::Channel, tx, a, reply));
     "psubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
-        "PSUBSCRIBE pattern [pattern ...]" "Receive the messages of the channels that match"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "PSUBSCRIBE pattern [pattern ...]" "Receive the messages of the channels that match";
     "punsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
-        "PUNSUBSCRIBE [pattern ...]" "Stop receiving the messages of these patterns, or of all"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "PUNSUBSCRIBE [pattern ...]" "Stop receiving the messages of these patterns, or of all";
     "ssubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
-        "SSUBSCRIBE channel [channel ...]" "Receive the messages that SPUBLISH sends to channels"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "SSUBSCRIBE channel [channel ...]" "Receive the messages that SPUBLISH sends to channels";
     "sunsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
-        "SUNSUBSCRIBE [channel ...]" "Stop receiving the messages of these shard channels, or of all"
-        |s, a| Subscribe::parse(s, a).map(Command::Subscribe);
+        "SUNSUBSCRIBE [channel ...]" "Stop receiving the messages of these shard channels, or of all";
     "spublish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "SPUBLISH channel message" "Send a message to a shard channel, and return how many subscribers get it"
         in_log => Function(|tx, a, reply| publish(Topic::Shard, tx, a, reply));
     "pubsub" -2 Messages [] "" ""
-        "PUBSUB CHANNELS|NUMSUB|NUMPAT|..." "Show the subscriptions of all nodes"
-        |s, _| Err(super::parse::arity(s));
+        "PUBSUB CHANNELS|NUMSUB|NUMPAT|..." "Show the subscriptions of all nodes";
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
@@ -56,8 +49,7 @@ pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
         "PUBSUB CHANNELS [pattern]" "List the channels that have subscribers"
         in_log => Function(|tx, a, reply| channels(Topic::Channel, tx, a, reply));
     "pubsub|help" 2 Messages [] "loading stale" ""
-        "PUBSUB HELP" "Print this help"
-        |s, _| Ok(Command::Fact(Fact::SubHelp(s.title())));
+        "PUBSUB HELP" "Print this help";
     "pubsub|numpat" 2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB NUMPAT" "Count the patterns that have subscribers"
         in_log => Function(patterns);
@@ -149,7 +141,7 @@ fn channels<'a>(
     args: Args<'a>,
     reply: &mut ReplyWriter<'_>,
 ) -> Done<'a> {
-    let pattern = of_subcommand(Spec::of(args)?, args)?.unwrap_or(b"*");
+    let pattern = optional_word(args)?.unwrap_or(b"*");
     let mut limit = TimeLimit::of(tx, true);
     let all = tx.audience().into_iter().flat_map(|audience| audience.names(topic));
     let (mut found, mut seen) = (Vec::new(), 0);

@@ -1,15 +1,14 @@
-//! Commands: from the arguments of a request ([`base::proto::Args`]) to a [`Command`].
+//! Commands: the [`table`] that describes all of them, and the functions that run those on keys.
 //!
-//! The [`table`] has the name, help and parser of each command. A command borrows its arguments, and parsing allocates
-//! nothing on the common paths. In the strong databases a command is executed by its function in `run`. In databases 1
-//! and 2 it is translated into operations ([`op`]), which the node executes. `node::conn` answers the commands that
-//! concern only the connection.
+//! In the strong databases a command is executed by its function in `run` or `types`. In databases 1 and 2 it is parsed
+//! into a [`Command`] and translated into operations ([`op`]), which the node executes. The server commands, which
+//! concern a connection or the node, have their functions in the node.
 
 pub mod about;
 pub mod client_memory;
-pub mod cluster;
+
 pub mod eviction;
-pub mod facts;
+
 pub mod glob;
 pub mod help;
 pub mod lcs;
@@ -21,7 +20,7 @@ pub mod table;
 pub mod tuning;
 
 mod error;
-mod failover;
+
 mod lookup;
 mod messages;
 mod parse;
@@ -35,16 +34,23 @@ pub(crate) mod types;
 
 pub use self::{
     error::{CommandError, ForPeople},
-    failover::Failover,
     parse::server::{ScanOptions, records_cursor, scan_options, snapshot_slots},
-    request::{
-        AclAsk, Ask, ClientAsk, ClientKind, Command, CommandAsk, Eval, Fact, Kill, List, Script,
-        ScriptAsk, Subscribe, Track, TrackingMode,
-    },
+    request::{Command, Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
     types::dump::convert::value_of,
 };
+
+/// The helpers with which a command function parses its arguments.
+pub mod args {
+    pub use super::{
+        op::errors::{NOT_A_FLOAT, NOT_AN_INTEGER},
+        parse::{
+            checked_key, ends_with, is_flush_mode, number, optional_word, too_many, word,
+            wrong_count,
+        },
+    };
+}
 
 #[cfg(test)]
 mod tests;

@@ -3,12 +3,11 @@
 //! subcommands.
 
 use super::{
-    Ask, Command,
     CommandError::{self, Fixed},
-    Fact, Spec,
-    parse::word,
+    Spec,
+    parse::{ends_with, word},
     run::words::Done,
-    spec::{Group, Parsed, Run::Function, specs},
+    spec::{Group, Run::Function, specs},
     tuning::bytes,
 };
 use crate::tx::Tx;
@@ -20,40 +19,31 @@ use base::{
 
 pub(super) const ROWS: &[Spec] = &specs! {
     "shards" -1 Server [] "loading stale" ""
-        "SHARDS [subcommand]" "Show the shards of the cluster, or change them"
-        |_, _| Ok(Command::Ask(Ask::Shards { json: false }));
+        "SHARDS [subcommand]" "Show the shards of the cluster, or change them";
 };
 
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "shards|add" -3 Server [] "admin noscript loading stale" ""
         "SHARDS ADD host:port [YES]" "Begin to make the empty cluster of that node a shard, and return its number"
-        in_log => Function(add);
+        => Function(add);
     "shards|balance" -2 Server [] "admin noscript loading stale" ""
         "SHARDS BALANCE [bytes per second]" "Let slots move until each shard has its share; 0 is no limit"
-        in_log => Function(balance);
+        => Function(balance);
     "shards|crossslot" -2 Server [] "admin noscript loading stale" ""
-        "SHARDS CROSSSLOT [JSON]" "Show the requests at this node that a second shard would refuse"
-        |_, a| Ok(Command::Ask(Ask::ShardsCrossSlot { json: ends_with(a, 2, "json")? }));
+        "SHARDS CROSSSLOT [JSON]" "Show the requests at this node that a second shard would refuse";
     "shards|help" 2 Server [] "loading stale" ""
-        "SHARDS HELP" "Print this help"
-        |s, _| Ok(Command::Fact(Fact::SubHelp(s.title())));
+        "SHARDS HELP" "Print this help";
     "shards|json" 2 Server [] "loading stale" ""
-        "SHARDS JSON" "Show the shards and the progress of moves as JSON"
-        |_, _| Ok(Command::Ask(Ask::Shards { json: true }));
+        "SHARDS JSON" "Show the shards and the progress of moves as JSON";
     "shards|recover" 2 Server [] "admin noscript loading stale" ""
-        "SHARDS RECOVER" "At the leader of a shard that has gone back to older data: go on without what it has lost"
-        |_, _| Ok(Command::Ask(Ask::ShardsRecover));
+        "SHARDS RECOVER" "At the leader of a shard that has gone back to older data: go on without what it has lost";
     "shards|remove" 3 Server [] "admin noscript loading stale" ""
         "SHARDS REMOVE id" "Move all slots of a shard to the others, and then remove it"
-        in_log => Function(remove);
+        => Function(remove);
     "shards|stop" 2 Server [] "admin noscript loading stale" ""
         "SHARDS STOP" "Begin no further moves until SHARDS BALANCE"
-        in_log => Function(stop);
+        => Function(stop);
 };
-
-const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Err(Fixed("ERR Command not allowed inside a transaction"))
-}
 
 fn add<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
     let accepts = ends_with(args, 3, "yes")?;
@@ -77,18 +67,6 @@ fn remove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> D
     let id = integer(word(args, 2)).and_then(|id| u16::try_from(id).ok());
     let id = id.ok_or(Fixed("ERR a shard is named by its number; SHARDS lists them"))?;
     answer(change(tx, |plan| plan.remove(ShardId(id))), reply)
-}
-
-/// Returns whether the request ends with the optional argument `option` at index `at`. Anything else there is a syntax
-/// error.
-fn ends_with<'a>(args: Args<'a>, at: usize, option: &str) -> Result<bool, CommandError<'a>> {
-    match args.get(at) {
-        None => Ok(false),
-        Some(given) if args.len() == at + 1 && given.eq_ignore_ascii_case(option.as_bytes()) => {
-            Ok(true)
-        }
-        _ => Err(CommandError::Syntax),
-    }
 }
 
 fn stop<'a>(tx: &mut Tx<'_>, _: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {

@@ -6,7 +6,7 @@ use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
 pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
-/// A function that parses the arguments of a request, after the arity check.
+/// A function that parses a request for database 1 or 2, after the arity check.
 pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
 
 /// A function that executes a command in the strong databases. If it returns an error, it has changed no data and
@@ -208,6 +208,11 @@ const fn contains(text: &str, word: &str) -> bool {
 /// The parser for commands on types other than strings. It always fails, because databases 1 and 2 store only strings.
 pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
     Err(CommandError::Fixed(super::error::STRINGS_ONLY))
+}
+
+/// The parser for commands that databases 1 and 2 never run. Only a transaction calls it.
+pub(super) const fn not_in_levels<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
+    Err(CommandError::Fixed("ERR Command not allowed inside a transaction"))
 }
 
 /// Concatenates the rows of several tables.
@@ -477,13 +482,15 @@ impl Spec {
 /// - name, arity, group; its keys as first, last, step and access ([`Keys`]); flags and categories
 ///   of Redis;
 /// - usage and summary;
-/// - how its arguments are parsed.
+/// - its parser for databases 1 and 2, and after `=>` how the strong databases run it. A server command has neither.
 macro_rules! specs {
+    (@parser) => { $crate::command::spec::not_in_levels };
+    (@parser $parse:expr) => { $parse };
     ($(
         $name:literal $arity:literal $group:ident
         [$($first:literal $last:literal $step:literal $access:ident),*]
         $flags:literal $categories:literal
-        $usage:literal $summary:literal $parse:expr $(=> $run:expr)?;
+        $usage:literal $summary:literal $($parse:expr)? $(=> $run:expr)?;
     )*) => {
         [$(Spec::new(
             $name,
@@ -493,7 +500,7 @@ macro_rules! specs {
             ($flags, $categories),
             $usage,
             $summary,
-            $parse,
+            specs!(@parser $($parse)?),
         )$(.running($run))?),*]
     };
 }

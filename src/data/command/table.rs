@@ -1,27 +1,24 @@
-//! The command table: the name, arity, help and parser of every command. Lookup, errors, HELP and
-//! COMMAND read it. It is in the order of HELP.
+//! The command table: the name, arity, keys, flags and help of every command, and how the databases run it. Lookup,
+//! errors, HELP and COMMAND read it. It is in the order of HELP. The node has the functions of the server commands.
 
 use super::{
-    cluster,
     error::CommandError,
-    failover::Failover,
     lookup::Index,
     messages,
     op::{Action, Op},
     parse::{
-        arity, at_most_one, checked_key, connection, expiry, key, keys, number, server, several,
-        strings, strong, value, word,
+        arity, at_most_one, checked_key, expiry, key, keys, number, server, several, strings,
+        strong, value, word,
     },
-    request::{Ask, Command, CommandAsk, Eval, Fact},
+    request::{Command, Eval},
     run::{self, keys::read},
-    shards,
+    script, shards,
     spec::{
         Access, Group, Keys, Parsed,
         Run::{self, Function, Inside},
         Spec, count, joined, specs,
     },
-    subcommands::{self, NO_FUNCTIONS},
-    types,
+    subcommands, types,
 };
 use base::{
     proto::Args,
@@ -31,6 +28,8 @@ use base::{
 const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
     "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all",
 );
+
+const NO_FUNCTIONS: CommandError<'static> = CommandError::Fixed(script::NO_FUNCTIONS);
 
 const COMMANDS: usize = FIRST_ROWS.len() + count(types::ROWS);
 static FIRST_ROWS: [Spec; ROWS.len() + count(MORE_ROWS)] = joined(ROWS, MORE_ROWS);
@@ -162,8 +161,7 @@ const ROWS: &[Spec] = &specs! {
         "TYPE key" "Return string, hash, list, set, zset or stream; none if there is no key"
         |s, a| key(s, a, Action::Type) => Function(|t, a, r| read(t, a, Action::Type, r));
     "object" -2 Data [] "" ""
-        "OBJECT ENCODING key" "Show how Redis would store the value"
-        |s, _| Err(arity(s));
+        "OBJECT ENCODING key" "Show how Redis would store the value";
     "expire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIRE key seconds [NX|XX|GT|LT]" "Make a key expire after this many seconds; 1 if set, else 0"
         |s, a| expiry::expire(s, a, 1000, false) => Function(run::expiry::expire::<1000, false>);
@@ -195,8 +193,7 @@ const ROWS: &[Spec] = &specs! {
         "VERSION key" "Return the version of a key, which rises with every write"
         |s, a| key(s, a, Action::Version) => Function(|t, a, r| read(t, a, Action::Version, r));
     "replicas" 2 Data [1 0 1 Look] "readonly" "keyspace"
-        "REPLICAS key" "Show which node holds which version of a key"
-        |_, a| Ok(Command::Replicas { key: checked_key(word(a, 1))? });
+        "REPLICAS key" "Show which node holds which version of a key";
     "keys" 2 Data [] "readonly" "keyspace dangerous"
         "KEYS pattern" "List all matching keys in this node's copy"
         |_, a| Ok(Command::Keys { pattern: word(a, 1) }) => Function(run::keys::keys);
@@ -217,32 +214,29 @@ const ROWS: &[Spec] = &specs! {
         "FLUSHALL [ASYNC|SYNC]" "Delete all keys in all databases"
         |_, a| server::flush(a, Command::FlushAll) => Function(run::databases::flushall);
     "multi" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
-        "MULTI" "Start a transaction: the next requests are queued until EXEC"
-        |_, _| Ok(Command::Multi);
+        "MULTI" "Start a transaction: the next requests are queued until EXEC";
     "exec" 1 Data [] "noscript loading stale skip_slowlog" "transaction"
-        "EXEC" "Run the queued requests; atomically in a strong database"
-        |_, _| Ok(Command::Exec);
+        "EXEC" "Run the queued requests; atomically in a strong database";
     "discard" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
-        "DISCARD" "Drop the queued requests and leave the transaction"
-        |_, _| Ok(Command::Discard);
+        "DISCARD" "Drop the queued requests and leave the transaction";
     "watch" -2 Data [1 -1 1 Look] "noscript loading stale fast allow_busy" "transaction"
         "WATCH key [key ...]" "Make EXEC do nothing if one of these keys is written before it"
-        |_, a| Ok(Command::Watch { keys: keys(a)? }) => Function(run::keys::watch);
+        => Function(run::keys::watch);
     "unwatch" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "UNWATCH" "Stop watching keys"
         |_, _| Ok(Command::Unwatch) => Inside(run::other::unwatch);
     "eval" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL script numkeys [key ...] [arg ...]" "Run a Lua script atomically"
-        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
+        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
     "evalsha" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
-        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
+        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
-        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
+        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
-        |s, a| Eval::parse(s, a).map(Command::Eval) => Run::Script;
+        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"
         |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
@@ -250,38 +244,28 @@ const ROWS: &[Spec] = &specs! {
         "FCALL_RO function numkeys ..." "Return an error: there are no functions"
         |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
     "script" -2 Data [] "" ""
-        "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them"
-        |s, _| Err(arity(s));
+        "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them";
     "function" -2 Data [] "" ""
-        "FUNCTION LIST|FLUSH" "Answer like a Redis without functions"
-        |s, _| Err(arity(s));
+        "FUNCTION LIST|FLUSH" "Answer like a Redis without functions";
     "hello" -1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
-        "HELLO [2|3] [AUTH user pass] [SETNAME n]" "Choose the version of RESP"
-        |_, a| connection::hello(a);
+        "HELLO [2|3] [AUTH user pass] [SETNAME n]" "Choose the version of RESP";
     "auth" -2 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
-        "AUTH [user] password" "Log in as a user, or as default"
-        |_, a| connection::auth(a);
+        "AUTH [user] password" "Log in as a user, or as default";
     "client" -2 Connection [] "" ""
-        "CLIENT LIST|KILL|INFO|ID|SETNAME|REPLY|..." "Show, name or close connections"
-        |s, _| Err(arity(s));
+        "CLIENT LIST|KILL|INFO|ID|SETNAME|REPLY|..." "Show, name or close connections";
     "reset" 1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
-        "RESET" "Reset the connection to its initial state"
-        |_, _| Ok(Command::Reset);
+        "RESET" "Reset the connection to its initial state";
     "select" 2 Connection [] "loading stale fast" "connection"
         "SELECT 0..15|strong|quorum|eventual" "Choose the database, and with it the consistency level"
-        |_, a| connection::select(a) => Inside(run::databases::select);
+        |_, a| several::select(a) => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
-        "READONLY" "Let this node's copy answer strong reads on this connection"
-        |_, _| Ok(Command::ReadOnly { on: true });
+        "READONLY" "Let this node's copy answer strong reads on this connection";
     "readwrite" 1 Connection [] "loading stale fast" "connection"
-        "READWRITE" "Undo READONLY"
-        |_, _| Ok(Command::ReadOnly { on: false });
+        "READWRITE" "Undo READONLY";
     "asking" 1 Connection [] "fast" "connection"
-        "ASKING" "On the cluster port: do nothing, for no reply is ever ASK"
-        cluster::ask;
+        "ASKING" "On the cluster port: do nothing, for no reply is ever ASK";
     "wait" 3 Connection [] "noscript" "connection"
-        "WAIT replicas milliseconds" "Wait until this many other nodes have what this connection wrote"
-        |_, a| connection::wait(a);
+        "WAIT replicas milliseconds" "Wait until this many other nodes have what this connection wrote";
     "ping" -1 Connection [] "fast" "connection"
         "PING [message]" "Return PONG, or the message"
         |s, a| Ok(Command::Ping { message: at_most_one(s, a)? }) => Inside(run::other::ping);
@@ -289,92 +273,65 @@ const ROWS: &[Spec] = &specs! {
         "ECHO message" "Return the message"
         |_, a| Ok(Command::Echo { message: word(a, 1) }) => Inside(run::other::echo);
     "proto" 2 Connection [] "loading stale fast" "connection"
-        "PROTO TEXT|RESP" "Set the protocol instead of detecting it for each request"
-        |_, a| connection::proto(a);
+        "PROTO TEXT|RESP" "Set the protocol instead of detecting it for each request";
     "quit" -1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
-        "QUIT" "Close the connection"
-        |_, _| Ok(Command::Quit);
+        "QUIT" "Close the connection";
     "help" -1 Server [] "loading stale" ""
-        "HELP [command]" "Show the commands, those of a type such as @list, or one"
-        |s, a| Ok(Command::Help { topic: at_most_one(s, a)? });
+        "HELP [command]" "Show the commands, those of a type such as @list, or one";
     "status" 1 Server [] "loading stale" ""
-        "STATUS" "Show the state of this node and its peers"
-        |_, _| Ok(Command::Status);
+        "STATUS" "Show the state of this node and its peers";
     "statusjson" 1 Server [] "loading stale" ""
-        "STATUSJSON" "Show that state, the load and all problems as JSON"
-        |_, _| Ok(Command::StatusJson);
+        "STATUSJSON" "Show that state, the load and all problems as JSON";
     "members" -1 Server [] "loading stale" ""
-        "MEMBERS [ADD|REMOVE|REPLACE|STOP|...]" "Show the members of the cluster, or change them"
-        |_, _| Ok(Command::Ask(Ask::Members { json: false }));
+        "MEMBERS [ADD|REMOVE|REPLACE|STOP|...]" "Show the members of the cluster, or change them";
     "info" -1 Server [] "loading stale" "dangerous"
-        "INFO [section]" "Show counters and settings of this node"
-        |_, a| Ok(Command::Info { sections: a.from(1) });
+        "INFO [section]" "Show counters and settings of this node";
     "bgsave" -1 Server [] "admin noscript no_async_loading" ""
-        "BGSAVE" "Start a checkpoint of all data"
-        |_, a| server::bg_save(a);
+        "BGSAVE" "Start a checkpoint of all data";
     "save" 1 Server [] "admin noscript no_async_loading no_multi" ""
-        "SAVE" "Write a checkpoint of all data and return when it is complete"
-        |_, _| Ok(Command::Save { background: false });
+        "SAVE" "Write a checkpoint of all data and return when it is complete";
     "lastsave" 1 Server [] "loading stale fast" "admin dangerous"
-        "LASTSAVE" "Return the Unix time of the last complete checkpoint"
-        |_, _| Ok(Command::LastSave);
+        "LASTSAVE" "Return the Unix time of the last complete checkpoint";
     "records" 4 Server [] "readonly" "keyspace dangerous"
         "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it"
         |_, a| Ok(Command::Records { at: server::records_cursor(a)? });
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"
-        "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup"
-        |_, a| Ok(Command::Snapshot { slots: server::snapshot_slots(a)? });
+        "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup";
     "config" -2 Server [] "" ""
-        "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names"
-        |s, _| Err(arity(s));
+        "CONFIG GET pattern | SET name value ..." "Show or set parameters by their Redis names";
     "command" -1 Server [] "loading stale" "connection"
-        "COMMAND [LIST|INFO|DOCS|GETKEYS|...]" "Describe commands, in a form for clients"
-        |_, a| Ok(Command::Command { ask: CommandAsk::Info, names: a.from(2) });
+        "COMMAND [LIST|INFO|DOCS|GETKEYS|...]" "Describe commands, in a form for clients";
     "time" 1 Server [] "loading stale fast" ""
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
         |_, _| Ok(Command::Time) => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
-        "ROLE" "Return master if this node serves: every node accepts writes"
-        |_, _| Ok(Command::Fact(Fact::Role));
+        "ROLE" "Return master if this node serves: every node accepts writes";
     "slowlog" -2 Server [] "" ""
-        "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply"
-        |s, _| Err(arity(s));
+        "SLOWLOG GET|LEN|RESET [count]" "Show slow requests, timed from arrival to reply";
     "latency" -2 Server [] "" ""
-        "LATENCY LATEST|HISTORY|RESET|DOCTOR" "Show what took longer than latency-monitor-threshold"
-        |s, _| Err(arity(s));
+        "LATENCY LATEST|HISTORY|RESET|DOCTOR" "Show what took longer than latency-monitor-threshold";
     "monitor" 1 Server [] "admin noscript loading stale" ""
-        "MONITOR" "Show every request that this node receives, until RESET or QUIT"
-        |_, _| Ok(Command::Ask(Ask::Monitor));
+        "MONITOR" "Show every request that this node receives, until RESET or QUIT";
     "memory" -2 Server [] "" ""
-        "MEMORY USAGE|STATS|DOCTOR [key]" "Show what uses memory on this node"
-        |s, _| Err(arity(s));
+        "MEMORY USAGE|STATS|DOCTOR [key]" "Show what uses memory on this node";
     "bgrewriteaof" 1 Server [] "admin noscript no_async_loading" ""
-        "BGREWRITEAOF" "Same as BGSAVE: a checkpoint shortens the log"
-        |_, _| Ok(Command::Ask(Ask::Rewrite));
+        "BGREWRITEAOF" "Same as BGSAVE: a checkpoint shortens the log";
     "shutdown" -1 Server [] "admin noscript loading stale no_multi allow_busy" ""
-        "SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]" "Finish open requests, bring peers up to date and stop the node"
-        |_, a| server::shutdown(a);
+        "SHUTDOWN [NOSAVE|SAVE] [NOW] [FORCE]" "Finish open requests, bring peers up to date and stop the node";
     "failover" -1 Server [] "admin noscript stale" ""
-        "FAILOVER [TO host port] [options]" "Let another member lead; options: TIMEOUT ms, FORCE, ABORT"
-        |_, a| Ok(Command::Ask(Ask::Failover(Failover::parse(a)?)));
+        "FAILOVER [TO host port] [options]" "Let another member lead; options: TIMEOUT ms, FORCE, ABORT";
     "strongdatabases" 2 Server [] "admin noscript no_multi" ""
-        "STRONGDATABASES ALL|DEFAULT" "Choose for the cluster whether 1 and 2 are strong; moves no keys"
-        |_, a| server::strong_databases(a);
+        "STRONGDATABASES ALL|DEFAULT" "Choose for the cluster whether 1 and 2 are strong; moves no keys";
     "acl" -2 Server [] "" ""
-        "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do"
-        |s, _| Err(arity(s));
+        "ACL SETUSER|LIST|GETUSER|WHOAMI|..." "Show and change users, and what each may do";
     "cluster" -2 Server [] "" ""
-        "CLUSTER INFO|NODES|SLOTS|..." "On the cluster port: show the slots and their nodes"
-        |s, _| Err(arity(s));
+        "CLUSTER INFO|NODES|SLOTS|..." "On the cluster port: show the slots and their nodes";
     "module" -2 Server [] "" ""
-        "MODULE LIST" "List modules: there are none"
-        |s, _| Err(arity(s));
+        "MODULE LIST" "List modules: there are none";
     "debug" -2 Server [] "admin noscript loading stale" ""
-        "DEBUG SLEEP seconds | PROTOCOL type" "Delay a reply, or return a sample of a RESP type, to test clients"
-        |s, _| Err(arity(s));
+        "DEBUG SLEEP seconds | PROTOCOL type" "Delay a reply, or return a sample of a RESP type, to test clients";
     "waitaof" 4 Connection [] "noscript" "connection"
-        "WAITAOF local replicas milliseconds" "Wait until what this connection wrote is on disk"
-        |_, a| connection::wait_aof(a);
+        "WAITAOF local replicas milliseconds" "Wait until what this connection wrote is on disk";
 };
 
 static INDEX: Index<COMMANDS> = Index::of(&TABLE);

@@ -57,7 +57,7 @@ impl Hash for Capacity {
 }
 
 impl Capacity {
-    /// Checks that there is memory and disk space for a request. See [`crate::conn::Host::admit`].
+    /// Checks that there is memory and disk space for a request.
     #[inline]
     pub(crate) fn admit(
         &mut self,

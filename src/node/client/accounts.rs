@@ -111,7 +111,7 @@ impl Accounts {
     }
 
     /// Returns the error to reply with if this node currently refuses user changes and flushes.
-    pub(super) fn change_refusal(&self, peers: &Peers) -> Option<Answer<'static>> {
+    pub(crate) fn change_refusal(&self, peers: &Peers) -> Option<Answer<'static>> {
         let unmet = || Answer::Error(NO_PEER_MET.into());
         peers.refusal().or_else(|| self.admission.refuses_changes().then(unmet))
     }

@@ -1,9 +1,10 @@
 //! The table of client connections. It routes replies, releases them when they may be sent, and limits the total memory
 //! of all connections.
 //!
-//! A connection changes only inside a closure that this file calls, so the total size of all buffers is always right. A
-//! connection that is closed here leaves the table at once. The node learns of it from [`Connections::poll_closed`],
-//! and then notifies its other parts and the driver.
+//! A connection changes only inside a closure that this file calls, or between [`Connections::begin_run`] and
+//! [`Connections::end_run`], so the total size of all buffers is always right. A connection that is closed here leaves
+//! the table at once. The node learns of it from [`Connections::poll_closed`], and then notifies its other parts and
+//! the driver.
 
 mod closing;
 mod unread;
@@ -59,6 +60,18 @@ pub(crate) struct Connections {
     overfull: Vec<Overfull>,
     unread: unread::Unread,
     closed: VecDeque<LinkId>,
+    /// The client whose requests are being executed, if any.
+    current: Option<Current>,
+}
+
+/// The client whose requests are being executed.
+#[derive(Clone, Copy, Debug, Hash)]
+struct Current {
+    link: LinkId,
+    /// The size of all buffers before its first request.
+    buffered_before: usize,
+    /// Whether the client was closed meanwhile. It stays in the table until [`Connections::end_run`].
+    is_closed: bool,
 }
 
 /// A client whose requests wait because it does not read its replies.
@@ -87,6 +100,11 @@ impl Connections {
     /// Updates the limits from the settings. `initial` holds the limits that the node was started with.
     pub(crate) fn follow(&mut self, settings: &Settings, initial: &Limits) {
         self.limits = settings.applied_to(initial);
+    }
+
+    #[inline]
+    pub(crate) const fn limits(&self) -> &Limits {
+        &self.limits
     }
 
     #[inline]
@@ -151,8 +169,7 @@ impl Connections {
     /// Removes the connection of a link that is closed, or has turned out to be a member's.
     pub(crate) fn remove(&mut self, link: LinkId) {
         let Some(client) = self.table.remove(link) else { return };
-        self.buffered -=
-            if planted(Mutant::BuffersKept) { 0 } else { client.connection.buffered() };
+        self.buffered -= if planted(Mutant::BuffersKept) { 0 } else { client.counted };
         self.for_pages.retain(|open| *open != link);
         self.slow_readers.retain(|watched| watched.link != link);
         self.sliced.retain(|other| *other != link);
@@ -161,6 +178,16 @@ impl Connections {
     }
 
     pub(crate) fn close(&mut self, link: LinkId) {
+        if let Some(current) = self.current.as_mut().filter(|current| current.link == link) {
+            // The running command still needs a connection, so it gets an empty one.
+            current.is_closed = true;
+            let old = self.change(link, |client| {
+                let old = std::mem::take(&mut client.connection);
+                client.connection.shut();
+                old
+            });
+            return self.dropped.extend(old.into_iter().flat_map(Connection::into_excerpts));
+        }
         self.remove(link);
         self.closed.push_back(link);
     }
@@ -220,12 +247,42 @@ impl Connections {
         self.table.mark_dirty(link);
     }
 
-    /// Applies a change that runs requests, and then updates the client's queues and enforces the buffer limits.
+    /// Makes a client the current one, so that its requests can be executed. The client must be in the table.
     #[inline]
-    pub(crate) fn run(&mut self, now: Now, link: LinkId, run: impl FnOnce(&mut Client, &Limits)) {
-        let Some(client) = self.table.get_mut(link) else { return };
+    pub(crate) fn begin_run(&mut self, link: LinkId) {
+        self.current = Some(Current { link, buffered_before: self.buffered, is_closed: false });
+    }
+
+    /// Returns the current client.
+    #[inline(always)]
+    pub(crate) fn current(&mut self) -> &mut Client {
+        let client = self.current.and_then(|current| self.table.get_mut(current.link));
+        client.expect("requests are executed only between begin_run and end_run")
+    }
+
+    /// Ends what `begin_run` has started.
+    #[inline]
+    pub(crate) fn end_run(&mut self, now: Now) {
+        match self.current.take() {
+            Some(Current { link, is_closed: true, .. }) => self.close(link),
+            Some(Current { link, buffered_before, .. }) => self.settle(now, link, buffered_before),
+            None => {}
+        }
+    }
+
+    /// Like `change`, for a change that may end the connection or pause it.
+    pub(super) fn run(&mut self, now: Now, link: LinkId, change: impl FnOnce(&mut Client)) {
         let before = self.buffered;
-        counting(&mut self.buffered, client, |client| run(client, &self.limits));
+        self.change(link, change);
+        self.settle(now, link, before);
+    }
+
+    /// Updates the queues of a client that has changed, and enforces the buffer limits. `before` is the size of all
+    /// buffers before the change.
+    #[inline]
+    fn settle(&mut self, now: Now, link: LinkId, before: usize) {
+        let Some(client) = self.table.get_mut(link) else { return };
+        counting(&mut self.buffered, client, |_| ());
         if client.connection.awaits_disk() && !std::mem::replace(&mut client.waits, true) {
             self.held.push(link);
         }
@@ -460,9 +517,9 @@ impl Connections {
 /// Applies `change` to a client, and adjusts `sum` by the change in the size of its buffers.
 #[inline(always)]
 fn counting<T>(sum: &mut usize, client: &mut Client, change: impl FnOnce(&mut Client) -> T) -> T {
-    let before = client.connection.buffered();
     let result = change(client);
-    *sum = *sum + client.connection.buffered() - before;
+    let size = client.connection.buffered();
+    *sum = *sum + size - std::mem::replace(&mut client.counted, size);
     result
 }
 
@@ -481,13 +538,13 @@ fn passed(connection: &Connection) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use base::proto::Workspace;
+    use base::{buffer::OutBuf, proto::Style};
 
     use super::*;
     use crate::{
         Addresses,
         client::state::{ClientInfo, LoginFacts},
-        conn::{Done, Request},
+        conn::Done,
     };
 
     #[test]
@@ -500,19 +557,33 @@ mod tests {
                 ClientInfo::new(addresses, now, LoginFacts { at_ms: None, password: None });
             let (wrote, asked) = Default::default();
             let (connection, fresh, proof, waits) = (Connection::new(), false, None, false);
-            let is_sliced = false;
+            let (is_sliced, counted) = (false, 0);
             all.insert(
                 link,
-                Client { connection, fresh, proof, waits, is_sliced, wrote, client_info, asked },
+                Client {
+                    connection,
+                    fresh,
+                    proof,
+                    waits,
+                    is_sliced,
+                    counted,
+                    wrote,
+                    client_info,
+                    asked,
+                },
             );
-            let host = &mut |mut request: Request<'_>| {
-                wait.iter().for_each(|_| request.reply.ok());
-                wait.map_or(Done::Later(0), |wait| Done::Now(Some(wait)))
-            };
-            all.run(now, link, |Client { connection, .. }, _| {
-                connection.handle_bytes(b"SAVE\r\n", &limits, &mut Workspace::new(), host);
-                assert!(connection.is_held());
-            });
+            all.begin_run(link);
+            let (connection, mut written) = (&mut all.current().connection, OutBuf::new());
+            if wait.is_some() {
+                written.extend(b"+OK\r\n");
+            }
+            connection.replies.put(
+                Style::Resp,
+                &mut written,
+                wait.map_or(Done::Later(0), |_| Done::Now(wait)),
+            );
+            assert!(connection.is_held());
+            all.end_run(now);
         }
         all.release(now, |_| false);
         assert_eq!(all.held, [LinkId(1)]);

@@ -186,7 +186,7 @@ impl Keeper<'_> {
         self.accounts.change_refusal(self.peers).unwrap_or_else(|| self.write(&op))
     }
 
-    pub(super) fn set_events(&mut self, events: Events) -> Answer<'static> {
+    pub(crate) fn set_events(&mut self, events: Events) -> Answer<'static> {
         let letters = events.to_string();
         let op = match events {
             Events::NONE => Op::new(events::KEY, Action::Delete),

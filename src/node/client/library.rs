@@ -35,7 +35,7 @@ pub(crate) struct Text {
 /// Methods for any cluster.
 impl Keeper<'_> {
     /// Caches a script if there is room, or if eviction can make room. `by_load` is whether it comes from SCRIPT LOAD.
-    pub(super) fn keep_script(&mut self, hash: Hash, text: &[u8], by_load: bool) {
+    pub(crate) fn keep_script(&mut self, hash: Hash, text: &[u8], by_load: bool) {
         while text.len() <= KEPT_SIZE_MAX && !self.scripts.contains(&hash) {
             if self.scripts.has_room(text.len()) {
                 self.scripts.insert(hash, text);
@@ -59,7 +59,7 @@ impl Keeper<'_> {
     }
 
     /// Writes the record of a cached script. If that is not possible now, the next use of the script tries again.
-    pub(super) fn store_script(&mut self, hash: &Hash) {
+    pub(crate) fn store_script(&mut self, hash: &Hash) {
         if self.stores_scripts
             && self.replica.group_commit.gathered() < GATHERED_MAX
             && let Some(value) = self.scripts.get(hash).map(|cached| cached.value())

@@ -1,20 +1,16 @@
-//! The client list: CLIENT LIST, CLIENT INFO and CLIENT KILL.
+//! The lines of CLIENT LIST and CLIENT INFO.
 
-use std::{fmt::Write as _, net::SocketAddr};
+use std::fmt::Write as _;
 
 use crate::{
     Addresses, LinkId,
     client::{
         connections::Connections,
-        state::{Caller, Client, ClientInfo},
+        state::{Client, ClientInfo},
     },
-    conn::Connection,
+    conn::{Connection, TrackingMode},
 };
 use base::time::{Instant, Now};
-use data::{
-    acl::Users,
-    command::{ClientKind, Kill, TrackingMode},
-};
 
 /// What other parts of the node know of a connection.
 #[derive(Clone, Copy, Debug)]
@@ -40,52 +36,6 @@ pub(super) fn lines(
         }
     }
     text
-}
-
-pub(super) fn is_of(connection: &Connection, kind: Option<ClientKind>) -> bool {
-    let own = if connection.is_subscribed() { ClientKind::Subscriber } else { ClientKind::Normal };
-    kind.is_none_or(|kind| kind == own)
-}
-
-/// Runs CLIENT KILL.
-pub(crate) fn kill(
-    now: Now,
-    table: &mut Connections,
-    caller @ (link, _): Caller,
-    users: &Users,
-    kill: &Kill<Box<[u8]>>,
-) {
-    if let Some(user) = kill.user.as_ref().filter(|user| users.get(user).is_none()) {
-        let user = String::from_utf8_lossy(user);
-        return table
-            .reply(caller, |writer| writer.error(format_args!("ERR No such user '{user}'")));
-    }
-    let is = |address: SocketAddr, wanted: &Option<Box<[u8]>>| {
-        wanted.as_ref().is_none_or(|wanted| **wanted == *address.to_string().as_bytes())
-    };
-    let mut found = Vec::new();
-    for (at, Client { connection, client_info, .. }) in
-        table.iter().filter(|(_, client)| !client.fresh)
-    {
-        let old = kill.age.is_none_or(|age| client_info.since + age <= now.mono);
-        let named = kill.user.as_ref().is_none_or(|user| **user == *connection.login().name());
-        let numbered = kill.id.is_none_or(|id| id == connection.id());
-        let addressed =
-            is(client_info.addresses.from, &kill.from) && is(client_info.addresses.to, &kill.to);
-        let spared = at == link && !kill.include_self;
-        if old && named && numbered && addressed && !spared && is_of(connection, kill.kind) {
-            found.push(at);
-        }
-    }
-    table.reply(caller, |writer| match found.len() {
-        0 if kill.one => writer.error("ERR No such client"),
-        _ if kill.one => writer.ok(),
-        count => writer.integer(count as i64),
-    });
-    for at in found {
-        // The requesting client gets its reply before it is closed.
-        if at == link { table.shut(at) } else { table.close(at) }
-    }
 }
 
 /// Appends a line with the fields in the order of Redis 7.2, which some clients rely on. `asks` is true for the

@@ -1,4 +1,4 @@
-//! Runs the requests of clients, after their connection has parsed and ordered them.
+//! The clients of a node, and those of their requests that wait for something outside the databases.
 //!
 //! [`connections`] owns the connections. Each other module owns one kind of request or waiting state, and is passed the
 //! connections when it has to reply. [`Clients`] has the logic that involves several of them.
@@ -11,15 +11,15 @@ use crate::{
         admission::Admission,
         connections::Connections,
         fan_out::Joined,
-        inquiry::Errand,
         state::{Caller, Client, ClientInfo, Wrote},
     },
-    conn::{Connection, Host, Ticket},
+    conn::{Connection, Ticket},
     numbering,
     peers::Peers,
     replica::Replica,
 };
 use base::{
+    buffer::OutBuf,
     limits::{Limits, Timing},
     members::Members,
     probe::{Hook, Mutant, planted, reached},
@@ -29,44 +29,34 @@ use base::{
 };
 use data::command::{op::Answer, parameters::Settings};
 
-mod about_node;
 pub(crate) mod accounts;
-mod acl;
 pub(crate) mod admission;
-mod background;
-mod cluster;
+pub(crate) mod background;
 pub(crate) mod connections;
 mod copies;
 pub(crate) mod default_user;
 pub(crate) mod entrance;
-mod eval;
-mod exec;
-mod executor;
 pub(crate) mod fan_out;
 pub(crate) mod flush;
-mod inquiry;
 pub(crate) mod keeper;
 pub(crate) mod library;
-mod list;
+pub(crate) mod list;
 pub(crate) mod listeners;
 pub(crate) mod local;
 mod locate;
 mod named;
-mod operations;
 mod pause;
 mod revocation;
-mod role;
 pub(crate) mod scripts;
-mod sharded;
-mod sleep;
+pub(crate) mod sleep;
 pub(crate) mod state;
 mod strangers;
 pub(crate) mod strong;
 mod unblock;
-mod wait;
+pub(crate) mod wait;
 
-pub(crate) use inquiry::{About, Inquiry};
-pub(crate) use {background::Bench, copies::Copies, executor::Executor, locate::Holding};
+pub(crate) use crate::conn::Input;
+pub(crate) use {background::Bench, copies::Copies, locate::Holding};
 
 /// The connections of clients, and their requests that are under way outside the databases.
 #[derive(Clone, Debug, Hash)]
@@ -75,8 +65,7 @@ pub(crate) struct Clients {
     pub(crate) accounts: Accounts,
     pub(crate) scripts: scripts::Scripts,
     pub(crate) fan_outs: fan_out::FanOuts,
-    /// The requests about the node that clients have made in this turn.
-    pub(crate) inquiries: Vec<Inquiry>,
+
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
     pub(crate) named: named::Named,
@@ -88,6 +77,8 @@ pub(crate) struct Clients {
     /// The clients that wait for CONFIG REWRITE.
     pub(crate) rewrites: Vec<Caller>,
     pub(crate) workspace: Workspace,
+    /// The buffer into which a command function writes its reply. It is empty between requests.
+    pub(crate) reply_buffer: OutBuf,
 }
 
 impl Clients {
@@ -97,7 +88,7 @@ impl Clients {
             accounts: Accounts::new(Admission::new(members.len() > 1, timing.request), access),
             scripts: scripts::Scripts::new(limits.scripts_max, limits.scripts_size_max),
             fan_outs: Default::default(),
-            inquiries: Vec::new(),
+
             waits: Default::default(),
             locates: Default::default(),
             named: Default::default(),
@@ -108,6 +99,7 @@ impl Clients {
             pauses: Default::default(),
             rewrites: Vec::new(),
             workspace: Workspace::default(),
+            reply_buffer: OutBuf::new(),
         }
     }
 
@@ -126,6 +118,7 @@ impl Clients {
             proof: None,
             waits: false,
             is_sliced: false,
+            counted: 0,
             wrote: Wrote::default(),
             client_info: ClientInfo::new(addresses, now, self.accounts.login_facts(now, None)),
             asked: Asked::default(),
@@ -170,48 +163,6 @@ impl Clients {
         false
     }
 
-    /// Answers a request, or starts work on it.
-    pub(crate) fn begin(
-        &mut self,
-        caller @ (link, _): Caller,
-        errand: Errand,
-        feed: &mut Feed,
-        copies: &mut Copies<'_>,
-    ) {
-        let (now, table) = (copies.now, &mut self.table);
-        match errand {
-            Errand::ClientInfo => {
-                let line = self.lines(Some(link), (feed, copies), |at, _| at == link);
-                self.table.reply(caller, |reply| reply.lines(&line));
-            }
-            Errand::ClientKill(kill) => list::kill(now, table, caller, &self.accounts.users, &kill),
-            Errand::ClientList(ids, kind) => {
-                let lines = self.lines(Some(link), (feed, copies), |_, client| {
-                    (ids.is_empty() || ids.contains(&client.id())) && list::is_of(client, kind)
-                });
-                if ids.is_empty() && kind.is_none() {
-                    self.named.begin(caller, lines, copies);
-                    self.named.run(copies, &mut self.table);
-                } else {
-                    self.table.reply(caller, |reply| reply.lines(&lines));
-                }
-            }
-            Errand::ConfigRewrite => self.rewrites.push(caller),
-            Errand::Job(job) => self.background.begin(caller, job),
-            Errand::Monitor => table.reply(caller, |reply| feed.add(link, reply)),
-            Errand::Replicas { db, key } => {
-                self.locates.begin(caller, db, &key, copies);
-                self.locates.run(copies, table);
-            }
-            Errand::Replicated(answer) => self.waits.answer_when_replicated(caller, answer, copies),
-            Errand::Sleep(span, reply) => self.sleeps.begin(now.mono + span, caller, reply),
-            Errand::Tracking(options) => {
-                self.listeners.track(caller, options, copies.strong, table)
-            }
-            Errand::Wait(wanted) => self.waits.begin(caller, wanted, copies, table),
-        }
-    }
-
     /// Answers a member that asks for this node's named clients.
     pub(crate) fn tell_named(&self, asker: (NodeId, u64), feed: &Feed, copies: &mut Copies<'_>) {
         let lines = self.lines(None, (feed, copies), |_, client| !client.name().is_empty());
@@ -220,7 +171,7 @@ impl Clients {
 
     /// Returns the CLIENT LIST lines of the wanted connections. `asker` is the requesting client, if it is on this
     /// node.
-    fn lines(
+    pub(crate) fn lines(
         &self,
         asker: Option<LinkId>,
         (feed, copies): (&Feed, &Copies<'_>),
@@ -359,33 +310,4 @@ pub(crate) fn connection(stats: &mut Stats, all_are_strong: bool, only_pages: bo
         connection.serve_only_pages();
     }
     connection
-}
-
-/// An event on a client's connection.
-#[derive(Clone, Copy, Debug, Hash)]
-pub(crate) enum Input<'a> {
-    Bytes(&'a [u8]),
-    /// The client has sent its last byte.
-    Eof,
-    /// Its output has drained enough to go on with waiting requests.
-    Resume,
-    /// The node is stopping.
-    Shutdown,
-}
-
-impl Input<'_> {
-    pub(crate) fn give(
-        self,
-        to: &mut Connection,
-        limits: &Limits,
-        workspace: &mut Workspace,
-        host: &mut impl Host,
-    ) {
-        match self {
-            Self::Bytes(bytes) => to.handle_bytes(bytes, limits, workspace, host),
-            Self::Eof => to.handle_eof(limits, workspace, host),
-            Self::Resume => to.resume(limits, workspace, host),
-            Self::Shutdown => to.shut(),
-        }
-    }
 }

@@ -41,7 +41,7 @@ struct Open {
 
 impl Named {
     /// Asks the connected members for their named clients. `lines` holds the lines of this node's clients.
-    pub(super) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
+    pub(crate) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
         self.last_id += 1;
         let (id, mut missing) = (self.last_id, Votes::default());
         for peer in copies.peers.iter_mut().filter(|peer| peer.live) {

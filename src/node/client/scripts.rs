@@ -21,13 +21,13 @@ pub(crate) const KEPT_SIZE_MAX: usize = VALUE_SIZE_MAX - 1;
 const PREFIX: &[u8] = b"\0script ";
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Cached {
-    pub(super) text: Arc<[u8]>,
+pub(crate) struct Cached {
+    pub(crate) text: Arc<[u8]>,
 
     /// Whether the script came from SCRIPT LOAD. Only another SCRIPT LOAD evicts such a script.
     pub(super) is_loaded: bool,
     /// Whether the script has a record. Otherwise only this node knows it, until it stops.
-    pub(super) is_stored: bool,
+    pub(crate) is_stored: bool,
     /// Outside the first shard: when a client of this node loaded the script, or 0 if the first shard has confirmed the
     /// load. While this is set, a deletion by another member does not remove the script, because that member may only
     /// now be learning of an earlier flush.
@@ -91,7 +91,7 @@ impl Scripts {
     }
 
     /// Returns a script, and marks it as recently used.
-    pub(super) fn get(&mut self, hash: &Hash) -> Option<&mut Cached> {
+    pub(crate) fn get(&mut self, hash: &Hash) -> Option<&mut Cached> {
         let cached = self.cached.get_mut(hash)?;
         self.uses += 1;
         cached.used = self.uses;
@@ -142,7 +142,7 @@ impl Scripts {
     }
 
     /// Returns whether a client must wait for a later turn, and if so queues it. No client overtakes a queued one.
-    pub(super) fn defer(&mut self, link: LinkId, is_busy: bool) -> bool {
+    pub(crate) fn defer(&mut self, link: LinkId, is_busy: bool) -> bool {
         let waits = is_busy || (self.has_waiting() && !self.is_resuming);
         if waits && !self.waiting.contains(&link) {
             self.waiting.push_back(link);

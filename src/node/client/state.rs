@@ -31,6 +31,8 @@ pub(crate) struct Client {
     pub(crate) waits: bool,
     /// Whether the client is in the list of those that need the next slice of a long reply.
     pub(crate) is_sliced: bool,
+    /// The size of the connection's buffers, as it is included in the total of all clients.
+    pub(super) counted: usize,
     /// The databases that the client has written to, for WAIT.
     pub(crate) wrote: Wrote,
     pub(crate) client_info: ClientInfo,

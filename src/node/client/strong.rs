@@ -1,8 +1,8 @@
-//! Connects clients to the Raft engine: submits requests with their scripts, and delivers and counts the replies.
+//! Delivers the replies of the Raft engine to the connections, and counts their requests.
 
-use std::{borrow::Cow, ops::Range, sync::Arc};
+use std::ops::Range;
 
-use super::{entrance::NO_USERS, executor::Executor, revocation};
+use super::revocation;
 use crate::{
     LinkId,
     admin::{
@@ -11,15 +11,14 @@ use crate::{
         slow_log::{self, Asker},
         stats::Stats,
     },
-    capacity::shortage_for,
     client::{
         connections::Connections,
         state::{Client, ClientInfo},
     },
-    conn::{After, Connection, Note, Submission, Ticket},
+    conn::{After, Connection, Note, Ticket},
     recovery::refusal::Refusal,
     reply_to::IN_DOUBT,
-    strong::{Address, Batch, Engine, Outcome, while_mixed},
+    strong::{Batch, Engine, Outcome},
 };
 use base::{
     buffer::OutBuf,
@@ -33,114 +32,10 @@ use base::{
     time::Now,
 };
 use data::{
-    command::{Command, ScriptAsk, Spec, op::Answer, spec::Run},
+    command::{Spec, op::Answer, spec::Run},
     store::strong::Watch,
-    tx::{self, Apart, Context, Replies, Watched},
+    tx::{self, Apart, Replies, Watched},
 };
-
-const TOO_MANY: &str = "EXECABORT Transaction discarded because of: its subscriptions would pass the limits of a \
-    client or a node";
-
-impl Executor<'_> {
-    /// See [`crate::conn::Host::submit`].
-    #[inline(always)]
-    pub(super) fn submit_strong(&mut self, request: Submission<'_>) -> Result<(), String> {
-        if self.accounts.admission.refuses() {
-            return Err(NO_USERS.to_owned());
-        }
-        if self.strong.is_forgotten() {
-            return Err(format!("NOREPLICAS {}", crate::strong::Setback::OF_THIS_CLUSTER));
-        }
-        if !self.peers.all_have_keepalive {
-            while_mixed::check_request(&request)?;
-        }
-        if request.may_write || request.transaction.is_some() {
-            self.wrote.note(Db::STRONG);
-        }
-        if request.transaction.is_some()
-            || request.after == After::FlushAll
-            || matches!(request.called.run, Run::Script)
-        {
-            return self.submit_with_scripts(request);
-        }
-        self.strong.submit(self.now.mono, self.link, &request);
-        Ok(())
-    }
-
-    /// Submits a script, transaction or FLUSHALL. Attaches the text of scripts, which the leader may not know yet, and
-    /// whether this node is short of room, which the leader does not know.
-    #[inline(never)]
-    fn submit_with_scripts(&mut self, request: Submission<'_>) -> Result<(), String> {
-        if request.after == After::FlushAll {
-            if let Some(Answer::Error(refusal)) = self.change_refusal() {
-                return Err(refusal.into_owned());
-            }
-            Db::ALL.into_iter().for_each(|db| self.wrote.note(db));
-        }
-        let mut queued = request.transaction.iter().flat_map(|(commands, _)| commands.iter());
-        let is_announced = self.listeners.subscribers.is_announced(self.link);
-        if request.after == After::Finish
-            && self.strong.is_sharded()
-            && !is_announced
-            && queued.any(|args| matches!(Command::parse(args), Ok(Command::Subscribe(_))))
-        {
-            return Err(TOO_MANY.to_owned());
-        }
-
-        let (mut scripts, commands) =
-            (Vec::new(), request.transaction.map(|(commands, _)| commands));
-        for args in commands.into_iter().flat_map(|commands| commands.iter()).chain([request.args])
-        {
-            let has_script =
-                |called: &&Spec| matches!(called.run, Run::Script) || called.name == "script|load";
-            let eval = match Spec::of(args)
-                .ok()
-                .filter(has_script)
-                .map(|called| Command::of(called, args))
-            {
-                Some(Ok(Command::Eval(eval))) => eval,
-                Some(Ok(Command::Script(ScriptAsk::Load { text }))) => {
-                    // SCRIPT LOAD runs after the transaction, which may already use the script. Any error is reported
-                    // then.
-                    _ = self.learn(text, true);
-                    continue;
-                }
-                _ => continue,
-            };
-            match self.resolve(eval) {
-                Ok(script) => scripts.extend(script),
-                Err(error) if commands.is_none() => return Err(error),
-                // Inside a transaction, the command fails at its own position among the others.
-                Err(_) => {}
-            }
-        }
-        let (store, settings) = (&self.replica.store, &self.observer.settings);
-        let shortage = self.capacity.shortage(store, settings);
-        let shortage = shortage.or_else(|| shortage_for(store, settings, request.args.size()));
-        let shortage = shortage.map(Cow::Borrowed);
-        let address = Address { member: self.members.me(), link: self.link };
-        let reader = request.is_tracked.then(|| address.to_bits());
-        let context = &Context { shortage, reader, ..request.context.clone() };
-        let told = commands.filter(|_| request.after == After::Finish).map(|commands| {
-            self.listeners.begin_transaction(
-                (address, self.replica.incarnation(), request.ticket),
-                (commands, context.style),
-                self.strong,
-            )
-        });
-        let told = told.map(Arc::new);
-        let transaction = request
-            .transaction
-            .map(|(commands, watched)| (told.as_ref().unwrap_or(commands), watched));
-        let request = Submission { scripts: &scripts, context, transaction, ..request };
-        self.strong.submit(self.now.mono, self.link, &request);
-        if is_announced {
-            let slot = self.strong.last_slot(self.link, self.setup.slots);
-            self.listeners.subscribers.set_slot(self.link, slot);
-        }
-        Ok(())
-    }
-}
 
 /// Gives a connection the replies of the next finished attempt to run a batch. Returns false if there is none. The
 /// reply to a successful FLUSHALL is not due yet, so its link and ticket are stored in `flush` instead.

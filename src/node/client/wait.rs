@@ -46,12 +46,12 @@ pub(crate) struct Waits {
 /// The arguments of WAIT or WAITAOF, and the databases that the client has written to.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Wanted {
-    pub(super) wrote: Wrote,
+    pub(crate) wrote: Wrote,
     /// Set for WAITAOF: whether the request waits for this node.
-    pub(super) local: Option<bool>,
+    pub(crate) local: Option<bool>,
     /// The number of other members that should hold the writes.
-    pub(super) replicas: u64,
-    pub(super) timeout: Option<Millis>,
+    pub(crate) replicas: u64,
+    pub(crate) timeout: Option<Millis>,
 }
 
 #[derive(Clone, Debug, Hash)]

@@ -7,13 +7,13 @@ use data::{
 };
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Chosen {
+pub(crate) struct Chosen {
     /// The context of the connection's last request. Its `db` applies only while the connection is at the strong level.
-    pub(super) context: Context,
-    pub(super) watched: Vec<Watched>,
+    pub(crate) context: Context,
+    pub(crate) watched: Vec<Watched>,
     watched_size: usize,
     /// The database of the last SELECT since MULTI.
-    pub(super) selects: Option<StrongDb>,
+    pub(crate) selects: Option<StrongDb>,
 }
 
 impl Default for Chosen {
@@ -33,22 +33,22 @@ impl Default for Chosen {
 
 impl Chosen {
     /// Returns the memory that these keys take while they are watched, in bytes.
-    pub(super) fn size_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> usize {
+    pub(crate) fn size_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> usize {
         keys.map(|key| size_of::<Watched>() + key.len()).sum()
     }
 
-    pub(super) fn watch(&mut self, more: Vec<Watched>) {
+    pub(crate) fn watch(&mut self, more: Vec<Watched>) {
         self.watched_size += Self::size_of(more.iter().map(|watched| &*watched.key));
         self.watched.extend(more);
     }
 
     /// Ends the transaction. Removes and returns the watched keys, and the database of the last SELECT in it.
-    pub(super) fn take(&mut self) -> (Vec<Watched>, Option<StrongDb>) {
+    pub(crate) fn take(&mut self) -> (Vec<Watched>, Option<StrongDb>) {
         self.watched_size = 0;
         (std::mem::take(&mut self.watched), self.selects.take())
     }
 
-    pub(super) const fn memory(&self) -> usize {
+    pub(crate) const fn memory(&self) -> usize {
         self.watched_size
     }
 }

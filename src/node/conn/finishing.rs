@@ -1,4 +1,4 @@
-//! The state of a transaction whose reply the connection has to [finish](super::finish).
+//! The state of a transaction whose reply the client's node has to finish, because it contains server commands.
 
 use std::collections::VecDeque;
 
@@ -12,12 +12,12 @@ use data::{
 };
 
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Finishing {
-    pub(super) style: Style,
-    pub(super) is_silent: bool,
-    pub(super) selects: Option<StrongDb>,
+pub(crate) struct Finishing {
+    pub(crate) style: Style,
+    pub(crate) is_silent: bool,
+    pub(crate) selects: Option<StrongDb>,
     /// The push messages that have been held back since EXEC.
-    pub(super) pushed: OutBuf,
+    pub(crate) pushed: OutBuf,
     /// For each request of the transaction, whether the leader leaves it to the connection.
     is_left: Vec<bool>,
     /// The requests left to the connection that have not started, each stored separately.
@@ -32,7 +32,7 @@ pub(super) struct Finishing {
 }
 
 impl Finishing {
-    pub(super) fn new(
+    pub(crate) fn new(
         all: &Stored,
         (style, is_silent): (Style, bool),
         selects: Option<StrongDb>,
@@ -60,20 +60,20 @@ impl Finishing {
     }
 
     /// Whether all confirmations of subscriptions have arrived.
-    pub(super) const fn is_ready(&self) -> bool {
+    pub(crate) const fn is_ready(&self) -> bool {
         self.unconfirmed == 0
     }
 
-    pub(super) fn has_pieces(&self) -> bool {
+    pub(crate) fn has_pieces(&self) -> bool {
         !self.pieces.is_empty()
     }
 
-    pub(super) const fn memory(&self) -> usize {
+    pub(crate) const fn memory(&self) -> usize {
         self.size + self.pushed.capacity()
     }
 
     /// Stores the leader's reply. Returns whether the reply leaves it in doubt what the client has subscribed to.
-    pub(super) fn on_reply(&mut self, reply: &[u8], is_carried_out: bool) -> bool {
+    pub(crate) fn on_reply(&mut self, reply: &[u8], is_carried_out: bool) -> bool {
         let subscribes = self.unconfirmed + self.confirmations.len() > 0;
         let pieces = around_queued(reply, self.is_left.iter().copied(), self.style)
             .filter(|_| is_carried_out);
@@ -86,21 +86,21 @@ impl Finishing {
                 .is_some_and(|code| !matches!(code, "CROSSSLOT" | "ERR" | "MOVED"))
     }
 
-    pub(super) fn on_confirmed(&mut self, answer: OutBuf) {
+    pub(crate) fn on_confirmed(&mut self, answer: OutBuf) {
         (self.unconfirmed, self.size) =
             (self.unconfirmed.saturating_sub(1), self.size + answer.len());
         self.confirmations.push_back(answer);
     }
 
-    pub(super) fn pop_piece(&mut self) -> Option<Box<[u8]>> {
+    pub(crate) fn pop_piece(&mut self) -> Option<Box<[u8]>> {
         self.pieces.pop_front()
     }
 
-    pub(super) fn pop_request(&mut self) -> Option<Stored> {
+    pub(crate) fn pop_request(&mut self) -> Option<Stored> {
         self.requests.pop_front()
     }
 
-    pub(super) fn pop_confirmation(&mut self) -> Option<OutBuf> {
+    pub(crate) fn pop_confirmation(&mut self) -> Option<OutBuf> {
         self.confirmations.pop_front()
     }
 }

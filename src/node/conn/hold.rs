@@ -6,11 +6,9 @@
 //! reply is stored in a frame, because a plain reply does not show where it ends. Once replies are framed, all replies
 //! pass through here until none is left.
 
-use super::Connection;
 use base::{
     buffer::OutBuf,
-    limits::Limits,
-    proto::{Args, Dialect, Step, Style, reply::error_code},
+    proto::{Style, reply::error_code},
 };
 
 /// Size in bytes of a frame's header, which holds the kind and the size of its reply.
@@ -28,7 +26,7 @@ const SLICE: usize = 256 * 1024;
 pub(super) struct Hold {
     pub(super) frames: OutBuf,
     /// Number of lines received while replies were held back.
-    lines: usize,
+    pub(super) lines: usize,
     /// Maximum size of `frames`, in bytes.
     max: usize,
     /// The kind of client, or `None` while that is not known.
@@ -140,58 +138,4 @@ pub(super) fn end_frame(out: &mut OutBuf, size: usize, style: Style) {
 pub(super) fn drop_frame(out: &mut OutBuf) {
     let bytes = out.tail();
     bytes.truncate(bytes.len() - HEAD);
-}
-
-impl Connection {
-    /// Whether replies are held back because their reader is not known. If so, the driver must report a pause in the
-    /// input with `on_pause`.
-    pub fn is_undecided(&self) -> bool {
-        self.replies.is_undecided()
-    }
-
-    /// Whether the client has sent just one line so far, whose reply is held back.
-    pub fn has_one_line(&self) -> bool {
-        self.replies.hold.as_ref().is_some_and(|hold| hold.lines == 1)
-    }
-
-    /// Handles a pause in the client's input. Such a client waits for replies or wants none, so it is not
-    /// `redis-cli --pipe` with more to send.
-    pub fn on_pause(&mut self) {
-        self.replies.decide(Reader::Person);
-    }
-
-    /// Infers from a request what kind of client reads the replies. If the request is a RESP array (`framed`), the
-    /// connection uses RESP from then on.
-    pub(super) fn detect_reader(&mut self, step: &Step<'_>, framed: bool, limits: &Limits) {
-        let (style, ends) = match step {
-            Step::Complete { args, style, .. } => {
-                if framed {
-                    self.dialect = Dialect::Resp;
-                }
-                (*style, framed && is_last_echo(*args))
-            }
-            Step::Broken { style, .. }
-            | Step::Reject { style, .. }
-            | Step::TooLarge { style, .. } => (*style, false),
-            Step::Incomplete { .. } | Step::Overlong | Step::Skip { .. } => return,
-        };
-        // A line that ends with CRLF decides nothing: `redis-cli --pipe` ends the last line of a
-        // file so.
-        if framed {
-            return self.replies.decide(if ends { Reader::Tool } else { Reader::Person });
-        }
-        let holds = limits.held_max > 0 && !self.eof && style == Style::Plain;
-        if holds && self.replies.is_new() {
-            self.replies.hold(limits.held_max);
-        }
-        if let Some(hold) = &mut self.replies.hold {
-            hold.lines += 1;
-        }
-    }
-}
-
-/// Whether the request is the ECHO with which `redis-cli --pipe` detects the end of the replies.
-fn is_last_echo(args: Args<'_>) -> bool {
-    let is_echo = args.get(0).is_some_and(|name| name.eq_ignore_ascii_case(b"echo"));
-    is_echo && args.len() == 2 && args.get(1).is_some_and(|word| word.len() == 20)
 }

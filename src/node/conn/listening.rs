@@ -1,6 +1,20 @@
 //! The Pub/Sub and CLIENT TRACKING state of a connection.
 
-use data::command::TrackingMode;
+pub(crate) const NO_TRACKING_HERE: &str = "ERR CLIENT TRACKING needs a strong database: no node sees all changes of \
+    databases 1 and 2 in time; use 0 or 3 to 15, or run quorate strong-databases all";
+
+/// The keys for which a client receives invalidations.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum TrackingMode {
+    /// All keys that start with one of the client's prefixes.
+    Broadcast,
+    /// Keys that the client has read right after CLIENT CACHING YES.
+    OptIn,
+    /// Keys that the client has read, except right after CLIENT CACHING NO.
+    OptOut,
+    /// All keys that the client has read.
+    Reads,
+}
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Pushes {
@@ -10,7 +24,7 @@ pub(crate) struct Pushes {
     pub(crate) is_plain: bool,
     pub(crate) tracking: Option<Tracking>,
     /// Whether all unanswered requests are about subscriptions. No other request starts before they are answered.
-    pub(super) is_subscribing: bool,
+    pub(crate) is_subscribing: bool,
 }
 
 /// The options of CLIENT TRACKING.
@@ -38,7 +52,7 @@ impl Pushes {
 }
 
 impl Tracking {
-    pub(super) fn flags(&self) -> Vec<&'static str> {
+    pub(crate) fn flags(&self) -> Vec<&'static str> {
         let (opts_in, opts_out) =
             (self.mode == TrackingMode::OptIn, self.mode == TrackingMode::OptOut);
         let flags = [

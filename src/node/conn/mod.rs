@@ -1,11 +1,12 @@
 //! One client's connection: requests in, replies out.
 //!
-//! The connection answers the commands that concern only itself, and passes every other command to its [`Host`]. The
-//! host either writes the reply and says what it must wait for, or defers it ([`Done`]). A connection knows nothing of
-//! nodes, sockets and clocks. Its owner moves the bytes, reports which waits have ended, supplies deferred replies
-//! ([`Connection::reply`]), and closes the connection once [`Connection::is_finished`].
+//! A connection parses its input ([`Input`]), and passes each request to a [`Server`]. The server either writes the
+//! reply and says what it must wait for, or defers it ([`Done`]). A connection knows nothing of nodes, sockets and
+//! clocks, and executes no command. Its owner moves the bytes, reports which waits have ended, supplies deferred
+//! replies ([`Connection::reply`]), and closes the connection once [`Connection::is_finished`].
 //!
-//! Operations that need no other node take a fast path (`direct`).
+//! The methods of [`Connection`] are in three files: this one has its replies and pauses, `session` the state that
+//! commands change, and `refusal` the requests that the parser refuses.
 //!
 //! - Replies are in the order of their requests, and don't depend on how the input was split into reads.
 //! - A paused connection parses nothing. So the output exceeds its limit by at most one reply, and no more than
@@ -16,101 +17,54 @@
 //! - After QUIT or a broken frame, further input is ignored. At the end of input every earlier request is still
 //!   answered. In both cases the connection is finished when the last reply is known and all output was sent.
 
-use std::sync::Arc;
-
-pub use direct::Run;
-use dropping::{Dropped, Dropping};
-use finishing::Finishing;
-use gate::Gate;
-pub use gate::Wait;
-pub use host::{After, Host, Role, Submission};
-use listening::Pushes;
-pub(crate) use listening::Tracking;
-use memchr::memchr;
-use multi::Multi;
-pub use multi::Transaction;
-pub use notes::Note;
-use own::ReplyMode;
-use parsed::Parsed;
-pub(crate) use pushes::NO_TRACKING_HERE;
-use replies::Replies;
-use view::Last;
-
 use base::{
-    buffer::OutBuf,
+    buffer::{OutBuf, Shared},
     limits::Limits,
-    proto::{Dialect, Progress, Step, Style, Workspace, next_request, reply::ReplyWriter},
+    proto::{Dialect, Progress, Stored, Style, reply::ReplyWriter},
     record::Db,
 };
 use chosen::Chosen;
-use data::store::strong::StrongDb;
-use data::{
-    acl::{Login, User},
-    command::Command,
-    store::Key,
+use data::{acl::Login, tx::Excerpt};
+use hold::Reader;
+use listening::Pushes;
+use multi::Multi;
+use refusal::Dropping;
+use replies::Replies;
+use session::Last;
+
+pub(crate) use {
+    finishing::Finishing,
+    listening::{NO_TRACKING_HERE, Tracking, TrackingMode},
+    multi::Transaction,
+    session::ReplyMode,
+};
+pub use {
+    gate::Wait,
+    input::{Input, Server},
+    notes::Note,
+    submission::{After, Submission},
 };
 
 mod chosen;
-mod cluster;
 mod cluster_down;
-mod direct;
-mod dropping;
-mod finish;
 mod finishing;
 mod gate;
 mod hold;
-mod host;
-mod http;
+mod input;
 mod listening;
-mod login;
 mod multi;
 mod notes;
-mod own;
-mod parsed;
-mod pipeline;
-mod pushes;
+mod refusal;
 mod replies;
-mod request;
-mod sizes;
+mod session;
 mod spliced;
-mod strong;
-mod view;
-
-/// Once an unfinished request has this many bytes, all input that arrives is appended to it, instead of one element at
-/// a time.
-const LARGE_REQUEST: usize = 64 * 1024;
-/// Maximum number of request bytes that one call parses before the connection yields to others. What these requests
-/// write to databases 1 and 2 goes into one batch of the log, whose size is limited.
-const PARSED_AT_ONCE_MAX: usize = 8 * 1024 * 1024;
-
-/// A command that the connection can't answer by itself.
-#[derive(Debug)]
-pub struct Request<'a> {
-    pub db: Db,
-    /// The selected strong database, if `db` is [`Db::STRONG`].
-    pub strong_db: StrongDb,
-    pub command: &'a Command<'a>,
-    /// The likely key of the request, as hashed by [`Host::prefetch`].
-    pub hashed: Option<&'a Key<'a>>,
-    /// The writer for a reply that is known at once, in the style of the request.
-    pub reply: ReplyWriter<'a>,
-    /// Identifies the reply if it is deferred.
-    pub ticket: Ticket,
-    /// Whether READONLY is set, so that reads may be answered from this node's replica.
-    pub readonly: bool,
-    /// Whether the request came in on the cluster port.
-    pub speaks_cluster: bool,
-    /// The user who sent the request, or `None` if that user may do everything.
-    pub user: Option<Arc<User>>,
-    /// The transaction that EXEC is to execute. `None` for other commands.
-    pub transaction: Option<&'a Transaction>,
-}
+mod submission;
 
 /// Identifies a deferred reply among those of its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ticket(pub u64);
 
-/// The outcome of passing a request to the host.
+/// Whether a reply is written or deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Done {
     /// The reply is deferred. Its values are expected to have this many bytes, which already count as output, so that a
@@ -123,28 +77,41 @@ pub enum Done {
     Now(Option<Wait>),
 }
 
+/// The role that a node reports to the clients of one of its ports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Role {
+    Master,
+    /// A replica of the node with this address.
+    Replica {
+        host: String,
+        port: u16,
+        /// Whether this node reaches a leader.
+        is_linked: bool,
+    },
+}
+
 /// The state of one client's connection.
 #[derive(Clone, Debug, Hash)]
 pub struct Connection {
-    dialect: Dialect,
+    pub(crate) dialect: Dialect,
     login: Login,
     /// Whether this is a connection to the HTTP port.
     only_pages: bool,
     db: Db,
-    strong: Chosen,
+    pub(crate) strong: Chosen,
     /// Set by READONLY and READWRITE.
-    readonly: bool,
+    pub(crate) readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
-    resp3: bool,
+    pub(crate) resp3: bool,
     /// The client ID, which is unique within the node.
     id: u64,
     /// Set by CLIENT SETNAME.
-    name: Box<[u8]>,
-    multi: Multi,
-    finishing: Option<Box<Finishing>>,
+    pub(crate) name: Box<[u8]>,
+    pub(crate) multi: Multi,
+    pub(crate) finishing: Option<Box<Finishing>>,
     pushes: Option<Box<Pushes>>,
     /// The name and the version of the client's library.
-    library: [Box<[u8]>; 2],
+    pub(crate) library: [Box<[u8]>; 2],
     /// Set by CLIENT REPLY.
     reply_mode: ReplyMode,
     last: Last,
@@ -156,7 +123,7 @@ pub struct Connection {
     need: usize,
     /// A request over a limit that is being skipped.
     dropping: Option<Dropping>,
-    replies: Replies,
+    pub(crate) replies: Replies,
     paused: Option<Pause>,
     /// Whether the connection has paused only to yield to others, and its owner does not know that yet.
     has_yielded: bool,
@@ -210,59 +177,6 @@ impl Connection {
             eof: false,
             closing: false,
         }
-    }
-
-    /// Executes each request in `bytes`, unless paused.
-    ///
-    /// Only an unfinished request is copied: bytes are added to the tail until its request is
-    /// complete, and what follows is parsed in place.
-    pub fn handle_bytes(
-        &mut self,
-        bytes: &[u8],
-        limits: &Limits,
-        workspace: &mut Workspace,
-        host: &mut impl Host,
-    ) {
-        debug_assert!(!self.eof, "bytes behind the end of input");
-        let mut rest = bytes;
-        while !rest.is_empty() && !self.tail.is_empty() && self.parses() {
-            let (more, after) = rest.split_at(self.lacking(rest));
-            self.tail.extend_input(more, self.need);
-            rest = after;
-            if self.tail.len() >= self.need {
-                self.parse_tail(limits, workspace, host);
-            }
-        }
-        if self.parses() && !rest.is_empty() {
-            let consumed = self.parse(rest, limits, workspace, host);
-            rest = rest.split_at(consumed).1;
-        }
-        if !self.closing && !rest.is_empty() {
-            self.tail.extend_input(rest, self.need);
-        }
-    }
-
-    /// Continues after a pause, if [`Connection::can_resume`].
-    pub fn resume(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
-        if !self.can_resume() {
-            return;
-        }
-        self.paused = None;
-        if self.finishing.is_some() {
-            self.finish(limits, host);
-        }
-        self.parse_tail(limits, workspace, host);
-        self.maybe_end();
-    }
-
-    /// Handles the end of input, which completes an unfinished line and drops an unfinished RESP frame.
-    pub fn handle_eof(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
-        self.eof = true;
-        self.on_pause();
-        if self.parses() {
-            self.parse_tail(limits, workspace, host);
-        }
-        self.maybe_end();
     }
 
     /// Supplies a deferred reply, in the style of its request. Returns false if no reply with this ticket is awaited.
@@ -387,154 +301,163 @@ impl Connection {
         self.tail.capacity() + self.replies.memory() + transaction + self.strong.memory()
     }
 
-    /// Returns the style to reply in: RESP becomes RESP3 after HELLO 3.
-    const fn spoken(&self, style: Style) -> Style {
-        match style {
-            Style::Resp if self.resp3 => Style::Resp3,
-            Style::Plain | Style::Resp | Style::Resp3 => style,
+    /// Returns the number of bytes that were received but not executed yet.
+    pub fn unparsed(&self) -> usize {
+        self.tail.len()
+    }
+
+    /// Returns how many more bytes fit into the input buffer without an allocation.
+    pub fn unparsed_room(&self) -> usize {
+        self.tail.capacity().saturating_sub(self.tail.len())
+    }
+
+    pub fn reply_memory(&self) -> usize {
+        self.replies.memory()
+    }
+
+    /// Returns the number of reply bytes that were not sent yet.
+    pub const fn unwritten(&self) -> usize {
+        match &self.finishing {
+            Some(finishing) => self.replies.size() + finishing.pushed.len(),
+            None => self.replies.size(),
         }
     }
 
-    const fn parses(&self) -> bool {
-        !self.is_paused() && !self.closing
+    /// Returns the number of reply bytes that the client could read, or that wait only for the disk.
+    pub const fn unread(&self) -> usize {
+        self.replies.unread()
     }
 
-    /// Returns how many bytes of `rest` the request in the tail needs at least, between 1 and `rest.len()`.
-    fn lacking(&self, rest: &[u8]) -> usize {
-        let is_frame = self.tail.pending().first() == Some(&b'*');
-        let lacking = if self.tail.len() >= LARGE_REQUEST {
-            rest.len()
-        } else if is_frame && self.dialect != Dialect::Text {
-            self.need.saturating_sub(self.tail.len())
-        } else {
-            memchr(b'\n', rest).map_or(rest.len(), |at| at + 1)
-        };
-        lacking.clamp(1, rest.len())
+    /// Calls `show` for the requests whose replies have finished waiting, with the note, its arguments, and the
+    /// client's name. Removes these notes.
+    pub fn take_ended(&mut self, mut show: impl FnMut(&Note, &[u8], &[u8])) {
+        self.replies.take_ended(|note, words| show(note, words, &self.name));
     }
 
-    fn parse_tail(&mut self, limits: &Limits, workspace: &mut Workspace, host: &mut impl Host) {
-        let mut tail = std::mem::take(&mut self.tail);
-        let consumed = self.parse(tail.pending(), limits, workspace, host);
-        if consumed > 0 {
-            tail.consume(consumed);
-            tail.shrink_input();
-            workspace.clear();
-        }
-        self.tail = tail;
-        // Only at the end of input is it known that an overlong line has no line ending.
-        if self.eof
-            && self.parses()
-            && let Some(Dropping::Line(_)) = self.dropping.take()
-        {
-            self.refuse_line(limits, false);
+    /// Sends a push message between replies.
+    pub fn push_message(&mut self, bytes: &[u8]) {
+        let is_over = self.closing && !self.owes_confirmation();
+        match &mut self.finishing {
+            _ if is_over => {}
+            Some(finishing) => finishing.pushed.extend(bytes),
+            None => self.replies.push_message(bytes),
         }
     }
 
-    /// Answers the requests in `bytes`. Returns the number of bytes consumed.
-    fn parse(
-        &mut self,
-        bytes: &[u8],
-        limits: &Limits,
-        workspace: &mut Workspace,
-        host: &mut impl Host,
-    ) -> usize {
-        let mut rest = bytes;
-        self.need = 0;
-        self.replies.size_max = limits.reply_size_max;
-        while !rest.is_empty() && self.parses() {
-            if bytes.len() - rest.len() >= PARSED_AT_ONCE_MAX {
-                self.defer();
-                self.has_yielded = true;
-                break;
-            }
-            let mut consumed = self.take_pipeline(rest, limits, workspace, host);
-            if consumed == 0 && self.parses() {
-                let limits = self.limits(limits);
-                let Some(size) = self.take_any(rest, limits, workspace, host) else { break };
-                consumed = size;
-                self.maybe_pause(limits);
-            }
-            rest = rest.split_at(consumed).1;
-        }
-        if self.closing { bytes.len() } else { bytes.len() - rest.len() }
+    /// Whether a request has yet to be answered.
+    pub(crate) fn has_open(&self) -> bool {
+        self.replies.has_open()
     }
 
-    /// Handles whatever is at the start of `bytes`. Returns the number of bytes consumed, or `None` if the request is
-    /// incomplete or must wait.
-    fn take_any(
-        &mut self,
-        bytes: &[u8],
-        limits: &Limits,
-        workspace: &mut Workspace,
-        host: &mut impl Host,
-    ) -> Option<usize> {
-        if let Some(dropping) = self.dropping {
-            let consumed = match dropping {
-                Dropping::Array(skip) => self.skip_array(bytes, skip),
-                Dropping::Line(before) => self.drop_line(bytes, before, limits),
-            };
-            if consumed == 0 {
-                self.need = bytes.len() + 1;
-                return None;
-            }
-            return Some(consumed);
+    /// Sends a push message after the replies to all requests so far.
+    pub(crate) fn push_last(&mut self, bytes: &[u8]) {
+        if self.finishing.is_some() {
+            self.push_message(bytes);
+        } else if !self.closing {
+            self.replies.set_silent(false);
+            self.replies.say(Style::Resp, |reply| reply.written(bytes));
         }
-        if self.is_http(bytes, limits) {
-            return self.take_http(bytes, host);
-        }
-        let (dialect, eof) = (self.dialect, self.eof);
-        let lower = self.lower_limits(limits);
-        let parser_limits = lower.as_ref().unwrap_or(limits);
-        let step = next_request(bytes, dialect, eof, parser_limits, workspace, &mut self.progress);
-        if dialect == Dialect::Detect {
-            self.detect_reader(&step, bytes.first() == Some(&b'*'), limits);
-        }
-        Some(match step {
-            Step::Broken { error, style } => {
-                self.refuse_size(error, self.spoken(style), limits);
-                self.shut();
-                bytes.len()
-            }
-            Step::Complete { args, consumed, style } => {
-                let (called, command) = Command::called(args);
-                let (command, style) = (&command, self.spoken(style));
-                if !self.request(
-                    &Parsed { called, args, command, hashed: None, style },
-                    limits,
-                    host,
-                ) {
-                    return None;
-                }
-                self.last.1 = consumed;
-                consumed
-            }
-            Step::Incomplete { need } => {
-                self.need = need;
-                return None;
-            }
-            Step::Overlong => {
-                self.dropping = Some(Dropping::Line(Dropped::default()));
-                0
-            }
-            Step::Reject { error, consumed, style } => {
-                self.refuse(error, self.spoken(style));
-                consumed
-            }
-            Step::Skip { consumed } => consumed,
-            Step::TooLarge { error, consumed, skip, style } => {
-                self.refuse_size(error, self.spoken(style), limits);
-                self.dropping = Some(Dropping::Array(skip));
-                consumed
-            }
-        })
     }
 
-    const fn pause_until_answered(&mut self) {
+    /// Supplies replies for the first open place in the reply queue. They must be complete, and encoded in the style of
+    /// that place.
+    #[inline]
+    pub fn give(&mut self, replies: &[u8]) {
+        self.replies.extend_run(replies);
+    }
+
+    /// Like `give`, for a reply that is a large value.
+    pub fn give_value(&mut self, value: &Shared) {
+        self.replies.extend_run_by(value);
+    }
+
+    /// Like `give`, for one reply with excerpts. Each excerpt comes with the offset in `reply` at which it belongs.
+    pub fn give_long(&mut self, reply: &[u8], excerpts: &[(usize, Excerpt)]) {
+        self.replies.extend_run_around(reply, excerpts);
+    }
+
+    /// Whether the latest slice of a long reply has been sent, and the next one must be written.
+    #[inline]
+    #[must_use]
+    pub fn needs_slice(&self) -> bool {
+        self.replies.needs_slice()
+    }
+
+    /// Writes the next slice of a long reply. Returns the excerpt if that was its last slice.
+    pub fn write_slice(&mut self, limits: &Limits) -> Option<Excerpt> {
+        self.replies.write_slice(limits.reply_slice())
+    }
+
+    /// Returns the unfinished excerpts of a client that has disconnected.
+    pub fn into_excerpts(self) -> impl Iterator<Item = Excerpt> {
+        self.replies.into_excerpts()
+    }
+
+    /// Ends a delivery of replies for the first open place. `is_complete` says whether the place has all its replies;
+    /// otherwise the rest comes later.
+    pub fn end_place(&mut self, is_complete: bool, limits: &Limits) {
+        self.replies.end_run(is_complete);
+        if self.replies.size() > limits.output_pause && !self.closing {
+            self.replies.trim();
+            self.maybe_pause(limits);
+        }
+    }
+
+    /// Whether the client must read before more of its requests are executed.
+    #[must_use]
+    pub const fn is_backed_up(&self, limits: &Limits) -> bool {
+        self.replies.unread() > limits.output_pause
+    }
+
+    /// Pauses the connection, so that no request starts until [`Connection::resume`].
+    pub fn defer(&mut self) {
+        if !self.closing {
+            self.paused.get_or_insert(Pause { size: usize::MAX, places: usize::MAX });
+        }
+    }
+
+    /// Returns the CLUSTERDOWN error that replaces `reply`, if that complete reply is a NOREPLICAS error and this is a
+    /// connection to the cluster port.
+    #[inline]
+    pub(crate) fn renamed_refusal(&self, reply: &[u8], style: Style) -> Option<Vec<u8>> {
+        cluster_down::as_cluster_down(reply, style).filter(|_| self.speaks_cluster())
+    }
+
+    /// Whether replies are held back because their reader is not known. If so, the driver must report a pause in the
+    /// input with `on_pause`.
+    pub fn is_undecided(&self) -> bool {
+        self.replies.is_undecided()
+    }
+
+    /// Whether the client has sent just one line so far, whose reply is held back.
+    pub fn has_one_line(&self) -> bool {
+        self.replies.hold.as_ref().is_some_and(|hold| hold.lines == 1)
+    }
+
+    /// Handles a pause in the client's input. Such a client waits for replies or wants none, so it is not
+    /// `redis-cli --pipe` with more to send.
+    pub fn on_pause(&mut self) {
+        self.replies.decide(Reader::Person);
+    }
+
+    /// Writes a reply that waits for nothing.
+    pub(crate) fn say(&mut self, style: Style, write: impl FnOnce(&mut ReplyWriter<'_>)) {
+        self.replies.say(style, write);
+    }
+
+    /// Whether the connection accepts no more requests.
+    pub(crate) const fn is_closing(&self) -> bool {
+        self.closing
+    }
+
+    /// Pauses the connection until all its requests are answered.
+    pub(crate) const fn pause_until_answered(&mut self) {
         self.paused = Some(Pause { size: usize::MAX, places: 0 });
     }
 
+    /// Pauses the connection if it has too many unsent or deferred replies.
     #[inline]
-    fn maybe_pause(&mut self, limits: &Limits) {
+    pub(crate) fn maybe_pause(&mut self, limits: &Limits) {
         if self.is_paused() {
             return;
         }
@@ -545,6 +468,10 @@ impl Connection {
         }
     }
 
+    const fn parses(&self) -> bool {
+        !self.is_paused() && !self.closing
+    }
+
     /// Ends the connection once its input has ended and is answered. An unfinished frame is
     /// dropped.
     fn maybe_end(&mut self) {
@@ -552,6 +479,83 @@ impl Connection {
             self.closing = true;
             self.tail = OutBuf::new();
         }
+    }
+}
+
+/// The reply to an EXEC that contains server commands.
+impl Connection {
+    /// Stores the state of a transaction that has just been submitted to the leader.
+    pub(crate) fn begin_finishing(&mut self, finishing: Box<Finishing>) {
+        if !finishing.is_ready() {
+            self.change_pushes(|pushes| pushes.is_plain = finishing.style == Style::Plain);
+        }
+        self.finishing = Some(finishing);
+    }
+
+    /// Handles the leader's reply to a transaction that the connection has to finish.
+    pub(crate) fn on_executed(&mut self, reply: &[u8], is_carried_out: bool, limits: &Limits) {
+        self.end_place(true, limits);
+        let Some(own) = &mut self.finishing else { return };
+        let is_in_doubt = own.on_reply(reply, is_carried_out);
+        if let Some(db) = own.selects.filter(|_| is_carried_out) {
+            self.select_strong(db);
+        }
+        if is_in_doubt || self.closing {
+            self.shut();
+        }
+    }
+
+    /// Handles the confirmation that the leader counts the transaction's next subscription. `counts` are the
+    /// connection's current numbers of channel, pattern and shard channel subscriptions.
+    pub(crate) fn on_confirmed(&mut self, answer: OutBuf, counts: [usize; 3]) {
+        self.change_pushes(|pushes| pushes.subscriptions = counts);
+        if let Some(own) = &mut self.finishing {
+            own.on_confirmed(answer);
+        }
+    }
+
+    /// Writes the reply to EXEC up to the next server command, and returns that command and the style of its reply.
+    /// Returns `None` if the connection is paused, or the reply is complete.
+    pub(crate) fn write_to_next_server_command(&mut self) -> Option<(Stored, Style)> {
+        (self.parses() && self.write_piece()).then_some(())?;
+        let finishing = self.finishing.as_mut()?;
+        Some((finishing.pop_request()?, finishing.style))
+    }
+
+    /// Writes the reply to a SUBSCRIBE or a related command in the transaction, which has already taken effect.
+    pub(crate) fn write_confirmation(&mut self, style: Style) {
+        let answer = self.finishing.as_mut().and_then(|finishing| finishing.pop_confirmation());
+        // The confirmation is a push message, so CLIENT REPLY does not suppress it.
+        self.replies.set_silent(false);
+        self.say(style, |reply| reply.one_written(answer.unwrap_or_default().pending()));
+    }
+
+    /// If the reply to EXEC is complete, sends the push messages that were held back for it, and returns true.
+    pub(crate) fn end_finishing(&mut self) -> bool {
+        let Some(finished) = self.finishing.take_if(|own| !own.has_pieces()) else { return false };
+        self.push_message(finished.pushed.pending());
+        true
+    }
+
+    /// Completes the reply to EXEC when the connection is shut. The requests that have not started get an error.
+    #[cold]
+    fn give_up_finishing(&mut self) {
+        let Some(own) = self.finishing.as_ref().filter(|own| own.has_pieces()) else { return };
+        let style = own.style;
+        while self.write_piece() {
+            self.replies.say(style, |reply| reply.error("ERR the connection is being closed"));
+        }
+        self.finishing = None;
+    }
+
+    /// Writes the next piece of the leader's reply. Returns whether a request for the connection follows that piece.
+    fn write_piece(&mut self) -> bool {
+        let Some(own) = &mut self.finishing else { return false };
+        self.replies.set_silent(own.is_silent);
+        if let Some(piece) = own.pop_piece().filter(|piece| !piece.is_empty()) {
+            self.replies.say(own.style, |reply| reply.one_written(&piece));
+        }
+        own.has_pieces()
     }
 }
 

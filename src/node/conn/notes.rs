@@ -17,7 +17,7 @@ pub struct Note {
     pub since: Instant,
     /// Number of requests that the note covers.
     pub times: u32,
-    /// The database whose latency statistics include the request, or `None` if the host counts its time elsewhere.
+    /// The database whose latency statistics include the request, or `None` if its time is counted elsewhere.
     pub timed: Option<Db>,
     /// The error code of the reply, if the request failed.
     pub failed: Option<&'static str>,
@@ -43,7 +43,7 @@ pub(super) struct Notes {
     pub(super) held: VecDeque<(Wait, Note)>,
     /// The notes of replies that have finished waiting.
     pub(super) ended: Vec<Note>,
-    /// The arguments of all notes, in order, in an encoding that the host chooses.
+    /// The arguments of all notes, in order, in an encoding that the server chooses.
     words: OutBuf,
     /// Number of bytes removed from the front of `words` so far.
     dropped: u64,

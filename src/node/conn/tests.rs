@@ -1,15 +1,17 @@
 //! Tests of dialogues: bytes in, replies out. [`check`] runs each in many ways, because the replies must be the same
 //! however the input is split, and however slowly they are read.
 
+use std::collections::BTreeMap;
+
 use proptest::prelude::prop;
 
 use super::*;
-use store::Store;
+use crate::commands::Loading;
+use base::proto::{Args, Workspace};
+use data::command::Spec;
 
 mod deferred;
 mod hold;
-mod store;
-mod strong;
 
 const LIMITS: Limits = Limits {
     args_max: 8,
@@ -26,7 +28,7 @@ struct Pair {
     limits: Limits,
     /// Number of bytes that the client reads at a time. With `None` it reads all that is available.
     reads: Option<usize>,
-    store: Store,
+    store: BTreeMap<Vec<u8>, Vec<u8>>,
     received: Vec<u8>,
 }
 
@@ -37,30 +39,35 @@ impl Pair {
             workspace: Workspace::new(),
             limits,
             reads: None,
-            store: Store::new(),
+            store: BTreeMap::new(),
             received: Vec::new(),
         }
-    }
-
-    fn at(db: Db, limits: Limits) -> Self {
-        let mut pair = Self::new(limits);
-        pair.connection.db = db;
-        pair
     }
 
     /// Gives the connection one input: bytes, the end of the input, or a chance to resume.
     fn input(&mut self, input: Input<'_>) {
         let Self { connection, workspace, limits, store, .. } = self;
-        match input {
-            Input::Bytes(bytes) => {
-                connection.handle_bytes(bytes, limits, workspace, store);
+        let answer = |called: &Spec, args: Args<'_>, reply: &mut ReplyWriter<'_>| {
+            match (called.name, args.get(1), args.get(2)) {
+                ("get", Some(key), _) => match store.get(key) {
+                    Some(value) => reply.bulk(value),
+                    None => reply.null(),
+                },
+                ("set", Some(key), Some(value)) => {
+                    store.insert(key.to_vec(), value.to_vec());
+                    reply.ok();
+                }
+                ("ping", None, _) => reply.simple("PONG"),
+                ("echo" | "ping", Some(message), _) => reply.bulk(message),
+                _ => return false,
             }
-            Input::Eof => connection.handle_eof(limits, workspace, store),
-            Input::Resume => connection.resume(limits, workspace, store),
-        }
-        while store.deliver(connection, limits) {
-            connection.resume(limits, workspace, store);
-        }
+            true
+        };
+        input.feed(
+            &mut Loading { connection, refusal: "ERR not in these tests", answer },
+            limits,
+            workspace,
+        );
         assert!(!connection.closing || connection.tail.is_empty());
     }
 
@@ -89,25 +96,12 @@ impl Pair {
     }
 }
 
-enum Input<'a> {
-    Bytes(&'a [u8]),
-    Eof,
-    Resume,
-}
-
-/// Runs a dialogue in a strong database and in database 2, whose requests take different code paths.
-#[track_caller]
-fn check(input: &[u8], expected: &str) {
-    check_in(Db::STRONG, input, expected);
-    check_in(Db::EVENTUAL, input, expected);
-}
-
 /// Runs a dialogue whole, split in two at every position, byte by byte, with hardly any room for output, and with a
 /// client that sends everything before it reads. Each time the replies must be `expected`.
 #[track_caller]
-fn check_in(db: Db, input: &[u8], expected: &str) {
+fn check(input: &[u8], expected: &str) {
     let run = |limits: Limits, pieces: &[&[u8]], reads| {
-        let mut pair = Pair { reads, ..Pair::at(db, limits) };
+        let mut pair = Pair { reads, ..Pair::new(limits) };
         pieces.iter().for_each(|piece| pair.send(piece));
         pair.end()
     };
@@ -121,7 +115,7 @@ fn check_in(db: Db, input: &[u8], expected: &str) {
     let bytes: Vec<&[u8]> = input.chunks(1).collect();
     assert_eq!(run(LIMITS, &bytes, None), expected, "byte by byte");
     assert_eq!(run(tiny, &bytes, Some(1)), expected, "paused, byte by byte");
-    let mut pair = Pair { reads: Some(1), ..Pair::at(db, tiny) };
+    let mut pair = Pair { reads: Some(1), ..Pair::new(tiny) };
     pair.input(Input::Bytes(input));
     assert_eq!(pair.end(), expected, "all sent before anything is read");
 }
@@ -145,32 +139,6 @@ fn the_protocol_can_be_pinned() {
     check(b"PROTO TEXT\r\nPING\r\n*1\r\n", "OK\nPONG\nERR unknown command '*1'; try HELP\n");
     check(b"PROTO RESP\nPING\n", "+OK\r\n+PONG\r\n");
     check(b"*2\r\n$5\r\nPROTO\r\n$4\r\nTEXT\r\nPING\n", "OK\nPONG\n");
-}
-
-#[test]
-fn the_largest_family_of_commands() {
-    check_in(
-        Db::STRONG,
-        b"INCR n\nINCRBY n 41\nGETSET n x\r\nINCR n\nAPPEND n yz\nSTRLEN n\nGETDEL n\nGET n\n",
-        "1\n42\n$2\r\n42\r\nERR value is not an integer or out of range\n3\n3\nxyz\nNot Found\n",
-    );
-    check_in(
-        Db::STRONG,
-        b"SET a 1 NX\nSET a 2 NX\nSET a 2 NX\r\nSET a 3 IFEQ 2 GET\nSET a 3 ifeq 1\nGET a\n",
-        "OK\nNot Set\n$-1\r\n1\nOK\n3\n",
-    );
-    check(
-        b"READONLY\r\nREADWRITE\nREADONLY now\r\n",
-        "+OK\r\nOK\n-ERR wrong number of arguments for 'readonly' command\r\n",
-    );
-}
-
-#[test]
-fn databases_are_apart() {
-    for other in ["eventual", "1", "15"] {
-        let input = format!("SET a 1\nSELECT {other}\nGET a\nSELECT 0\nGET a\n");
-        check_in(Db::STRONG, input.as_bytes(), "OK\nOK\nNot Found\nOK\n1\n");
-    }
 }
 
 #[test]

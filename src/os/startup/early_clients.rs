@@ -30,7 +30,7 @@ use base::{
 };
 use node::{
     Addresses, Connected, LinkId, Node, Proof,
-    conn::{Connection, Ticket},
+    conn::{Connection, Input, Ticket},
     turn::Transport as _,
     wire::PEER_BYTE,
 };
@@ -231,11 +231,11 @@ impl EarlyClients<'_> {
         if !takes_more(connection) {
             return;
         }
-        let (before, limits, mut host) = (connection.buffered(), &self.limits, self.loading);
+        let (before, limits, loading) = (connection.buffered(), &self.limits, self.loading);
         let workspace = &mut self.links.workspace;
         match self.sockets.read(link) {
-            Read::Bytes(bytes) => connection.handle_bytes(bytes, limits, workspace, &mut host),
-            Read::End => connection.handle_eof(limits, workspace, &mut host),
+            Read::Bytes(bytes) => loading.serve(connection, Input::Bytes(bytes), limits, workspace),
+            Read::End => loading.serve(connection, Input::Eof, limits, workspace),
             Read::Gone => return self.links.remove(link),
             Read::Encrypted(_) | Read::Nothing => {}
         }
@@ -274,7 +274,7 @@ impl EarlyClients<'_> {
             if taken < offered {
                 break;
             }
-            connection.resume(&self.limits, &mut self.links.workspace, &mut self.loading);
+            self.loading.serve(connection, Input::Resume, &self.limits, &mut self.links.workspace);
         }
         self.links.buffered = self.links.buffered + connection.buffered() - before;
         if connection.is_finished() {

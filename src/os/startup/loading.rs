@@ -8,9 +8,13 @@ use std::{
 
 use super::recovery::Recovering;
 use crate::process::clock::Clock;
-use base::time::{Instant, Millis};
-use data::command::{Command, about::REDIS_VERSION};
-use node::conn::{Done, Host, Request};
+use base::{
+    limits::Limits,
+    proto::{Args, Workspace, reply::ReplyWriter},
+    time::{Instant, Millis},
+};
+use data::command::{Spec, about::REDIS_VERSION};
+use node::conn::{Connection, Input};
 
 /// How often a long recovery prints its progress.
 const SAY_EVERY: Millis = Millis(1000);
@@ -98,22 +102,30 @@ impl Loading {
         );
         text
     }
-}
 
-impl Host for &Loading {
-    fn execute(&mut self, request: Request<'_>) -> Done {
-        let Request { command, mut reply, .. } = request;
-        match command {
-            Command::Info { .. } => reply.lines(&self.info()),
-            other => unreachable!("{other:?} is refused"),
-        }
-        Done::Now(None)
+    /// Executes the requests of a client. Those that set up its connection work, INFO shows the progress, and the rest
+    /// are refused.
+    pub(super) fn serve(
+        &self,
+        connection: &mut Connection,
+        input: Input<'_>,
+        limits: &Limits,
+        workspace: &mut Workspace,
+    ) {
+        let answer = |called: &Spec, _: Args<'_>, reply: &mut ReplyWriter<'_>| {
+            (called.name == "info").then(|| reply.lines(&self.info())).is_some()
+        };
+        input.feed(
+            &mut node::Loading { connection, refusal: &self.refusal(), answer },
+            limits,
+            workspace,
+        );
     }
 
-    fn refusal(&self) -> Option<String> {
+    fn refusal(&self) -> String {
         let (bytes, total) = self.progress();
         let percent = percent(bytes, total);
-        Some(format!("LOADING quorate is loading its data ({percent} %); try again soon"))
+        format!("LOADING quorate is loading its data ({percent} %); try again soon")
     }
 }
 
@@ -140,6 +152,6 @@ mod tests {
         for line in ["loading:1", "loading_total_bytes:120", "loading_loaded_perc:25"] {
             assert!(info.lines().any(|said| said == line), "{line} in {info}");
         }
-        assert_eq!((&loading).refusal().map(|text| text.contains("(25 %)")), Some(true));
+        assert!(loading.refusal().contains("(25 %)"));
     }
 }

@@ -1,4 +1,4 @@
-//! Parses the arguments of a request into a [`Command`]. Unknown options are errors.
+//! Parses the arguments of requests. Unknown options are errors.
 
 use super::{
     error::CommandError,
@@ -11,10 +11,6 @@ use base::{
     record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
 };
 
-pub(super) mod acl;
-pub(super) mod admin;
-pub(super) mod client;
-pub(super) mod connection;
 pub(super) mod expiry;
 pub(super) mod server;
 pub(super) mod several;
@@ -25,11 +21,11 @@ pub(in crate::command) type Checked<'a, T> = Result<T, CommandError<'a>>;
 /// Returns the argument at `index`, or an empty string. The arity check has ensured that required arguments are
 /// present.
 #[inline]
-pub(super) fn word(args: Args<'_>, index: usize) -> &[u8] {
+pub fn word(args: Args<'_>, index: usize) -> &[u8] {
     args.get(index).unwrap_or_default()
 }
 
-pub(super) fn number<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
+pub fn number<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
     integer(word(args, index)).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
@@ -59,7 +55,7 @@ pub(super) fn value(args: Args<'_>, index: usize) -> Checked<'_, &[u8]> {
     checked_value(word(args, index), VALUE_SIZE_MAX)
 }
 
-pub(super) const fn checked_key(key: &[u8]) -> Checked<'_, &[u8]> {
+pub const fn checked_key(key: &[u8]) -> Checked<'_, &[u8]> {
     if key.len() > KEY_SIZE_MAX {
         return Err(CommandError::KeySize { size: key.len() });
     }
@@ -79,7 +75,7 @@ pub(super) const fn arity<'a>(spec: &'static Spec) -> CommandError<'a> {
 
 /// Returns the error for a wrong number of arguments that the arity in the command table cannot detect.
 #[cold]
-pub(super) fn wrong_count(args: Args<'_>) -> CommandError<'_> {
+pub fn wrong_count(args: Args<'_>) -> CommandError<'_> {
     Spec::of(args).map_or_else(|error| error, arity)
 }
 
@@ -93,20 +89,34 @@ pub(super) fn at_most_one<'a>(
 }
 
 /// Returns the optional single argument of a subcommand, or an error if there are more.
-pub(super) fn of_subcommand<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-) -> Checked<'a, Option<&'a [u8]>> {
-    if args.len() > 3 { Err(form(spec, args)) } else { Ok(args.get(2)) }
+pub fn optional_word(args: Args<'_>) -> Checked<'_, Option<&[u8]>> {
+    if args.len() > 3 { Err(too_many(args)) } else { Ok(args.get(2)) }
 }
 
 /// Returns the error for a subcommand with optional arguments that has received too many.
-pub(super) fn form<'a>(spec: &'static Spec, args: Args<'a>) -> CommandError<'a> {
-    CommandError::SubcommandForm { command: spec.title(), subcommand: word(args, 1) }
+#[cold]
+pub fn too_many(args: Args<'_>) -> CommandError<'_> {
+    let form = |spec: &Spec| CommandError::SubcommandForm {
+        command: spec.title(),
+        subcommand: word(args, 1),
+    };
+    Spec::of(args).map_or_else(|error| error, form)
+}
+
+/// Returns whether the request ends with the optional argument `option` at index `at`. Anything else there is a syntax
+/// error.
+pub fn ends_with<'a>(args: Args<'a>, at: usize, option: &str) -> Result<bool, CommandError<'a>> {
+    match args.get(at) {
+        None => Ok(false),
+        Some(given) if args.len() == at + 1 && given.eq_ignore_ascii_case(option.as_bytes()) => {
+            Ok(true)
+        }
+        _ => Err(CommandError::Syntax),
+    }
 }
 
 /// Whether `word` is `ASYNC`, `SYNC` or absent. In either mode a flush is complete before its reply is sent.
-pub(super) fn is_flush_mode(word: Option<&[u8]>) -> bool {
+pub fn is_flush_mode(word: Option<&[u8]>) -> bool {
     word.is_none_or(|word| {
         word.eq_ignore_ascii_case(b"async") || word.eq_ignore_ascii_case(b"sync")
     })

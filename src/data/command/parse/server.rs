@@ -1,11 +1,8 @@
-//! Commands about a database or the node: SCAN, RECORDS, SNAPSHOT, FLUSHALL, BGSAVE, SHUTDOWN.
+//! Parsers for the commands about a whole database, and for MEMORY USAGE.
 
-use super::{is_flush_mode, word};
+use super::{Checked, checked_key, is_flush_mode, word};
 use crate::command::{
-    error::CommandError,
-    op::errors::NOT_AN_INTEGER,
-    request::{Ask, Command, Fact},
-    spec::Parsed,
+    error::CommandError, op::errors::NOT_AN_INTEGER, request::Command, spec::Parsed,
 };
 use base::proto::{Args, integer};
 
@@ -97,39 +94,20 @@ pub(in crate::command) fn check_flush(args: Args<'_>) -> Result<(), CommandError
     if fits { Ok(()) } else { Err(CommandError::Syntax) }
 }
 
-/// Parses BGSAVE. SCHEDULE, with which Redis may wait for an AOF rewrite, has no effect because there is no rewrite to
-/// wait for.
-pub(in crate::command) fn bg_save(args: Args<'_>) -> Parsed<'_> {
-    let known = args.get(1).is_none_or(|option| option.eq_ignore_ascii_case(b"schedule"));
-    let fits = known && args.len() <= 2;
-    if fits { Ok(Command::Save { background: true }) } else { Err(CommandError::Syntax) }
+pub(in crate::command) fn memory_usage(args: Args<'_>) -> Parsed<'_> {
+    let key = checked_key(word(args, 2))?;
+    match args.len() {
+        3 => {}
+        5 if word(args, 3).eq_ignore_ascii_case(b"samples") => samples(word(args, 4))?,
+        _ => return Err(CommandError::Syntax),
+    }
+    Ok(Command::MemoryUsage { key })
 }
 
-/// Parses SHUTDOWN. The options have no effect: the log contains all acknowledged writes, and peers and clients still
-/// receive their pending output.
-pub(in crate::command) fn shutdown(args: Args<'_>) -> Parsed<'_> {
-    let (mut save, mut no_save, mut others, mut abort) = (false, false, false, false);
-    for option in args.from(1).iter() {
-        match &option.to_ascii_lowercase()[..] {
-            b"abort" => abort = true,
-            b"force" | b"now" => others = true,
-            b"nosave" => no_save = true,
-            b"save" => save = true,
-            _ => return Err(CommandError::Syntax),
-        }
-    }
-    if (save && no_save) || (abort && (save || no_save || others)) {
-        return Err(CommandError::Syntax);
-    }
-    // No client can send ABORT while a shutdown is in progress, so there is never one to abort.
-    let no_shutdown = Command::Fact(Fact::Error("ERR No shutdown in progress."));
-    Ok(if abort { no_shutdown } else { Command::Ask(Ask::Shutdown) })
-}
-
-pub(crate) fn strong_databases(args: Args<'_>) -> Parsed<'_> {
-    match &word(args, 1).to_ascii_lowercase()[..] {
-        b"all" => Ok(Command::Ask(Ask::StrongDatabases(true))),
-        b"default" => Ok(Command::Ask(Ask::StrongDatabases(false))),
-        _ => Err(CommandError::Syntax),
+fn samples<'a>(count: &[u8]) -> Checked<'a, ()> {
+    match integer(count) {
+        Some(0..) => Ok(()),
+        Some(_) => Err(CommandError::Syntax),
+        None => Err(CommandError::Fixed(NOT_AN_INTEGER)),
     }
 }

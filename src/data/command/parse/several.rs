@@ -109,3 +109,14 @@ impl<'a> Eval<'a> {
         Ok(Self { script: script(word(args, 1)), operands, key_count, read_only })
     }
 }
+
+/// Parses SELECT, which takes the name or the number of a database.
+pub(in crate::command) fn select(args: Args<'_>) -> Parsed<'_> {
+    let name = word(args, 1);
+    let named = |db: &Db| name.eq_ignore_ascii_case(db.name().as_bytes());
+    let db = match Db::ALL.into_iter().find(named) {
+        Some(db) => db,
+        None => database(integer(name).ok_or(CommandError::Database(NOT_AN_INTEGER))?)?,
+    };
+    Ok(Command::Select { db })
+}

@@ -8,7 +8,7 @@ use crate::{
     command::{
         error::CommandError::{self, Fixed},
         op::{Action, Op},
-        parse::{self, admin, number, server, word},
+        parse::{self, number, server, word},
         time_limit::TimeLimit,
         types,
     },
@@ -132,7 +132,7 @@ fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replac
 }
 
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    admin::memory_usage(args)?;
+    server::memory_usage(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
     let record = tx.meet(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
     match record {

@@ -57,7 +57,7 @@ impl Listeners {
     }
 
     /// Runs SUBSCRIBE, UNSUBSCRIBE or one of their variants.
-    pub(super) fn subscribe(
+    pub(crate) fn subscribe(
         &mut self,
         (caller, until): (Caller, Instant),
         wish: Subscribe<'_>,
@@ -71,7 +71,7 @@ impl Listeners {
 
     /// Announces the subscriptions of a transaction to all shards, if necessary. Returns whether EXEC must wait until
     /// `caller` is answered.
-    pub(super) fn announce(
+    pub(crate) fn announce(
         &mut self,
         caller: (Caller, Instant),
         requests: &Stored,
@@ -84,7 +84,7 @@ impl Listeners {
     }
 
     /// Starts a transaction that may subscribe. Returns its requests in the form that the leader needs.
-    pub(super) fn begin_transaction(
+    pub(crate) fn begin_transaction(
         &mut self,
         exec: (Address, u64, Ticket),
         requests: (&Stored, Style),
@@ -96,7 +96,7 @@ impl Listeners {
     }
 
     /// Ends a client's transaction. Returns the messages that were held back for it.
-    pub(super) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) -> Vec<u8> {
+    pub(crate) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) -> Vec<u8> {
         if self.subscribers.is_announced(link) {
             strong.on_late_subscriptions();
         }
@@ -106,7 +106,7 @@ impl Listeners {
     }
 
     /// Runs CLIENT TRACKING.
-    pub(super) fn track(
+    pub(crate) fn track(
         &mut self,
         caller: Caller,
         options: Option<Tracking>,
@@ -255,6 +255,6 @@ impl Listeners {
 }
 
 /// Returns the time by which the log must confirm a subscription. A sole voter waits for its disk without a deadline.
-pub(super) fn deadline(now: Now, strong: &Engine, timing: &Timing) -> Instant {
+pub(crate) fn deadline(now: Now, strong: &Engine, timing: &Timing) -> Instant {
     if strong.raft().is_sole_voter() { Instant::FAR } else { now.mono + timing.request }
 }

@@ -6,7 +6,7 @@
 
 use crate::conn::Ticket;
 use base::proto::{Stored, Style};
-use data::command::{Command, Subscribe};
+use data::command::Subscribe;
 
 /// Maximum number of channels or patterns of one request that are sent to the leader, so that later requests of the
 /// transaction see the changed subscriber counts.
@@ -39,7 +39,7 @@ impl Queued {
     ) -> Stored {
         let mut told = Stored::default();
         for args in all.iter() {
-            let Ok(Command::Subscribe(wish)) = Command::parse(args) else {
+            let Some(wish) = Subscribe::of(args) else {
                 told.push(args);
                 continue;
             };
@@ -60,6 +60,6 @@ impl Queued {
     pub(super) fn pop(&mut self) -> Option<Subscribe<'_>> {
         let args = (!self.is_done()).then(|| self.requests.get(self.done))?;
         self.done += 1;
-        if let Ok(Command::Subscribe(wish)) = Command::parse(args) { Some(wish) } else { None }
+        Subscribe::of(args)
     }
 }

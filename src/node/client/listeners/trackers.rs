@@ -21,7 +21,7 @@ use super::{
 use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
-    conn::{Connection, NO_TRACKING_HERE, Tracking},
+    conn::{Connection, NO_TRACKING_HERE, Tracking, TrackingMode},
     strong::{Engine, Moment, Notice, Served},
 };
 use base::{
@@ -30,7 +30,6 @@ use base::{
     record::{Db, Version},
 };
 use data::{
-    command::{Track, TrackingMode},
     messages,
     store::strong::{Change, StrongDb},
 };
@@ -116,16 +115,6 @@ enum Cause {
         version: Option<Version>,
     },
     NoRoom,
-}
-
-impl From<Track<'_>> for Tracking {
-    fn from(track: Track<'_>) -> Self {
-        let Track { mode, redirect, no_loop, .. } = track;
-        let mut prefixes: Vec<Box<[u8]>> = track.prefixes().map(Box::from).collect();
-        prefixes
-            .extend((mode == TrackingMode::Broadcast && prefixes.is_empty()).then(Box::default));
-        Self { mode, redirect, is_broken: false, no_loop, prefixes, is_chosen: false }
-    }
 }
 
 /// Requests of tracking clients.

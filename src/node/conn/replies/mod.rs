@@ -10,14 +10,15 @@
 use std::{collections::VecDeque, mem};
 
 use super::{
-    Done, Gate, Note, Ticket, Wait,
+    Done, Note, Ticket, Wait,
     cluster_down::rename_refusal,
+    gate::Gate,
     hold::{Hold, Reader, begin_frame, drop_frame, end_frame},
     notes::Notes,
     spliced::Spliced,
 };
 use base::{
-    buffer::{OutBuf, Shared},
+    buffer::{OutBuf, Shared, move_bytes},
     limits::Limits,
     probe::{Mutant, planted},
     proto::{
@@ -35,7 +36,7 @@ const PLACES_KEPT: usize = 16;
 
 /// All replies of a connection that were not sent yet.
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Replies {
+pub(crate) struct Replies {
     output: OutBuf,
     spliced: Spliced,
     /// Number of bytes removed from the front of `output` so far.
@@ -77,17 +78,15 @@ pub(super) struct Replies {
 
 /// The outcome of a reply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Answered {
+struct Answered {
     /// The error code, if the reply is an error.
-    pub(super) failed: Option<&'static str>,
-    pub(super) held: Held,
-    /// Whether other requests must wait until the reply is supplied.
-    pub(super) alone: bool,
+    failed: Option<&'static str>,
+    held: Held,
 }
 
 /// What a reply waits for.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) enum Held {
+enum Held {
     /// The reply has no wait of its own.
     #[default]
     No,
@@ -122,19 +121,19 @@ impl Replies {
 
     /// Writes a reply that waits for nothing.
     pub(super) fn say(&mut self, style: Style, write: impl FnOnce(&mut ReplyWriter<'_>)) {
-        self.answer(style, |mut reply| {
-            write(&mut reply);
-            Done::Now(None)
-        });
+        self.answer(style, Done::Now(None), |out| write(&mut ReplyWriter::new(out, style)));
     }
 
-    pub(super) fn ok(&mut self, style: Style) {
-        self.say(style, |reply| reply.ok());
-    }
-
-    /// Writes the next reply, or opens a place for it if it is deferred. The ticket of that place is [`Replies::next`].
+    /// Takes the next reply out of `written`, or opens a place for it if it is deferred. The ticket of that place is
+    /// [`Replies::next`].
     #[inline]
-    pub(super) fn answer(&mut self, style: Style, write: impl FnOnce(ReplyWriter<'_>) -> Done) {
+    pub(crate) fn put(&mut self, style: Style, written: &mut OutBuf, done: Done) {
+        self.answer(style, done, |out| move_bytes(written.tail(), out.tail()));
+        written.clear();
+    }
+
+    #[inline]
+    fn answer(&mut self, style: Style, done: Done, write: impl FnOnce(&mut OutBuf)) {
         let first = self.places.is_empty() || planted(Mutant::RepliesSwapped);
         let (direct, start) = (first && !self.silent, self.end());
         let framed = self.hold.is_some();
@@ -143,7 +142,7 @@ impl Replies {
             begin_frame(out);
         }
         let before = out.len();
-        let done = write(ReplyWriter::new(out, style));
+        write(out);
         if out.is_large() {
             limit_reply(out, before, style, self.size_max);
         }
@@ -181,19 +180,19 @@ impl Replies {
         } else if !direct && held != Held::Open {
             self.place_fresh(style, if let Held::Gate(wait) = held { Some(wait) } else { None });
         }
-        self.last = Answered { failed, held, alone: matches!(done, Done::Alone(_)) };
+        self.last = Answered { failed, held };
         self.pass_to_hold();
     }
 
     /// Whether the next reply goes straight to the output, without a frame.
-    pub(super) fn is_direct(&self) -> bool {
+    pub(crate) fn is_direct(&self) -> bool {
         self.places.is_empty() && self.hold.is_none()
     }
 
     /// Writes a reply straight to the output. Returns its start position, what it must wait for, and its error code.
     /// Unless the previous reply has the same wait and code, [`Replies::begin_run`] must follow.
     #[inline(always)]
-    pub(super) fn write_direct(
+    pub(crate) fn write_direct(
         &mut self,
         style: Style,
         write: impl FnOnce(&mut ReplyWriter<'_>) -> Option<Wait>,
@@ -206,14 +205,14 @@ impl Replies {
 
     /// Writes a value as the reply that [`Replies::write_direct`] has left empty.
     #[cold]
-    pub(super) fn splice(&mut self, value: Shared) {
+    pub(crate) fn splice(&mut self, value: Shared) {
         append_header(b'$', value.bytes().len() as u64, self.output.tail());
         self.spliced.push(self.end(), value);
         self.output.extend(b"\r\n");
     }
 
     #[inline]
-    pub(super) fn begin_run(
+    pub(crate) fn begin_run(
         &mut self,
         start: u64,
         wait: Option<Wait>,
@@ -222,22 +221,23 @@ impl Replies {
         if let Some(wait) = wait {
             self.gate.hold(start, wait);
         }
-        self.last = Answered { failed, held: wait.map_or(Held::No, Held::Gate), alone: false };
+        self.last = Answered { failed, held: wait.map_or(Held::No, Held::Gate) };
         self.silent = false;
     }
 
-    pub(super) const fn last(&self) -> Answered {
-        self.last
+    /// Returns the error code of the last reply, if that is an error.
+    pub(crate) const fn last_error(&self) -> Option<&'static str> {
+        self.last.failed
     }
 
     /// Sets whether replies are discarded from now on.
-    pub(super) const fn set_silent(&mut self, silent: bool) {
+    pub(crate) const fn set_silent(&mut self, silent: bool) {
         self.silent = silent;
     }
 
     /// Keeps a note on the last request until its reply has finished waiting.
     #[inline]
-    pub(super) fn remember(
+    pub(crate) fn remember(
         &mut self,
         make: impl FnOnce(Option<&mut Note>, &mut Vec<u8>) -> Option<Note>,
     ) {
@@ -275,7 +275,7 @@ impl Replies {
     }
 
     /// Returns the ticket that the next reply gets if it is deferred.
-    pub(super) fn next(&self) -> Ticket {
+    pub(crate) fn next(&self) -> Ticket {
         Ticket(self.first + self.places.len() as u64)
     }
 
@@ -426,7 +426,7 @@ impl Replies {
     }
 
     /// Returns the number of bytes that were not sent yet, including the expected size of deferred replies.
-    pub(super) const fn size(&self) -> usize {
+    pub(crate) const fn size(&self) -> usize {
         let held = match &self.hold {
             Some(hold) => hold.size(),
             None => 0,
@@ -449,7 +449,7 @@ impl Replies {
 
     /// Checks the invariants of this module, and that the counters match the places.
     #[cfg(test)]
-    pub(super) fn check(&self) {
+    pub(crate) fn check(&self) {
         let replies = || self.places.iter().filter_map(|place| place.reply.as_ref());
         assert!(self.places.front().is_none_or(|first| first.reply.is_none()));
         assert_eq!(self.behind, replies().map(OutBuf::len).sum::<usize>());

@@ -14,13 +14,13 @@ use base::{
 };
 
 impl Replies {
-    pub(in crate::conn) const fn takes_runs(&self) -> bool {
+    pub(crate) const fn takes_runs(&self) -> bool {
         self.others == 0
     }
 
     /// Returns the ticket of the run that the next request joins, or else of the run that it opens.
     #[inline]
-    pub(in crate::conn) fn run_for(&self, style: Style, is_alone: bool) -> Ticket {
+    pub(crate) fn run_for(&self, style: Style, is_alone: bool) -> Ticket {
         let is_plain = !is_alone && !self.silent && self.hold.is_none();
         let joins = self.places.back().is_some_and(|last| {
             last.is_run && last.reply.is_none() && last.style == style && !last.silent
@@ -30,7 +30,7 @@ impl Replies {
 
     /// Adds a request of `size` bytes to the run with this ticket, and opens the run if it is new.
     #[inline]
-    pub(in crate::conn) fn add_to_run(
+    pub(crate) fn add_to_run(
         &mut self,
         (ticket, style): (Ticket, Style),
         size: usize,

@@ -1,7 +1,7 @@
 //! Tests that the deferred replies of databases 1 and 2 are sent in the order of their requests, in whatever order they
 //! are supplied.
 //!
-//! The key of each request tells the mock host what to do: `GET now` is answered at once, `GET wait2` when two
+//! The key of each request tells the mock server what to do: `GET now` is answered at once, `GET wait2` when two
 //! checkpoints are complete, and `GET later` when the test supplies the reply. Each reply consists of the request's
 //! number and its key.
 
@@ -9,12 +9,12 @@ use proptest::prelude::{Strategy, prop, prop_oneof};
 
 use super::*;
 
-/// A connection with a mock host, and a client that sends many requests and reads whatever is released.
+/// A connection with a mock server, and a client that sends many requests and reads whatever is released.
 struct Talk {
     connection: Connection,
-    workspace: Workspace,
+
     limits: Limits,
-    /// The requests that have reached the host, in order.
+    /// The requests that have reached the server, in order.
     asked: Vec<Asked>,
     /// Number of completed checkpoints.
     saved: u64,
@@ -25,7 +25,7 @@ struct Talk {
 struct Asked {
     ticket: Ticket,
     db: Db,
-    readonly: bool,
+
     /// The reply as it will be received.
     reply: Vec<u8>,
     text: String,
@@ -39,11 +39,50 @@ enum State {
     Waiting(u64),
 }
 
+impl Server for Talk {
+    fn connection(&mut self) -> &mut Connection {
+        &mut self.connection
+    }
+
+    fn execute(&mut self, args: Args<'_>, style: Style) -> bool {
+        let (Some(b"GET"), Some(key)) = (args.get(0), args.get(1)) else {
+            let answer = |_: &Spec, _: Args<'_>, reply: &mut ReplyWriter<'_>| {
+                reply.simple("PONG");
+                true
+            };
+            return Loading { connection: &mut self.connection, refusal: "", answer }
+                .execute(args, style);
+        };
+        let key = String::from_utf8_lossy(key);
+        let (text, mut written) = (format!("{} {key}", self.asked.len()), OutBuf::new());
+        ReplyWriter::new(&mut written, style).bulk(text.as_bytes());
+        let checkpoints = key.strip_prefix("wait").map(|count| count.parse().expect("a count"));
+        let (state, done) = match (checkpoints, key.strip_prefix("later")) {
+            (Some(count), _) if count > self.saved => {
+                (State::Waiting(count), Done::Now(Some(Wait::Saved(count))))
+            }
+            (_, Some(expected)) => (State::Open, Done::Later(expected.parse().unwrap_or_default())),
+            _ => (State::Given, Done::Now(None)),
+        };
+        let (ticket, db) = (self.connection.replies.next(), self.connection.db);
+        self.asked.push(Asked { ticket, db, reply: written.pending().to_vec(), text, state });
+        if state == State::Open {
+            written.clear();
+        }
+        self.connection.replies.put(style, &mut written, done);
+        true
+    }
+
+    fn serve_page(&mut self, request: base::proto::http::Request) {
+        panic!("{request:?}");
+    }
+}
+
 impl Talk {
     fn new(limits: Limits) -> Self {
         Self {
             connection: Connection { db: Db::QUORUM, ..Connection::new() },
-            workspace: Workspace::new(),
+
             limits,
             asked: Vec::new(),
             saved: 0,
@@ -52,44 +91,10 @@ impl Talk {
     }
 
     fn input(&mut self, input: Input<'_>) {
-        let Self { connection, workspace, limits, asked, saved, .. } = self;
-        let mut execute = |request: Request<'_>| {
-            let Request { db, command, mut reply, ticket, readonly, .. } = request;
-            let Command::Op { op } = command else { panic!("{command:?}") };
-            let key = String::from_utf8_lossy(op.key);
-            let text = format!("{} {key}", asked.len());
-            let mut out = OutBuf::new();
-            ReplyWriter::new(&mut out, reply.style()).bulk(text.as_bytes());
-            let (state, done) = match key.strip_prefix("wait") {
-                Some(count) => {
-                    let count = count.parse().expect("a count of checkpoints");
-                    let wait = (count > *saved).then_some(Wait::Saved(count));
-                    let state = wait.map_or(State::Given, |_| State::Waiting(count));
-                    (state, Done::Now(wait))
-                }
-                None => match key.strip_prefix("later") {
-                    Some(expected) => {
-                        (State::Open, Done::Later(expected.parse().unwrap_or_default()))
-                    }
-                    None => (State::Given, Done::Now(None)),
-                },
-            };
-            if !matches!(done, Done::Later(_)) {
-                reply.bulk(text.as_bytes());
-            }
-            let reply = out.pending().to_vec();
-            asked.push(Asked { ticket, db, readonly, reply, text, state });
-            done
-        };
-        match input {
-            Input::Bytes(bytes) => {
-                connection.handle_bytes(bytes, limits, workspace, &mut execute);
-            }
-            Input::Eof => connection.handle_eof(limits, workspace, &mut execute),
-            Input::Resume => connection.resume(limits, workspace, &mut execute),
-        }
-        connection.replies.check();
-        assert!(connection.replies.places() <= limits.requests_open_max);
+        let limits = self.limits;
+        input.feed(self, &limits, &mut Workspace::new());
+        self.connection.replies.check();
+        assert!(self.connection.replies.places() <= limits.requests_open_max);
     }
 
     fn send(&mut self, bytes: &[u8]) {
@@ -244,20 +249,6 @@ fn the_connections_own_commands_keep_the_order() {
     );
     let databases: Vec<u8> = talk.asked.iter().map(|asked| asked.db.number()).collect();
     assert_eq!(databases, [1, 2, 2, 2]);
-}
-
-#[test]
-fn requests_say_whether_a_copy_may_answer() {
-    let mut talk = Talk::new(LIMITS);
-    talk.send(b"GET now\nREADONLY\nGET later\nSELECT 2\nGET now\nREADWRITE\nGET now\n");
-    let readonly: Vec<bool> = talk.asked.iter().map(|asked| asked.readonly).collect();
-    // A read of this node's replica waits for all earlier requests.
-    assert_eq!(readonly, [false, true]);
-    assert!(talk.give(1));
-    talk.input(Input::Resume);
-    let readonly: Vec<bool> = talk.asked.iter().map(|asked| asked.readonly).collect();
-    assert_eq!(readonly, [false, true, true, false]);
-    assert_eq!(talk.read_all(), "0 now\nOK\n1 later\nOK\n2 now\nOK\n3 now\n");
 }
 
 #[test]

@@ -45,11 +45,7 @@ pub(crate) use whole::{
     Whole, WholeConsumer, WholeEntry, WholeGroup, WholePending, build, entry_sizes, whole,
 };
 
-use crate::command::{
-    request::{Command, Fact},
-    spec::{Group, Parsed, Spec, count, joined, rows, specs},
-};
-use base::proto::Args;
+use crate::command::spec::{Group, Spec, count, joined, rows, specs};
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Stream
     "xadd" -5 [1 0 1 Change] "write denyoom fast" "stream"
@@ -130,11 +126,9 @@ const XGROUP: &[Spec] = rows! { Stream
 /// is adjacent to the other subcommands of its command.
 const HELP: &[Spec] = &specs! {
     "xgroup|help" 2 Stream [] "loading stale" "stream"
-        "XGROUP HELP" "Print this help"
-        help;
+        "XGROUP HELP" "Print this help";
     "xinfo|help" 2 Stream [] "loading stale" "stream"
-        "XINFO HELP" "Print this help"
-        help;
+        "XINFO HELP" "Print this help";
 };
 
 const XINFO: &[Spec] = rows! { Stream
@@ -148,7 +142,3 @@ const XINFO: &[Spec] = rows! { Stream
         "XINFO STREAM key [FULL [COUNT n]]" "Describe a stream; FULL adds entries, groups and consumers"
         info::stream;
 };
-
-const fn help<'a>(spec: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Ok(Command::Fact(Fact::SubHelp(spec.title())))
-}

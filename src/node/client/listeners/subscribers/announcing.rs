@@ -17,7 +17,7 @@ use base::{
     slot::Slot,
     time::{Instant, Now},
 };
-use data::{command::Command, messages::Topic};
+use data::{command::Subscribe, messages::Topic};
 
 impl Subscribers {
     /// Makes all shards count the new subscriptions of a transaction, unless they already do. Returns whether EXEC must
@@ -49,12 +49,12 @@ impl Subscribers {
         true
     }
 
-    pub(in crate::client) fn is_announced(&self, link: LinkId) -> bool {
+    pub(crate) fn is_announced(&self, link: LinkId) -> bool {
         self.announced.contains_key(&link)
     }
 
     /// Records the slot of a client's transaction.
-    pub(in crate::client) fn set_slot(&mut self, link: LinkId, slot: Option<Slot>) {
+    pub(crate) fn set_slot(&mut self, link: LinkId, slot: Option<Slot>) {
         let held = self.announced.get_mut(&link).and_then(|of| of.held.as_mut());
         held.into_iter().for_each(|held| held.slot = slot);
     }
@@ -120,7 +120,7 @@ impl Subscribers {
     fn new_names(&self, link: LinkId, requests: &Stored) -> Option<Names> {
         let (client, mut all) = (self.clients.get(&link), None);
         for args in requests.iter() {
-            let Ok(Command::Subscribe(wish)) = Command::parse(args) else { continue };
+            let Some(wish) = Subscribe::of(args) else { continue };
             let is_new = |name: &&[u8]| {
                 wish.is_on && client.is_none_or(|of| !of.names.of(wish.topic).contains_key(*name))
             };

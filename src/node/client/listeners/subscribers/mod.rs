@@ -502,7 +502,7 @@ impl Subscribers {
         let callers: Vec<Caller> = open.map(|open| open.caller).collect();
         callers.iter().for_each(|caller| table.reply(*caller, |reply| reply.error(why)));
         self.forget(link, counts);
-        table.run(now, link, |client, _| {
+        table.run(now, link, |client| {
             if callers.is_empty() && client.connection.push_style() == Style::Plain {
                 client.connection.push_message(format!("{why}\n").as_bytes());
             }

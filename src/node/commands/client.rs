@@ -1,0 +1,394 @@
+//! CLIENT, which shows and changes this connection and others.
+
+use std::net::SocketAddr;
+
+use super::call::{Call, Outcome, Reply, ok};
+use crate::{
+    LinkId,
+    client::state::Client,
+    conn::{Connection, ReplyMode, Tracking, TrackingMode},
+    strong::Ending,
+};
+use base::{
+    proto::{Args, integer},
+    record::Db,
+    time::{Instant, Millis},
+};
+use data::command::{
+    CommandError::{self, Fixed, Syntax},
+    args::{NOT_AN_INTEGER, number, too_many, word},
+};
+
+/// Maximum size of a connection's name in bytes, which is more than enough for a fully qualified host name.
+const NAME_SIZE_MAX: usize = 512;
+const NO_CACHING: &str = "ERR CLIENT CACHING can be called only when the client is in tracking \
+    mode with OPTIN or OPTOUT mode enabled";
+const NO_OPT_IN: &str =
+    "ERR CLIENT CACHING YES is only valid when tracking is enabled in OPTIN mode.";
+const NO_OPT_OUT: &str =
+    "ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.";
+
+pub(super) fn id<'a>(
+    connection: &mut Connection,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.integer(connection.id() as i64);
+    Ok(())
+}
+
+pub(super) fn get_name<'a>(
+    connection: &mut Connection,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    match connection.name() {
+        [] => reply.null(),
+        name => reply.bulk(name),
+    }
+    Ok(())
+}
+
+pub(super) fn set_name<'a>(
+    connection: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    connection.name = checked_name(word(args, 2))?.into();
+    ok(reply)
+}
+
+pub(super) fn set_info<'a>(
+    connection: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let [name, version] = &mut connection.library;
+    let (field, error) = match &word(args, 2).to_ascii_lowercase()[..] {
+        b"lib-name" => {
+            (name, "ERR lib-name cannot contain spaces, newlines or special characters.")
+        }
+        b"lib-ver" => {
+            (version, "ERR lib-ver cannot contain spaces, newlines or special characters.")
+        }
+        _ => return Err(CommandError::Word("ERR Unrecognized option '", word(args, 2), "'")),
+    };
+    *field = checked_name(word(args, 3)).map_err(|_| Fixed(error))?.into();
+    ok(reply)
+}
+
+/// CLIENT NO-EVICT and CLIENT NO-TOUCH, which are accepted without effect.
+pub(super) fn ignored_switch<'a>(
+    _: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    is_on(word(args, 2))?;
+    ok(reply)
+}
+
+pub(super) fn reply<'a>(
+    connection: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    connection.set_reply_mode(match &word(args, 2).to_ascii_lowercase()[..] {
+        b"off" => ReplyMode::Off,
+        b"on" => ReplyMode::On,
+        b"skip" => ReplyMode::Skip,
+        _ => return Err(Syntax),
+    });
+    ok(reply)
+}
+
+pub(super) fn info<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let link = call.link;
+    reply.lines(&lines(call, |other, _| other == link));
+    Ok(())
+}
+
+pub(super) fn list<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    match (&word(args, 2).to_ascii_lowercase()[..], args.len()) {
+        (_, 2) => {
+            // The full list includes the named clients of other nodes.
+            let (own, caller) = (lines(call, |_, _| true), call.defer_alone(args));
+            let (clients, _, copies) = &mut call.node.copies(call.now);
+            clients.named.begin(caller, own, copies);
+            clients.named.run(copies, &mut clients.table);
+        }
+        (b"type", 4) => {
+            let kind = ClientType::parse(word(args, 3))?;
+            reply.lines(&lines(call, |_, connection| ClientType::of(connection) == kind));
+        }
+        (b"id", 4..) => {
+            let ids: Option<Vec<i64>> = args.from(3).iter().map(integer).collect();
+            let ids = ids.ok_or(Fixed("ERR Invalid client ID"))?;
+            reply.lines(&lines(call, |_, connection| ids.contains(&(connection.id() as i64))));
+        }
+        _ => return Err(Syntax),
+    }
+    Ok(())
+}
+
+pub(super) fn kill<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    // The old form of the command has only an address, and replies with OK or an error.
+    let is_old_form = args.len() == 3;
+    let filter = if is_old_form {
+        KillFilter { from: args.get(2), includes_self: true, ..KillFilter::default() }
+    } else {
+        KillFilter::parse(args.from(2))?
+    };
+    let clients = &call.node.clients;
+    if let Some(user) = filter.user.filter(|user| clients.accounts.users.get(user).is_none()) {
+        return Err(CommandError::Word("ERR No such user '", user, "'"));
+    }
+    let others =
+        clients.table.iter().filter(|(link, _)| *link != call.link || filter.includes_self);
+    let found = others.filter(|(_, client)| filter.matches(client, call.now.mono));
+    let found: Vec<LinkId> = found.map(|(link, _)| link).collect();
+    match found.len() {
+        0 if is_old_form => return Err(Fixed("ERR No such client")),
+        _ if is_old_form => reply.ok(),
+        count => reply.integer(count as i64),
+    }
+    for link in found {
+        if link == call.link {
+            call.close_after_reply()
+        } else {
+            call.node.clients.table.close(link)
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn unblock<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let ending = match &args.get(3).unwrap_or(b"timeout").to_ascii_lowercase()[..] {
+        _ if args.len() > 4 => return Err(too_many(args)),
+        b"error" => Ending::Error,
+        b"timeout" => Ending::Timeout,
+        _ => return Err(Fixed("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
+    };
+    let (id, node) = (number(args, 2)? as u64, &mut *call.node);
+    let named = node.clients.table.iter().find(|(_, client)| client.connection.id() == id);
+    let is_blocked =
+        |link: &LinkId| node.strong.is_waiting(*link) && !node.strong.is_ending_wait(*link);
+    let Some(blocked) = named.map(|(link, _)| link).filter(is_blocked) else {
+        reply.integer(0);
+        return Ok(());
+    };
+    node.strong.end_wait(blocked, ending, &node.replica.store.strong);
+    let caller = call.defer_alone(args);
+    call.node.clients.unblocks.begin(caller, blocked);
+    Ok(())
+}
+
+pub(super) fn tracking<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let options = tracking_options(args)?;
+    if options.is_some() && call.connection().db() != Db::STRONG {
+        call.count_level_refusal();
+    }
+    let (caller, node) = (call.defer_alone(args), &mut *call.node);
+    node.clients.listeners.track(caller, options, &mut node.strong, &mut node.clients.table);
+    Ok(())
+}
+
+pub(super) fn caching<'a>(
+    connection: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let (needed, error) = match &word(args, 2).to_ascii_lowercase()[..] {
+        b"no" => (TrackingMode::OptOut, NO_OPT_OUT),
+        b"yes" => (TrackingMode::OptIn, NO_OPT_IN),
+        _ => return Err(Syntax),
+    };
+    let tracking = connection.tracking_mut().ok_or(Fixed(NO_CACHING))?;
+    if tracking.mode != needed {
+        return Err(Fixed(error));
+    }
+    tracking.is_chosen = true;
+    ok(reply)
+}
+
+pub(super) fn get_redir<'a>(
+    connection: &mut Connection,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.integer(connection.redirect());
+    Ok(())
+}
+
+pub(super) fn tracking_info<'a>(
+    connection: &mut Connection,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let flags = connection.tracking().map_or_else(|| vec!["off"], Tracking::flags);
+    let prefixes = connection.tracking().map_or(&[][..], |tracking| &tracking.prefixes);
+    reply.map(3);
+    reply.bulk(b"flags");
+    reply.set(flags.len());
+    flags.iter().for_each(|flag| reply.bulk(flag.as_bytes()));
+    reply.bulk(b"redirect");
+    reply.integer(connection.redirect());
+    reply.bulk(b"prefixes");
+    reply.array(prefixes.len());
+    prefixes.iter().for_each(|prefix| reply.bulk(prefix));
+    Ok(())
+}
+
+pub(super) fn checked_name(name: &[u8]) -> Result<&[u8], CommandError<'_>> {
+    let is_printable = name.iter().all(|byte| (b'!'..=b'~').contains(byte));
+    if is_printable && name.len() <= NAME_SIZE_MAX {
+        return Ok(name);
+    }
+    Err(Fixed("ERR Client names cannot contain spaces, newlines or special characters."))
+}
+
+/// The argument of the TYPE option in CLIENT LIST and CLIENT KILL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum ClientType {
+    Normal,
+    PubSub,
+    /// A master or a replica. No client here is of these types.
+    Replication,
+}
+
+impl ClientType {
+    fn parse(name: &[u8]) -> Result<Self, CommandError<'_>> {
+        match &name.to_ascii_lowercase()[..] {
+            b"master" | b"replica" | b"slave" => Ok(Self::Replication),
+            b"normal" => Ok(Self::Normal),
+            b"pubsub" => Ok(Self::PubSub),
+            _ => Err(CommandError::Word("ERR Unknown client type '", name, "'")),
+        }
+    }
+
+    fn of(connection: &Connection) -> Self {
+        if connection.is_subscribed() { Self::PubSub } else { Self::Normal }
+    }
+}
+
+/// Which connections CLIENT KILL closes: those that match all fields.
+#[derive(Clone, Copy, Debug, Default)]
+struct KillFilter<'a> {
+    id: Option<u64>,
+    /// The client's address.
+    from: Option<&'a [u8]>,
+    /// The node's address.
+    to: Option<&'a [u8]>,
+    user: Option<&'a [u8]>,
+    /// MAXAGE: the minimum age of a connection to close.
+    age: Option<Millis>,
+    client_type: Option<ClientType>,
+    /// SKIPME no: whether the connection that sends the command can be closed too.
+    includes_self: bool,
+}
+
+impl<'a> KillFilter<'a> {
+    fn parse(options: Args<'a>) -> Result<Self, CommandError<'a>> {
+        let (mut filter, mut options) = (Self::default(), options.iter());
+        while let Some(option) = options.next() {
+            let operand = options.next().ok_or(Syntax)?;
+            let positive = |error| match integer(operand) {
+                Some(number @ 1..) => Ok(number as u64),
+                Some(_) | None => Err(Fixed(error)),
+            };
+            match &option.to_ascii_lowercase()[..] {
+                b"addr" => filter.from = Some(operand),
+                b"id" => filter.id = Some(positive("ERR client-id should be greater than 0")?),
+                b"laddr" => filter.to = Some(operand),
+                b"maxage" => {
+                    let seconds = positive("ERR maxage is not an integer or out of range")?;
+                    filter.age = Some(Millis(seconds.saturating_mul(1000)));
+                }
+                b"skipme" if operand.eq_ignore_ascii_case(b"yes") => filter.includes_self = false,
+                b"skipme" if operand.eq_ignore_ascii_case(b"no") => filter.includes_self = true,
+                b"type" => filter.client_type = Some(ClientType::parse(operand)?),
+                b"user" => filter.user = Some(operand),
+                _ => return Err(Syntax),
+            }
+        }
+        Ok(filter)
+    }
+
+    fn matches(
+        &self,
+        Client { connection, client_info, fresh, .. }: &Client,
+        now: Instant,
+    ) -> bool {
+        let is_at = |address: SocketAddr, wanted: Option<&[u8]>| {
+            wanted.is_none_or(|wanted| wanted == address.to_string().as_bytes())
+        };
+        // A connection that has sent nothing yet may be that of a member.
+        !fresh
+            && self.id.is_none_or(|id| id == connection.id())
+            && is_at(client_info.addresses.from, self.from)
+            && is_at(client_info.addresses.to, self.to)
+            && self.user.is_none_or(|user| user == connection.login().name())
+            && self.age.is_none_or(|age| client_info.since + age <= now)
+            && self.client_type.is_none_or(|wanted| wanted == ClientType::of(connection))
+    }
+}
+
+/// Returns the CLIENT LIST lines of the wanted connections to this node.
+fn lines(call: &mut Call<'_>, wanted: impl Fn(LinkId, &Connection) -> bool) -> String {
+    let (clients, feed, copies) = &call.node.copies(call.now);
+    clients.lines(Some(call.link), (feed, copies), wanted)
+}
+
+fn is_on<'a>(word: &[u8]) -> Result<bool, CommandError<'a>> {
+    match &word.to_ascii_lowercase()[..] {
+        b"off" => Ok(false),
+        b"on" => Ok(true),
+        _ => Err(Syntax),
+    }
+}
+
+/// Parses CLIENT TRACKING. Returns `None` for OFF.
+fn tracking_options(args: Args<'_>) -> Result<Option<Tracking>, CommandError<'_>> {
+    let (mut redirect, mut no_loop, mut prefixes) = (None, false, Vec::<Box<[u8]>>::new());
+    let (mut broadcast, mut opt_in, mut opt_out) = (false, false, false);
+    let mut options = args.from(3).iter();
+    while let Some(option) = options.next() {
+        match &option.to_ascii_lowercase()[..] {
+            b"bcast" => broadcast = true,
+            b"noloop" => no_loop = true,
+            b"optin" => opt_in = true,
+            b"optout" => opt_out = true,
+            b"prefix" => prefixes.push(options.next().ok_or(Syntax)?.into()),
+            b"redirect" => {
+                let id = integer(options.next().ok_or(Syntax)?);
+                if redirect.is_some() {
+                    return Err(Fixed("ERR A client can only redirect to a single other client"));
+                }
+                redirect = Some(id.ok_or(Fixed(NOT_AN_INTEGER))? as u64);
+            }
+            _ => return Err(Syntax),
+        }
+    }
+    if !is_on(word(args, 2))? {
+        return Ok(None);
+    }
+    let mode = match (broadcast, opt_in, opt_out) {
+        (false, ..) if !prefixes.is_empty() => {
+            Err("ERR PREFIX option requires BCAST mode to be enabled")
+        }
+        (true, false, false) => Ok(TrackingMode::Broadcast),
+        (true, ..) => Err("ERR OPTIN and OPTOUT are not compatible with BCAST"),
+        (_, true, true) => Err("ERR You can't specify both OPTIN mode and OPTOUT mode"),
+        (_, true, _) => Ok(TrackingMode::OptIn),
+        (_, _, true) => Ok(TrackingMode::OptOut),
+        _ => Ok(TrackingMode::Reads),
+    };
+    if broadcast && prefixes.is_empty() {
+        prefixes.push(Box::default());
+    }
+    let mode = mode.map_err(Fixed)?;
+    Ok(Some(Tracking { mode, redirect, is_broken: false, no_loop, prefixes, is_chosen: false }))
+}

@@ -1,0 +1,138 @@
+//! CONFIG and STRONGDATABASES, which show and change settings.
+
+use super::{
+    acl,
+    call::{Call, Outcome, Reply, fail, ok},
+};
+use crate::{
+    admin::{cross_slot::CrossSlot, observer::Observer},
+    client::{keeper::Change, sleep::Delayed},
+};
+use base::{proto::Args, record::Db};
+use data::{
+    acl::DEFAULT_USER,
+    command::{
+        CommandError::{Fixed, Syntax},
+        args::word,
+        op::Answer,
+        parameters::Parameters,
+    },
+    crossings::Crossings,
+};
+
+const NOT_ALONE: &str = "ERR with several shards, requirepass and notify-keyspace-events each need a CONFIG SET of \
+    their own; nothing changed";
+const IN_SWITCHED_DATABASE: &str =
+    "ERR STRONGDATABASES closes the connections of databases 1 and 2; SELECT 0 first";
+
+pub(super) fn get<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    parameters(call).show(args.from(2), reply);
+    Ok(())
+}
+
+pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let pairs = args.from(2);
+    if !pairs.len().is_multiple_of(2) {
+        return Err(Syntax);
+    }
+    let observer = &call.node.admin.observer;
+    let (before, tuning_before) = (observer.settings, observer.tuning.clone());
+    let password = match parameters(call).set(pairs) {
+        Ok(password) => password,
+        Err(wrong) => return fail(wrong, reply),
+    };
+    let undo = |observer: &mut Observer| {
+        observer.settings = before;
+        observer.tuning = tuning_before;
+    };
+    let events = Some(call.node.settings().events).filter(|events| *events != before.events);
+    if (events.is_some() || password.is_some()) && call.node.has_several_shards() {
+        // The first shard may refuse these parameters, so they can't be set together with others.
+        undo(&mut call.node.admin.observer);
+        let change =
+            events.map_or_else(|| set_password(password.unwrap_or_default()), Change::Events);
+        return if pairs.len() > 2 {
+            Err(Fixed(NOT_ALONE))
+        } else {
+            acl::change_users(call, args, change, reply)
+        };
+    }
+    if let Some(Answer::Error(error)) =
+        events.map(|events| call.node.keeper(call.now).set_events(events))
+    {
+        undo(&mut call.node.admin.observer);
+        return fail(error, reply);
+    }
+    let limits_before = *call.node.clients.table.limits();
+    call.node.set_settings(*call.node.settings());
+    if let Some(password) = password {
+        acl::change_users(call, args, set_password(password), reply)?;
+    } else if events.is_some() {
+        // The leader must have the new `notify-keyspace-events` before the client's next write.
+        let caller = call.defer_alone(args);
+        let (clients, _, copies) = &mut call.node.copies(call.now);
+        clients.waits.answer_when_replicated(caller, Answer::Ok, copies);
+    } else if *call.node.clients.table.limits() != limits_before {
+        // The client's next request waits for the end of the turn, so that it is parsed under the new limits.
+        let caller = call.defer_alone(args);
+        call.node.clients.sleeps.begin(call.now.mono, caller, Delayed::Ok);
+    } else {
+        reply.ok();
+    }
+    Ok(())
+}
+
+pub(super) fn reset_stat<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let node = &mut *call.node;
+    node.admin.observer.reset();
+    node.admin.stats.reset(node.strong.expired + node.removal.removed().expired);
+    node.admin.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
+    node.strong.lua.crossings = Crossings::new();
+    node.capacity.eviction.evicted = 0;
+    ok(reply)
+}
+
+/// CONFIG REWRITE. The driver writes the file.
+pub(super) fn rewrite<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    if !call.node.settings().has_file {
+        return Err(Fixed("ERR The server is running without a config file"));
+    }
+    let caller = call.defer_alone(args);
+    call.node.clients.rewrites.push(caller);
+    Ok(())
+}
+
+pub(super) fn strong_databases<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    _: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let all_are_strong = match &word(args, 1).to_ascii_lowercase()[..] {
+        b"all" => true,
+        b"default" => false,
+        _ => return Err(Syntax),
+    };
+    let connection = call.connection();
+    if connection.db() != Db::STRONG || matches!(connection.db_number(), 1 | 2) {
+        return Err(Fixed(IN_SWITCHED_DATABASE));
+    }
+    let caller = call.defer_alone(args);
+    call.node.switch_numbering(call.now, caller, all_are_strong);
+    Ok(())
+}
+
+fn parameters<'c>(call: &'c mut Call<'_>) -> Parameters<'c> {
+    let address = call.client().client_info.addresses.to;
+    let Observer { settings, tuning, .. } = &mut call.node.admin.observer;
+    Parameters { settings, tuning, address }
+}
+
+/// Returns the change that `requirepass` makes to the default user. An empty password means that none is needed.
+fn set_password(password: &[u8]) -> Change {
+    let rule = if password.is_empty() { b"nopass".into() } else { [b">", password].concat() };
+    Change::SetUser { name: DEFAULT_USER.into(), rules: vec![b"resetpass"[..].into(), rule.into()] }
+}

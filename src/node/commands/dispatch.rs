@@ -1,0 +1,136 @@
+//! Finds the command of each request, and sends the request to the code that executes it.
+
+use std::iter::Peekable;
+
+use super::{
+    access,
+    call::{Call, Request},
+    cluster, levels, pages, pubsub, strong,
+    table::{self, Function, Row},
+    transaction,
+};
+use crate::conn::{Connection, Server};
+use base::{
+    proto::{Args, Style, http},
+    record::Db,
+};
+use data::command::{CommandError, Spec};
+
+impl Server for Call<'_> {
+    #[inline(always)]
+    fn connection(&mut self) -> &mut Connection {
+        Call::connection(self)
+    }
+
+    fn execute(&mut self, args: Args<'_>, style: Style) -> bool {
+        match Spec::of(args) {
+            Ok(called) if self.connection().has_pushes() => {
+                route_with_pushes(self, Request { called, args, style })
+            }
+            Ok(called) => route(self, Request { called, args, style }),
+            Err(error) => {
+                refuse_malformed(self, error, style);
+                true
+            }
+        }
+    }
+
+    #[inline]
+    fn execute_run<'a>(
+        &mut self,
+        requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)> + Clone>,
+    ) -> usize {
+        let is_observed = self.node.admin.observer.feed.is_on();
+        if is_observed || access::refusal(self).is_some() || !self.connection().is_ordinary() {
+            0
+        } else if self.connection().db() == Db::STRONG {
+            strong::submit_run(self, requests)
+        } else {
+            levels::execute_run(self, requests)
+        }
+    }
+
+    fn serve_page(&mut self, request: http::Request) {
+        pages::serve(self, request);
+    }
+
+    fn on_resume(&mut self) {
+        transaction::finish(self);
+    }
+}
+
+/// Executes or queues a request. Returns false if it must wait.
+fn route(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    let (called, connection) = (request.called, call.connection());
+    if called.may_write {
+        connection.stop_replica_reads();
+    }
+    let row = table::row(called);
+    if called.name == "exec" {
+        transaction::exec(call, request)
+    } else if connection.multi.is_open() && !row.is_some_and(|row| row.is(table::NEVER_QUEUED)) {
+        transaction::queue(call, request);
+        true
+    } else if let Some(after) = strong::takes(call, request) {
+        strong::submit(call, request, after)
+    } else if let Some(row) = row {
+        run_server_command(call, request, row)
+    } else {
+        levels::execute(call, request)
+    }
+}
+
+/// Like `route`, for a connection that has subscriptions or tracks keys.
+#[cold]
+fn route_with_pushes(call: &mut Call<'_>, request: Request<'_>) -> bool {
+    if call.connection().must_await_subscriptions(request.called) {
+        call.connection().pause_until_answered();
+        return false;
+    }
+    if pubsub::intercept(call, request) {
+        return true;
+    }
+    pubsub::track_keys(call, request);
+    let is_taken = route(call, request);
+    if is_taken && !request.called.name.starts_with("client") {
+        call.connection().end_caching_choice();
+    }
+    is_taken
+}
+
+fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bool {
+    let connection = call.connection();
+    // A function of the node may show or change what earlier requests depend on, so it waits for their replies.
+    let follows_subscription =
+        request.called.changes_subscriptions() && connection.is_subscribing();
+    if matches!(row.function, Function::Node(_)) && connection.has_open() && !follows_subscription {
+        connection.pause_until_answered();
+        return false;
+    }
+    let is_lua_busy = call.node.strong.lua.is_busy();
+    if row.is(table::USES_LUA) && call.node.clients.scripts.defer(call.link, is_lua_busy) {
+        call.connection().defer();
+        return false;
+    }
+    if access::admit(call, request) {
+        match access::refusal(call).filter(|_| !row.is(table::SETUP)) {
+            Some(refusal) => call.fail(request, refusal),
+            None => call.answer(request, |call, reply| row.run(call, request.args, reply)),
+        }
+    }
+    true
+}
+
+/// Answers a request that names no command, or has the wrong number of arguments for it.
+#[cold]
+fn refuse_malformed(call: &mut Call<'_>, error: CommandError<'_>, style: Style) {
+    let connection = call.connection();
+    if connection.multi.is_open() && matches!(error, CommandError::Arity { name: "exec", .. }) {
+        connection.discard();
+    }
+    connection.multi.mark_broken();
+    connection.begin_reply();
+    let error = cluster::explained(connection, error);
+    connection.say(style, |reply| error.write(reply));
+    call.count_rejected(error.spec());
+}

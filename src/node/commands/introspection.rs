@@ -1,0 +1,101 @@
+//! COMMAND, HELP and MODULE LIST, which describe what the server offers.
+
+use super::call::{Outcome, Reply};
+use crate::conn::Connection;
+use base::proto::Args;
+use data::command::{
+    CommandError::{Fixed, Syntax},
+    Spec, about,
+    args::{word, wrong_count},
+    glob, help,
+    table::TABLE,
+};
+
+pub(super) fn count<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    reply.integer(TABLE.len() as i64);
+    Ok(())
+}
+
+pub(super) fn docs<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let specs = Vec::from_iter(named_or_all(args.from(2)).into_iter().flatten());
+    reply.map(specs.len());
+    specs.into_iter().for_each(|spec| about::docs(spec, reply));
+    Ok(())
+}
+
+/// COMMAND and COMMAND INFO.
+pub(super) fn info<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let specs = named_or_all(args.from(2));
+    reply.array(specs.len());
+    for spec in specs {
+        match spec {
+            Some(spec) => about::info(spec, reply),
+            None => reply.null(),
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn keys<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    about::keys(args.from(2), false, reply);
+    Ok(())
+}
+
+pub(super) fn key_flags<'a>(
+    _: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    about::keys(args.from(2), true, reply);
+    Ok(())
+}
+
+pub(super) fn list<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let [keyword, filter, operand] = [2, 3, 4].map(|at| word(args, at).to_ascii_lowercase());
+    match (args.len(), &keyword[..], &filter[..]) {
+        (2, ..) => about::list(|_| true, reply),
+        (5, b"filterby", b"aclcat") => about::list(|spec| spec.is_of(&operand), reply),
+        (5, b"filterby", b"module") => reply.array(0),
+        (5, b"filterby", b"pattern") => {
+            about::list(|spec| glob::matches(&operand, spec.name.as_bytes()), reply);
+        }
+        _ => return Err(Syntax),
+    }
+    Ok(())
+}
+
+pub(super) fn help<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    if args.len() > 2 {
+        return Err(wrong_count(args));
+    }
+    let text =
+        help::text(args.get(1)).ok_or(Fixed("ERR no help for that; HELP lists the commands"))?;
+    reply.lines(&text);
+    Ok(())
+}
+
+/// The HELP subcommand of any command.
+pub(super) fn subcommand_help<'a>(
+    _: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let lines = help::subcommands(Spec::of(args)?.title());
+    reply.array(lines.len());
+    lines.iter().for_each(|line| reply.simple(line));
+    Ok(())
+}
+
+pub(super) fn modules<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    reply.array(0);
+    Ok(())
+}
+
+/// Looks up each name. Without names, returns all commands.
+fn named_or_all(names: Args<'_>) -> Vec<Option<&'static Spec>> {
+    if names.is_empty() {
+        TABLE.iter().map(Some).collect()
+    } else {
+        names.iter().map(Spec::named).collect()
+    }
+}

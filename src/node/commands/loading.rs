@@ -1,0 +1,92 @@
+//! Serves a connection while the node is still loading its data. Commands that set up the connection work, so that the
+//! node can take the connection over as it is.
+
+use super::{
+    cluster, connection,
+    table::{self, Function},
+};
+use crate::conn::{Connection, Done, Server};
+use base::{
+    buffer::OutBuf,
+    proto::{
+        Args, Style,
+        http::{self, Page, Refusal},
+        reply::ReplyWriter,
+    },
+};
+use data::{
+    acl::Login,
+    command::{CommandError, Spec},
+};
+
+/// The server of one connection, without a node.
+#[derive(Debug)]
+pub struct Loading<'a, F> {
+    pub connection: &'a mut Connection,
+    /// The error for requests that need the node.
+    pub refusal: &'a str,
+    /// A function that may answer such a request after all. It returns whether it has.
+    pub answer: F,
+}
+
+impl<F> Loading<'_, F>
+where
+    F: FnMut(&'static Spec, Args<'_>, &mut ReplyWriter<'_>) -> bool,
+{
+    fn run<'a>(
+        &mut self,
+        args: Args<'a>,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Result<(), CommandError<'a>> {
+        let called = Spec::of(args).map_err(|error| cluster::explained(self.connection, error))?;
+        self.connection.set_last(called);
+        let setup = table::row(called).filter(|row| row.is(table::SETUP));
+        match (called.name, setup.map(|row| row.function)) {
+            (_, Some(Function::Connection(function))) => {
+                return function(self.connection, args, reply);
+            }
+            ("hello", _) => match connection::Hello::parse(args)? {
+                hello if hello.login.is_none() => {
+                    hello.apply(self.connection, false, "master", reply)
+                }
+                _ => reply.error(self.refusal),
+            },
+            ("readonly", _) => {
+                self.connection.readonly = !self.connection.speaks_cluster();
+                reply.ok();
+            }
+            ("reset", _) => connection::reset_to(self.connection, Login::Default, reply),
+            _ if (self.answer)(called, args, reply) => {}
+            _ => reply.error(self.refusal),
+        }
+        Ok(())
+    }
+}
+
+impl<F> Server for Loading<'_, F>
+where
+    F: FnMut(&'static Spec, Args<'_>, &mut ReplyWriter<'_>) -> bool,
+{
+    fn connection(&mut self) -> &mut Connection {
+        self.connection
+    }
+
+    fn execute(&mut self, args: Args<'_>, style: Style) -> bool {
+        self.connection.begin_reply();
+        let mut written = OutBuf::new();
+        let reply = &mut ReplyWriter::new(&mut written, style);
+        if let Err(error) = self.run(args, reply) {
+            error.write(reply);
+        }
+        self.connection.replies.put(reply.style(), &mut written, Done::Now(None));
+        true
+    }
+
+    fn serve_page(&mut self, http::Request { get, refusal, .. }: http::Request) {
+        self.connection.say(Style::Resp, |reply| match (refusal, get.page) {
+            (Some(refusal), _) => get.refuse(reply, refusal),
+            (None, Page::Health) => get.answer(reply, "ok\n"),
+            (None, _) => get.refuse(reply, Refusal::unavailable(self.refusal)),
+        });
+    }
+}

@@ -1,0 +1,47 @@
+//! Executes the requests that a [connection](crate::conn) has parsed.
+//!
+//! [`dispatch`] finds the command of a request, and sends the request one of three ways:
+//!
+//! | request | goes to |
+//! |---|---|
+//! | about keys in a strong database, or PUBLISH | [`strong`], which queues it for the Raft leader |
+//! | about keys in database 1 or 2 | [`levels`] |
+//! | about the connection, the node or the cluster | the function in its row of [`table`] |
+//!
+//! Between MULTI and EXEC, [`transaction`] queues the request instead. [`access`] checks every request against the
+//! user's ACL rules and the limits on memory and disk.
+//!
+//! To add a server command, describe it in the command table of the `data` crate, which gives it its arity, flags and
+//! help. Then write a function in the file of its family, and name the function in [`table`].
+
+mod access;
+mod call;
+mod dispatch;
+mod levels;
+mod loading;
+mod pages;
+mod strong;
+mod table;
+mod transaction;
+
+// The families of server commands.
+mod acl;
+mod client;
+mod cluster;
+mod config;
+mod connection;
+mod debug;
+mod introspection;
+mod monitoring;
+mod multi;
+mod persistence;
+mod pubsub;
+mod replication;
+mod scripting;
+mod topology;
+
+pub(crate) use call::Call;
+pub use loading::Loading;
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,146 @@
+//! The commands that show the state of the node: INFO, STATUS, TIME, MEMORY, SLOWLOG, LATENCY and MONITOR.
+
+use super::{
+    call::{Call, Outcome, Reply, ok},
+    replication,
+};
+use crate::{
+    admin::{self, view::View},
+    conn::Connection,
+};
+use base::proto::{Args, integer};
+use data::command::{
+    CommandError::Fixed,
+    args::{optional_word, word},
+    op::Answer,
+};
+
+/// How many entries SLOWLOG GET shows if no number is given, as in Redis.
+const SLOW_LOG_COUNT: usize = 10;
+
+pub(super) fn info<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let (role, speaks_cluster) = (replication::own_role(call), call.connection().speaks_cluster());
+    let view = View { role, speaks_cluster, shards: None, ..call.node.view(call.now) };
+    reply.lines(&admin::info::render(&view, args.from(1)));
+    Ok(())
+}
+
+pub(super) fn status<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let change = call.node.progress(call.now).map(|progress| progress.text);
+    reply.lines(&call.node.view(call.now).status(call.node.displacement(), change));
+    Ok(())
+}
+
+pub(super) fn status_json<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.lines(&call.node.view(call.now).status_json(call.node.displacement()));
+    Ok(())
+}
+
+pub(super) fn time<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    Answer::time(call.node.peers.clock.shown_ms(call.now.mono)).write(reply);
+    Ok(())
+}
+
+pub(super) fn memory_doctor<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.lines(&call.node.view(call.now).account().judge());
+    Ok(())
+}
+
+pub(super) fn memory_stats<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    call.node.view(call.now).account().write(reply);
+    Ok(())
+}
+
+pub(super) fn monitor<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    call.node.admin.observer.feed.add(call.link, reply);
+    Ok(())
+}
+
+pub(super) fn slow_log_get<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let count = match optional_word(args)?.map(integer) {
+        None => Some(SLOW_LOG_COUNT),
+        Some(Some(-1)) => None,
+        Some(Some(count @ 0..)) => usize::try_from(count).ok(),
+        Some(_) => return Err(Fixed("ERR count should be greater than or equal to -1")),
+    };
+    call.node.admin.observer.slow_log.show(count, reply);
+    Ok(())
+}
+
+pub(super) fn slow_log_len<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.integer(call.node.admin.observer.slow_log.len() as i64);
+    Ok(())
+}
+
+pub(super) fn slow_log_reset<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    call.node.admin.observer.slow_log.reset();
+    ok(reply)
+}
+
+pub(super) fn latency_doctor<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.lines(&call.node.admin.observer.latency.diagnose(call.node.settings()));
+    Ok(())
+}
+
+/// LATENCY HISTOGRAM. The node keeps no histogram for each command.
+pub(super) fn histogram<'a>(_: &mut Connection, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    reply.map(0);
+    Ok(())
+}
+
+pub(super) fn latency_history<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    call.node.admin.observer.latency.show_history(word(args, 2), reply);
+    Ok(())
+}
+
+pub(super) fn latency_latest<'a>(
+    call: &mut Call<'_>,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    call.node.admin.observer.latency.show_latest(reply);
+    Ok(())
+}
+
+pub(super) fn latency_reset<'a>(
+    call: &mut Call<'_>,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let events = args.from(2);
+    let is_named = |name: &[u8]| events.is_empty() || events.iter().any(|event| event == name);
+    reply.integer(call.node.admin.observer.latency.reset(is_named) as i64);
+    Ok(())
+}

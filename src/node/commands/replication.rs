@@ -1,0 +1,142 @@
+//! The commands about copies of the data: WAIT, WAITAOF, REPLICAS and ROLE.
+//!
+//! The role that ROLE, HELLO and INFO report depends on the port:
+//!
+//! | port | master | replica whose link is up |
+//! |---|---|---|
+//! | cluster port | the node that CLUSTER SLOTS names | the other nodes that reach the leader |
+//! | main port | every node that serves | none |
+//! | main port with `--sentinel-replicas` | the node that its sentinel names | the other nodes that reach the leader |
+//!
+//! Any other node is a replica whose link is down, as a replica of Redis is when it is cut off. So it fails the check
+//! for `role:master` of a load balancer or a client.
+
+use super::{
+    call::{Call, Outcome, Reply},
+    levels,
+};
+use crate::{Node, client::wait::Wanted, conn::Role, directory::Mode};
+use base::{
+    proto::{Args, integer},
+    record::NodeId,
+    time::{Instant, Millis},
+};
+use data::command::{
+    CommandError::{self, Fixed},
+    args::{checked_key, number, word},
+};
+
+pub(super) fn wait<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    // As in Redis, a negative number of replicas is satisfied at once.
+    let replicas = u64::try_from(number(args, 1)?).unwrap_or(0);
+    let timeout = timeout(call, word(args, 2))?;
+    let (wrote, caller) = (call.client().wrote, call.defer(args));
+    let (clients, _, copies) = &mut call.node.copies(call.now);
+    clients.waits.begin(
+        caller,
+        Wanted { wrote, local: None, replicas, timeout },
+        copies,
+        &mut clients.table,
+    );
+    Ok(())
+}
+
+pub(super) fn wait_aof<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let (local, replicas) = (number(args, 1)?, number(args, 2)?);
+    let timeout = timeout(call, word(args, 3))?;
+    let local = match local {
+        0 | 1 => Some(local == 1),
+        _ => return Err(Fixed("ERR value is out of range, value must between 0 and 1")),
+    };
+    let replicas = u64::try_from(replicas)
+        .map_err(|_| Fixed("ERR value is out of range, must be positive"))?;
+    let (wrote, caller) = (call.client().wrote, call.defer_alone(args));
+    let (clients, _, copies) = &mut call.node.copies(call.now);
+    clients.waits.begin(
+        caller,
+        Wanted { wrote, local, replicas, timeout },
+        copies,
+        &mut clients.table,
+    );
+    Ok(())
+}
+
+pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    let key = checked_key(word(args, 1))?;
+    levels::check_served_here(call, key)?;
+    let (db, caller) = (call.connection().selected(), call.defer(args));
+    let (clients, _, copies) = &mut call.node.copies(call.now);
+    clients.locates.begin(caller, db, key, copies);
+    clients.locates.run(copies, &mut clients.table);
+    Ok(())
+}
+
+pub(super) fn role<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    match own_role(call) {
+        // A master lists no replicas, because every node accepts writes.
+        Role::Master => {
+            reply.array(3);
+            reply.bulk(b"master");
+            reply.integer(0);
+            reply.array(0);
+        }
+        Role::Replica { host, port, is_linked } => {
+            reply.array(5);
+            reply.bulk(b"slave");
+            reply.bulk(host.as_bytes());
+            reply.integer(i64::from(port));
+            reply.bulk(if is_linked { b"connected" } else { b"connect" });
+            reply.integer(0);
+        }
+    }
+    Ok(())
+}
+
+/// Returns this node's role on the port that the client is connected to.
+pub(super) fn own_role(call: &mut Call<'_>) -> Role {
+    let reached = call.client().client_info.addresses.to.ip().to_canonical();
+    let speaks_cluster = call.connection().speaks_cluster();
+    let Node { members, directory, cluster_port, .. } = &*call.node;
+    let (mode, master) = match cluster_port.as_deref().filter(|_| speaks_cluster) {
+        Some(port) => (Mode::Cluster, port.master(members, directory)),
+        None => (Mode::Sentinel, master_of_main_port(call.node, call.now.mono)),
+    };
+    // A replica must name a master. Without a leader that is any other member.
+    match master.or_else(|| members.peers().next()) {
+        Some(member) if member != members.me() => {
+            let contact = directory.contact(member, mode, members);
+            Role::Replica {
+                host: contact.host(reached),
+                port: contact.address.port(),
+                is_linked: master.is_some(),
+            }
+        }
+        Some(_) | None => Role::Master,
+    }
+}
+
+/// Returns the member that clients of the main port see as master, or `None` if this node does not serve. During an
+/// election it does serve, because requests wait here for the new leader.
+fn master_of_main_port(node: &Node, now: Instant) -> Option<NodeId> {
+    let (raft, me) = (node.raft(), node.members.me());
+    let is_in_reach = |id: &NodeId| *id == me || node.peers.in_reach().contains(*id);
+    let is_late = |since| since + node.setup.timing.request <= now;
+    match raft.leader().filter(|id| raft.is_serving() && is_in_reach(id)) {
+        _ if node.peers.service.refusal().is_some() => None,
+        Some(leader) if node.directory.followers_are_replicas => Some(leader),
+        Some(_) => Some(me),
+        None if node.admin.stats.leaderless_since.is_some_and(is_late) => None,
+        None => (node.votes() && node.peers.have_quorum()).then_some(me),
+    }
+}
+
+/// Parses a timeout in milliseconds. Returns `None` for 0, which waits forever. Nothing waits inside a transaction.
+fn timeout<'a>(call: &mut Call<'_>, word: &[u8]) -> Result<Option<Millis>, CommandError<'a>> {
+    let ms = integer(word).ok_or(Fixed("ERR timeout is not an integer or out of range"))?;
+    let ms = u64::try_from(ms).map_err(|_| Fixed("ERR timeout is negative"))?;
+    Ok(if call.connection().finishing.is_some() {
+        Some(Millis(0))
+    } else {
+        (ms > 0).then_some(Millis(ms))
+    })
+}

@@ -1,0 +1,215 @@
+//! SCRIPT and FUNCTION, and the part of EVAL that the client's node does: it compiles, caches and looks up the script.
+//! The leader runs it.
+
+use std::sync::Arc;
+
+use super::call::{Call, Outcome, Reply, fail, ok};
+use crate::{
+    client::{keeper::Change, scripts::KEPT_SIZE_MAX},
+    conn::Connection,
+    strong::while_mixed,
+};
+use base::proto::{Args, Stored};
+use data::command::{
+    CommandError::{self, Fixed},
+    Eval, Script, Spec,
+    args::{is_flush_mode, optional_word, word},
+    op::Answer,
+    script::{self, Hash, NO_FUNCTIONS},
+    spec::Run,
+};
+
+/// The hash and the text of a script.
+type Resolved = (Hash, Arc<[u8]>);
+
+pub(super) fn exists<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let (hashes, scripts) = (args.from(2), &call.node.clients.scripts);
+    reply.array(hashes.len());
+    for hash in hashes.iter().map(script::hash_of_hex) {
+        reply.integer(hash.is_some_and(|hash| scripts.contains(&hash)).into());
+    }
+    Ok(())
+}
+
+pub(super) fn flush<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    if args.len() > 3 || !is_flush_mode(args.get(2)) {
+        return Err(Fixed("ERR SCRIPT FLUSH only support SYNC|ASYNC option"));
+    }
+    if call.node.has_several_shards() {
+        send_to_first_shard(call, args, Change::FlushScripts);
+    } else {
+        let answer = call.node.keeper(call.now).flush_scripts();
+        answer_when_replicated(call, args, answer, reply);
+    }
+    Ok(())
+}
+
+pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    let text = word(args, 2);
+    if text.len() > KEPT_SIZE_MAX {
+        let advice = "run a larger script with EVAL";
+        return fail(
+            format_args!("ERR SCRIPT LOAD takes at most {KEPT_SIZE_MAX} bytes; {advice}"),
+            reply,
+        );
+    }
+    let fits =
+        if call.node.peers.all_have_keepalive { Ok(()) } else { while_mixed::check_script(text) };
+    match fits.and_then(|()| call.node.strong.lua.compile(text)) {
+        Ok(_) if call.node.has_several_shards() => {
+            send_to_first_shard(call, args, Change::LoadScript(text.into()));
+        }
+        Ok(hash) => {
+            let answer = call.node.keeper(call.now).load_script(hash, text);
+            answer_when_replicated(call, args, answer, reply);
+        }
+        Err(error) => reply.error(error),
+    }
+    Ok(())
+}
+
+pub(super) fn debug<'a>(_: &mut Connection, args: Args<'a>, reply: Reply<'_, '_>) -> Outcome<'a> {
+    match &word(args, 2).to_ascii_lowercase()[..] {
+        b"no" => ok(reply),
+        b"sync" | b"yes" => Err(Fixed("ERR the script debugger is not supported")),
+        _ => Err(Fixed("ERR Use SCRIPT DEBUG YES/SYNC/NO")),
+    }
+}
+
+/// SCRIPT KILL and FUNCTION KILL. A script never runs while the node executes another request.
+pub(super) fn kill<'a>(_: &mut Connection, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    Err(Fixed("NOTBUSY No scripts in execution right now."))
+}
+
+/// FCALL and FUNCTION LOAD.
+pub(super) fn no_functions<'a>(_: &mut Connection, _: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
+    Err(Fixed(NO_FUNCTIONS))
+}
+
+pub(super) fn function_delete<'a>(
+    _: &mut Connection,
+    _: Args<'a>,
+    _: Reply<'_, '_>,
+) -> Outcome<'a> {
+    Err(Fixed("ERR Library not found"))
+}
+
+/// FUNCTION FLUSH is accepted because test suites and tools send it before they start.
+pub(super) fn function_flush<'a>(
+    _: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    if !is_flush_mode(optional_word(args)?) {
+        return Err(Fixed("ERR FUNCTION FLUSH only supports SYNC|ASYNC option"));
+    }
+    ok(reply)
+}
+
+pub(super) fn function_list<'a>(
+    _: &mut Connection,
+    args: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    let (mut with_code, mut name) = (false, None);
+    let mut options = args.from(2).iter();
+    while let Some(option) = options.next() {
+        match &option.to_ascii_lowercase()[..] {
+            b"withcode" if !with_code => with_code = true,
+            b"libraryname" if name.is_none() => {
+                name =
+                    Some(options.next().ok_or(Fixed("ERR library name argument was not given"))?);
+            }
+            _ => return Err(CommandError::Word("ERR Unknown argument ", option, "")),
+        }
+    }
+    reply.array(0);
+    Ok(())
+}
+
+pub(super) fn function_stats<'a>(
+    _: &mut Connection,
+    _: Args<'a>,
+    reply: Reply<'_, '_>,
+) -> Outcome<'a> {
+    reply.map(2);
+    reply.bulk(b"running_script");
+    reply.null();
+    reply.bulk(b"engines");
+    reply.map(1);
+    reply.bulk(b"LUA");
+    reply.map(2);
+    for count in ["libraries_count", "functions_count"] {
+        reply.bulk(count.as_bytes());
+        reply.integer(0);
+    }
+    Ok(())
+}
+
+/// Caches and stores the script of a request, if it has one. Returns the script if the request contains only its hash.
+/// A malformed request is left for the leader to answer.
+pub(super) fn script_of(
+    call: &mut Call<'_>,
+    called: &Spec,
+    args: Args<'_>,
+) -> Result<Option<Resolved>, String> {
+    let eval = matches!(called.run, Run::Script).then(|| Eval::parse(called, args));
+    let Some(Ok(Eval { script, .. })) = eval else { return Ok(None) };
+    let hash = match script {
+        Script::Hash(digits) => script::hash_of_hex(digits).ok_or(script::NO_SCRIPT)?,
+        Script::Text(text) => compile(call, text, false)?,
+    };
+    let cached = call.node.clients.scripts.get(&hash);
+    let cached = cached.map(|cached| (Arc::clone(&cached.text), cached.is_stored));
+    if matches!(cached, Some((_, false))) {
+        call.node.keeper(call.now).store_script(&hash);
+        let clients = &mut call.node.clients;
+        clients.scripts.unshared.extend(clients.accounts.roster().map(|_| hash));
+    }
+    match script {
+        Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
+        Script::Text(_) => Ok(None),
+    }
+}
+
+/// Like `script_of`, for the requests of a transaction. Errors are ignored here, because each command fails at its own
+/// position among the others.
+pub(super) fn scripts_of_transaction(call: &mut Call<'_>, queued: &Stored) -> Vec<Resolved> {
+    let mut scripts = Vec::new();
+    for args in queued.iter() {
+        match Spec::of(args) {
+            // SCRIPT LOAD runs after the transaction, which may already use the script.
+            Ok(called) if called.name == "script|load" => _ = compile(call, word(args, 2), true),
+            Ok(called) => scripts.extend(script_of(call, called, args).ok().flatten()),
+            Err(_) => {}
+        }
+    }
+    scripts
+}
+
+/// Compiles a script, and caches it if there is room. `by_load` is whether it comes from SCRIPT LOAD.
+fn compile(call: &mut Call<'_>, text: &[u8], by_load: bool) -> Result<Hash, String> {
+    let hash = call.node.strong.lua.compile(text)?;
+    call.node.keeper(call.now).keep_script(hash, text, by_load);
+    Ok(hash)
+}
+
+fn send_to_first_shard(call: &mut Call<'_>, args: Args<'_>, change: Change) {
+    let caller = call.defer_alone(args);
+    call.node.send_change(call.now, caller, change);
+}
+
+/// Sends the answer to a change of the stored scripts once the reachable members have the change.
+fn answer_when_replicated(
+    call: &mut Call<'_>,
+    args: Args<'_>,
+    answer: Answer<'static>,
+    reply: Reply<'_, '_>,
+) {
+    if matches!(answer, Answer::Error(_)) || !call.node.keeper(call.now).stores_scripts {
+        return answer.write(reply);
+    }
+    let caller = call.defer(args);
+    let (clients, _, copies) = &mut call.node.copies(call.now);
+    clients.waits.answer_when_replicated(caller, answer, copies);
+}

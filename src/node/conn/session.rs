@@ -1,0 +1,412 @@
+//! The state of a connection that its commands change: login, database, protocol, transaction, subscriptions and
+//! tracking.
+
+use std::{
+    hash::{Hash, Hasher},
+    sync::Arc,
+};
+
+use super::{
+    Connection,
+    chosen::Chosen,
+    listening::{Pushes, Tracking, TrackingMode},
+};
+use base::{
+    probe::{Flaw, flawed},
+    proto::{Args, Dialect, Stored, Style, resp},
+    record::Db,
+};
+use data::{
+    acl::{Denied, Login, User},
+    command::{Selected, Spec},
+    store::strong::StrongDb,
+    tx::{Extent, Requests, Watched},
+};
+
+/// Which requests are answered, as CLIENT REPLY sets it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum ReplyMode {
+    Off,
+    On,
+    /// All requests but the next one are answered.
+    Skip,
+}
+
+/// The last command, and the size of its request in bytes. It is not part of the connection's state, so it is not
+/// hashed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Last(pub(super) Option<&'static Spec>, pub(super) usize);
+
+impl Hash for Last {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
+}
+
+/// Identity, port and protocol.
+impl Connection {
+    /// Returns the client ID, which is unique within the node.
+    pub const fn id(&self) -> u64 {
+        self.id
+    }
+
+    /// Returns the name that CLIENT SETNAME has set.
+    pub fn name(&self) -> &[u8] {
+        &self.name
+    }
+
+    /// Returns the name and the version of the client's library.
+    pub const fn library(&self) -> &[Box<[u8]>; 2] {
+        &self.library
+    }
+
+    pub const fn is_readonly(&self) -> bool {
+        self.readonly
+    }
+
+    pub const fn resp(&self) -> u8 {
+        if self.resp3 { 3 } else { 2 }
+    }
+
+    pub const fn last(&self) -> Option<&'static Spec> {
+        self.last.0
+    }
+
+    /// Returns the size of the last request, in bytes.
+    pub const fn last_size(&self) -> usize {
+        self.last.1
+    }
+
+    #[inline]
+    pub(crate) const fn set_last(&mut self, called: &'static Spec) {
+        self.last.0 = Some(called);
+    }
+
+    #[inline]
+    pub(crate) const fn set_last_size(&mut self, size: usize) {
+        self.last.1 = size;
+    }
+
+    /// Makes the connection accept only HTTP from now on, without requiring a login.
+    pub fn serve_only_pages(&mut self) {
+        (self.only_pages, self.login) = (true, Login::Nobody);
+    }
+
+    pub const fn serves_only_pages(&self) -> bool {
+        self.only_pages
+    }
+
+    /// Marks this as a connection to the cluster port, for its whole lifetime.
+    pub fn speak_cluster(&mut self) {
+        (self.replies.speaks_cluster, self.strong.context.extent) = (true, Extent::Shard);
+    }
+
+    pub const fn speaks_cluster(&self) -> bool {
+        self.replies.speaks_cluster
+    }
+
+    /// Ends READONLY on the cluster port, because the client may take this node for a master. Some clients send
+    /// READONLY to every node, and a master of Redis Cluster ignores it. Clients send writes only to a master.
+    pub(crate) const fn stop_replica_reads(&mut self) {
+        self.readonly &= !self.speaks_cluster();
+    }
+
+    /// Returns the style to reply in: RESP becomes RESP3 after HELLO 3.
+    pub(crate) const fn spoken(&self, style: Style) -> Style {
+        match style {
+            Style::Resp if self.resp3 => Style::Resp3,
+            Style::Plain | Style::Resp | Style::Resp3 => style,
+        }
+    }
+
+    /// Returns the selected database and the likely key of the first request in `bytes`.
+    pub fn first_key<'b>(&self, bytes: &'b [u8]) -> Option<(Db, &'b [u8])> {
+        Some((
+            self.db,
+            resp::first_argument(bytes).filter(|_| self.speaks_resp() && self.db != Db::STRONG)?,
+        ))
+    }
+
+    /// Whether the client has sent RESP, and is logged in or needs no login.
+    pub fn speaks_resp(&self) -> bool {
+        self.dialect == Dialect::Resp && !matches!(self.login, Login::Nobody)
+    }
+
+    /// Whether the connection is in none of the modes that need extra work for each request: CLIENT REPLY, READONLY,
+    /// MULTI, subscriptions and tracking.
+    #[inline]
+    pub(crate) fn is_ordinary(&self) -> bool {
+        self.reply_mode == ReplyMode::On
+            && !self.readonly
+            && !self.multi.is_open()
+            && !self.has_pushes()
+    }
+
+    /// Whether the next request gets no reply.
+    pub(crate) fn is_silent(&self) -> bool {
+        self.reply_mode != ReplyMode::On
+    }
+
+    /// Applies CLIENT REPLY to the request that starts now.
+    #[inline]
+    pub(crate) fn begin_reply(&mut self) {
+        self.replies.set_silent(self.is_silent());
+        if self.reply_mode == ReplyMode::Skip {
+            self.reply_mode = ReplyMode::On;
+        }
+    }
+
+    /// Executes CLIENT REPLY, whose own reply follows the new mode. OFF stays in effect until ON.
+    pub(crate) fn set_reply_mode(&mut self, mode: ReplyMode) {
+        if (self.reply_mode, mode) != (ReplyMode::Off, ReplyMode::Skip) {
+            self.reply_mode = mode;
+        }
+        self.replies.set_silent(self.is_silent());
+    }
+
+    /// Returns the connection to its initial state, with this login.
+    pub(crate) fn reset(&mut self, login: Login) {
+        self.set_login(login);
+        self.set_reply_mode(ReplyMode::On);
+        self.select(Selected::Strong(StrongDb::FIRST));
+        self.discard();
+        self.readonly = false;
+        self.resp3 = false;
+        self.name = Box::default();
+        self.pushes = None;
+    }
+}
+
+/// The login.
+impl Connection {
+    #[must_use]
+    pub const fn login(&self) -> &Login {
+        &self.login
+    }
+
+    /// Sets the login. The owner calls this when the connection opens, and when users have changed.
+    pub fn set_login(&mut self, login: Login) {
+        // An unfinished request is checked against the limits of the new login.
+        (self.login, self.need) = (login, 0);
+    }
+
+    /// Runs [`User::check`], and for a SELECT also checks that the user may use the selected database.
+    pub(crate) fn check<'a>(
+        &self,
+        user: &User,
+        called: &Spec,
+        args: Args<'a>,
+        db: u8,
+    ) -> Result<(), Denied<'a>> {
+        user.check(called, args, db)?;
+        let may_select = self.selected_by(called, args).is_none_or(|db| user.may_use(db));
+        if may_select { Ok(()) } else { Err(Denied::Database) }
+    }
+
+    /// Returns the number of the database that a request selects, if it is a valid SELECT.
+    pub(crate) fn selected_by(&self, called: &Spec, args: Args<'_>) -> Option<u8> {
+        let word = args.get(1).filter(|_| called.name == "select")?;
+        Some(match Selected::of(word, self.strong.context.all_are_strong).ok()? {
+            Selected::Level(db) => db.number(),
+            Selected::Strong(db) => db.number(),
+        })
+    }
+
+    /// Checks the requests from index `first` on again, unless they were admitted under the user's current ACL rules.
+    /// Returns whether all are allowed. If so, their scripts run under the current rules.
+    pub(crate) fn renew_permission(&self, requests: &mut Requests, first: usize) -> bool {
+        let present = self.login.limited();
+        if self.is_logged_out() || requests.context.user.as_ref() == present {
+            return !self.is_logged_out();
+        }
+        let is_allowed = present.is_none_or(|user| {
+            (first..requests.len()).all(|at| {
+                let mut db = requests.context.db.number();
+                std::iter::once(requests.args(at)).chain(requests.commands(at)).all(|args| {
+                    let Ok(called) = Spec::of(args) else { return true };
+                    let is_allowed = self.check(user, called, args, db).is_ok();
+                    db = self.selected_by(called, args).unwrap_or(db);
+                    is_allowed
+                })
+            })
+        });
+        if is_allowed {
+            requests.context.user = present.cloned();
+        }
+        is_allowed
+    }
+
+    /// Whether the client has not logged in, or its user has been deleted.
+    pub(crate) const fn is_logged_out(&self) -> bool {
+        matches!(self.login, Login::Nobody)
+    }
+
+    /// Whether the current user may run MONITOR.
+    pub(crate) fn may_monitor(&self) -> bool {
+        let mut request = Stored::default();
+        request.push_word(b"monitor");
+        request.end_request();
+        let args = request.get(0);
+        let allows = |user: &Arc<User>| {
+            Spec::of(args).is_ok_and(|called| user.check(called, args, self.db_number()).is_ok())
+        };
+        !self.is_logged_out() && self.login.limited().is_none_or(allows)
+    }
+
+    /// Returns the user if its permissions are restricted, so that there may be keys whose names it must not see.
+    pub(crate) fn limited_user(&self) -> Option<Arc<User>> {
+        self.login.limited().cloned()
+    }
+}
+
+/// The database and the transaction.
+impl Connection {
+    pub const fn db(&self) -> Db {
+        self.db
+    }
+
+    /// Returns the consistency level, and the strong database that applies if that level is the strong one.
+    pub(crate) const fn selected(&self) -> (Db, StrongDb) {
+        (self.db, self.strong.context.db)
+    }
+
+    pub(crate) const fn select(&mut self, selected: Selected) {
+        match selected {
+            Selected::Level(db) => self.db = db,
+            Selected::Strong(db) => {
+                self.db = Db::STRONG;
+                self.select_strong(db);
+            }
+        }
+    }
+
+    /// Sets whether the numbers 1 and 2 name strong databases. Returns true if that changes the meaning of the
+    /// database that the client has selected.
+    pub fn set_all_strong(&mut self, all_are_strong: bool) -> bool {
+        let before = std::mem::replace(&mut self.strong.context.all_are_strong, all_are_strong);
+        let mut selected =
+            [self.db_number()].into_iter().chain(self.strong.selects.map(StrongDb::number));
+        before != all_are_strong && selected.any(|number| matches!(number, 1 | 2))
+    }
+
+    /// Returns the number of the selected database.
+    pub fn db_number(&self) -> u8 {
+        if self.db == Db::STRONG { self.strong.context.db.number() } else { self.db.number() }
+    }
+
+    /// Switches to this strong database, as after a SELECT in a transaction.
+    pub const fn select_strong(&mut self, db: StrongDb) {
+        self.strong.context.db = db;
+    }
+
+    /// Stores the result of a WATCH, which is `None` if it failed.
+    pub fn watch_strong(&mut self, watched: Option<Vec<Watched>>) {
+        match watched {
+            Some(more) => self.strong.watch(more),
+            None => self.multi.on_refused(),
+        }
+    }
+
+    /// Returns the number of requests queued since MULTI (`None` outside a transaction), and the memory that they take.
+    pub fn queued(&self) -> (Option<usize>, usize) {
+        (self.multi.queued(), self.multi.memory())
+    }
+
+    /// Whether these keys can be watched. `size_max` is the limit on the size of a transaction.
+    pub(crate) fn can_watch(&self, keys: Args<'_>, size_max: usize) -> bool {
+        self.db == Db::STRONG
+            && !self.multi.is_open()
+            && Chosen::size_of(keys.iter()) <= self.transaction_room(size_max)
+    }
+
+    /// Adds a request to the transaction. Returns false if that would exceed `size_max` bytes.
+    pub(crate) fn queue(&mut self, args: Args<'_>, size_max: usize) -> bool {
+        self.multi.queue(args, self.transaction_room(size_max))
+    }
+
+    /// Drops the transaction and the watched keys.
+    pub(crate) fn discard(&mut self) {
+        self.multi.clear();
+        self.strong.take();
+    }
+
+    /// Returns how many more bytes of queued requests or watched keys the transaction may have.
+    pub(super) const fn transaction_room(&self, size_max: usize) -> usize {
+        size_max.saturating_sub(self.multi.size() + self.strong.memory())
+    }
+}
+
+/// Subscriptions and CLIENT TRACKING.
+impl Connection {
+    /// Returns the Pub/Sub and tracking state, or `None` if the client has never used either.
+    pub(crate) fn pushes(&self) -> Option<&Pushes> {
+        self.pushes.as_deref()
+    }
+
+    pub(crate) fn change_pushes(&mut self, change: impl FnOnce(&mut Pushes)) {
+        change(self.pushes.get_or_insert_default());
+    }
+
+    pub(crate) fn tracking(&self) -> Option<&Tracking> {
+        self.pushes()?.tracking.as_ref()
+    }
+
+    pub(crate) fn is_subscribed(&self) -> bool {
+        self.pushes().is_some_and(Pushes::is_subscribed)
+    }
+
+    #[inline]
+    pub(crate) fn has_pushes(&self) -> bool {
+        self.pushes().is_some_and(Pushes::is_on)
+    }
+
+    pub(crate) fn is_subscribing(&self) -> bool {
+        self.pushes().is_some_and(|pushes| pushes.is_subscribing)
+    }
+
+    /// Whether a change of subscriptions has yet to be confirmed. The reply to UNSUBSCRIBE tells a client that it has
+    /// received all earlier messages. So messages are delivered until then, even if the connection is being closed.
+    pub(super) fn owes_confirmation(&self) -> bool {
+        self.is_subscribing() && self.has_open() && !flawed(Flaw::ConfirmsOverGap)
+    }
+
+    #[inline]
+    pub(crate) fn push_style(&self) -> Style {
+        let is_plain = self.pushes().is_some_and(|pushes| pushes.is_plain);
+        if is_plain { Style::Plain } else { self.spoken(Style::Resp) }
+    }
+
+    /// Returns the reply to CLIENT GETREDIR.
+    pub(crate) fn redirect(&self) -> i64 {
+        self.tracking().map_or(-1, |tracking| tracking.redirect.unwrap_or(0) as i64)
+    }
+
+    /// Whether the client may cache what its next request reads.
+    #[inline]
+    pub(crate) fn is_tracked(&self) -> bool {
+        self.tracking().is_some_and(|tracking| match tracking.mode {
+            TrackingMode::Broadcast => false,
+            TrackingMode::OptIn => tracking.is_chosen,
+            TrackingMode::OptOut => !tracking.is_chosen,
+            TrackingMode::Reads => true,
+        })
+    }
+
+    pub(crate) fn tracking_mut(&mut self) -> Option<&mut Tracking> {
+        self.pushes.as_mut()?.tracking.as_mut()
+    }
+
+    /// Ends the effect of CLIENT CACHING, which lasts for one request or one transaction.
+    pub(crate) fn end_caching_choice(&mut self) {
+        if !self.multi.is_open()
+            && let Some(tracking) = self.tracking_mut()
+        {
+            tracking.is_chosen = false;
+        }
+    }
+
+    /// Whether a command must wait until the earlier changes of subscriptions are confirmed.
+    pub(crate) fn must_await_subscriptions(&mut self, called: &Spec) -> bool {
+        let has_open = self.has_open();
+        self.change_pushes(|pushes| pushes.is_subscribing &= has_open);
+        self.is_subscribing() && !called.changes_subscriptions() && called.name != "ping"
+    }
+}
