@@ -67,7 +67,7 @@ struct Segment<F> {
     size: u64,
     padded: u64,
     /// Whether the segment's directory entry is synced.
-    named: bool,
+    is_name_synced: bool,
 }
 
 impl<D: Disk> Appender<D> {
@@ -107,7 +107,7 @@ impl<D: Disk> Appender<D> {
     /// # Panics
     /// If `payload` is longer than [`super::PAYLOAD_SIZE_MAX`].
     pub fn append(&mut self, disk: &mut D, payload: &[u8], rotate: bool) -> Result<Seq, DiskError> {
-        self.guarded(|this| {
+        self.unless_failed(|this| {
             this.write(disk, payload, rotate, false)?;
             Ok(this.last)
         })
@@ -117,7 +117,7 @@ impl<D: Disk> Appender<D> {
     /// the same payload, which overwrites the partly written frame.
     pub fn append_if_room(&mut self, disk: &mut D, payload: &[u8]) -> Result<bool, DiskError> {
         assert!(!self.is_full(), "a sync that has failed must not be repeated");
-        self.guarded(|this| match this.write(disk, payload, false, false) {
+        self.unless_failed(|this| match this.write(disk, payload, false, false) {
             Err(error) if error.full => Ok(false),
             written => written.map(|()| true),
         })
@@ -125,25 +125,25 @@ impl<D: Disk> Appender<D> {
 
     /// Syncs all frames. Later frames record in their mark that these are synced.
     pub fn sync(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        self.guarded(|this| this.sync_all(disk))
+        self.unless_failed(|this| this.sync_all(disk))
     }
 
     /// Returns the current segment's file and the last frame, if syncing that file alone syncs the log up to that
     /// frame. The caller may sync it while more is appended, and then calls [`Appender::on_synced`]. Nothing else may
     /// sync in between, because the system would report a failure to only one of the two syncs.
     pub fn unsynced_file(&self) -> Option<(&D::File, Seq)> {
-        let segment = self.current.as_ref().filter(|segment| segment.named)?;
+        let segment = self.current.as_ref().filter(|segment| segment.is_name_synced)?;
         self.failed.is_none().then_some((&segment.file, self.last))
     }
 
     /// Records the result of a sync that began when `last` was the last frame.
     pub fn on_synced(&mut self, last: Seq, result: Result<(), DiskError>) -> Result<(), DiskError> {
-        self.guarded(|this| result.map(|()| this.synced = last))
+        self.unless_failed(|this| result.map(|()| this.synced = last))
     }
 
     /// Syncs everything, and ends the log with a clean-shutdown frame.
     pub fn close(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        self.guarded(|this| {
+        self.unless_failed(|this| {
             if this.clean {
                 return Ok(());
             }
@@ -187,7 +187,7 @@ impl<D: Disk> Appender<D> {
         self.current.as_ref().is_none_or(|held| held.size >= self.segment_size)
     }
 
-    fn guarded<T>(
+    fn unless_failed<T>(
         &mut self,
         act: impl FnOnce(&mut Self) -> Result<T, DiskError>,
     ) -> Result<T, DiskError> {
@@ -245,7 +245,7 @@ impl<D: Disk> Appender<D> {
         disk.write(&file, 0, &header.encode())?;
         let size = HEADER_SIZE as u64;
         self.written += size;
-        Ok(Segment { file, first, seed: header.seed(), size, padded: 0, named: false })
+        Ok(Segment { file, first, seed: header.seed(), size, padded: 0, is_name_synced: false })
     }
 
     /// Syncs the segment, and removes its padding.
@@ -266,9 +266,9 @@ impl<D: Disk> Appender<D> {
             return Ok(());
         }
         disk.sync(&segment.file)?;
-        if !segment.named && !planted(Mutant::NoNamesSync) {
+        if !segment.is_name_synced && !planted(Mutant::NoNamesSync) {
             disk.sync_names()?;
-            segment.named = true;
+            segment.is_name_synced = true;
         }
         self.synced = self.last;
         Ok(())

@@ -30,7 +30,7 @@ pub struct CheckpointWriter<D: Disk> {
     synced: u64,
     frames: Seq,
     entries: u64,
-    gathered: Vec<u8>,
+    buffered: Vec<u8>,
 }
 
 /// The size of a completed checkpoint, in bytes and in entries.
@@ -55,7 +55,7 @@ impl<D: Disk> CheckpointWriter<D> {
             synced: 0,
             frames: Seq(0),
             entries: 0,
-            gathered: Vec::new(),
+            buffered: Vec::new(),
         })
     }
 
@@ -78,18 +78,18 @@ impl<D: Disk> CheckpointWriter<D> {
             "parts of a checkpoint have a limit"
         );
         self.entries += count(payload).expect("a checkpoint consists of entries");
-        if self.gathered.is_empty() && payload.len() >= FRAME_SIZE {
+        if self.buffered.is_empty() && payload.len() >= FRAME_SIZE {
             return self.write_frame(disk, payload);
         }
-        self.gathered.extend_from_slice(payload);
-        if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
+        self.buffered.extend_from_slice(payload);
+        if self.buffered.len() >= FRAME_SIZE { self.write_buffered(disk) } else { Ok(()) }
     }
 
     /// Adds one entry.
     pub fn push(&mut self, disk: &mut D, entry: Entry<'_>) -> Result<(), DiskError> {
         self.entries += 1;
-        entry.encode(&mut self.gathered);
-        if self.gathered.len() >= FRAME_SIZE { self.write_gathered(disk) } else { Ok(()) }
+        entry.encode(&mut self.buffered);
+        if self.buffered.len() >= FRAME_SIZE { self.write_buffered(disk) } else { Ok(()) }
     }
 
     /// Bytes written since the last [`CheckpointWriter::sync`].
@@ -109,14 +109,14 @@ impl<D: Disk> CheckpointWriter<D> {
     pub fn finish(self, disk: &mut D) -> Result<Saved, DiskError> {
         let start = self.start;
         let saved = self.complete(disk)?;
-        sweep(disk, start)?;
+        remove_obsolete(disk, start)?;
         Ok(saved)
     }
 
     /// Completes the checkpoint durably.
     pub(super) fn complete(mut self, disk: &mut D) -> Result<Saved, DiskError> {
-        if !self.gathered.is_empty() {
-            self.write_gathered(disk)?;
+        if !self.buffered.is_empty() {
+            self.write_buffered(disk)?;
         }
         let counts = [self.frames.0.to_le_bytes(), self.entries.to_le_bytes()].concat();
         self.write_bytes(disk, Seq(LAST), &counts)?;
@@ -126,9 +126,9 @@ impl<D: Disk> CheckpointWriter<D> {
         Ok(Saved { bytes: self.size, records: self.entries })
     }
 
-    fn write_gathered(&mut self, disk: &mut D) -> Result<(), DiskError> {
-        let gathered = std::mem::take(&mut self.gathered);
-        self.write_frame(disk, &gathered)
+    fn write_buffered(&mut self, disk: &mut D) -> Result<(), DiskError> {
+        let buffered = std::mem::take(&mut self.buffered);
+        self.write_frame(disk, &buffered)
     }
 
     fn write_frame(&mut self, disk: &mut D, payload: &[u8]) -> Result<(), DiskError> {
@@ -155,7 +155,7 @@ fn count(mut payload: &[u8]) -> Result<u64, EntryError> {
 
 /// Removes the files that a complete checkpoint at `start` makes obsolete: older checkpoints, and segments that have
 /// only frames before `start`, as the name of the next segment shows.
-pub(super) fn sweep<D: Disk>(disk: &mut D, start: Seq) -> Result<(), DiskError> {
+pub(super) fn remove_obsolete<D: Disk>(disk: &mut D, start: Seq) -> Result<(), DiskError> {
     let names = disk.names()?;
     let of = |wanted| {
         let ours = names.iter().filter_map(|name| Kind::of(name));

@@ -53,7 +53,7 @@ pub(super) enum Search {
     /// There is no frame in the rest of the file.
     Nothing,
     /// The search was abandoned, because too many bytes look like frames.
-    TooMuch,
+    SearchAbandoned,
 }
 
 impl<F> FrameReader<F> {
@@ -213,14 +213,14 @@ impl<F> FrameReader<F> {
 
     /// Like `search`, but finds a frame from which reading can continue. An intact frame may have been written to the
     /// wrong place, with frames of lower numbers after it. Such a frame is skipped if its successor does not follow it.
-    pub(super) fn search_on<D: Disk<File = F>>(
+    pub(super) fn search_resumable<D: Disk<File = F>>(
         &mut self,
         disk: &mut D,
     ) -> Result<Search, DiskError> {
         let from = self.next;
         let found = self.search(disk, Seq(0))?;
         let (at, seq) = (self.at, self.next);
-        if found != Search::Found || seq == from || self.leads_on(disk)? {
+        if found != Search::Found || seq == from || self.has_successor(disk)? {
             return Ok(found);
         }
         self.go(self.at, from);
@@ -233,15 +233,15 @@ impl<F> FrameReader<F> {
 
     /// Whether the next frame, which is intact, is followed by its successor. If not, the reader
     /// moves after it.
-    fn leads_on<D: Disk<File = F>>(&mut self, disk: &mut D) -> Result<bool, DiskError> {
+    fn has_successor<D: Disk<File = F>>(&mut self, disk: &mut D) -> Result<bool, DiskError> {
         let (at, seq) = (self.at, self.next);
         if !matches!(self.step(disk)?, Step::Frame(_)) {
             return Ok(false);
         }
         let end = self.at;
-        let leads_on = matches!(self.step(disk)?, Step::Frame(_));
-        self.go(if leads_on { at } else { end }, seq);
-        Ok(leads_on)
+        let has_successor = matches!(self.step(disk)?, Step::Frame(_));
+        self.go(if has_successor { at } else { end }, seq);
+        Ok(has_successor)
     }
 
     /// Checks for an intact frame at `at` with at least this number and mark, and moves there if there is one. Returns
@@ -261,7 +261,7 @@ impl<F> FrameReader<F> {
         }
         match budget.checked_sub(head.size as u64) {
             Some(left) => *budget = left,
-            None => return Ok(Some(Search::TooMuch)),
+            None => return Ok(Some(Search::SearchAbandoned)),
         }
         if !self.is_intact(disk, at, &head)? {
             return Ok(None);

@@ -12,7 +12,7 @@ use std::fmt;
 
 use super::{
     append::Appender,
-    checkpoint::{CheckpointWriter, sweep},
+    checkpoint::{CheckpointWriter, remove_obsolete},
     disk::{Disk, DiskError},
     entry::Entry,
     frame::Seq,
@@ -206,7 +206,7 @@ pub fn open<D: Disk>(
     identity.history.begin(incarnation, scan.next.previous());
     identity.store(disk)?;
     let rewritten = make_durable(disk, home.owner(), &scan)?;
-    sweep(disk, scan.start)?;
+    remove_obsolete(disk, scan.start)?;
     disk.sync_names()?;
     let report = Report {
         fresh: matches!(found, Found::Fresh),

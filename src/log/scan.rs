@@ -90,9 +90,9 @@ pub enum Fault {
         ours: u32,
     },
     /// The search for the next intact frame was abandoned, because too many bytes look like the start of one.
-    TooMuch,
+    SearchAbandoned,
     /// The end of the checkpoint is missing.
-    Unended,
+    Incomplete,
 }
 
 impl Fault {
@@ -132,8 +132,10 @@ impl fmt::Display for Fault {
             Self::Slots { found, ours } => {
                 write!(f, "belongs to a cluster with {found} slots; this one has {ours}")
             }
-            Self::TooMuch => write!(f, "damaged, and too much behind it looks like a frame"),
-            Self::Unended => write!(f, "damaged: the end of the checkpoint is missing"),
+            Self::SearchAbandoned => {
+                write!(f, "damaged, and too much behind it looks like a frame")
+            }
+            Self::Incomplete => write!(f, "damaged: the end of the checkpoint is missing"),
         }
     }
 }
@@ -234,10 +236,10 @@ impl Scan {
         progress: &mut dyn FnMut(Progress),
     ) -> Result<Self, DiskError> {
         let start = files.checkpoints.last().map_or(Seq(1), |checkpoint| checkpoint.first);
-        let shown_from = if files.all { Seq(0) } else { start };
+        let visit_from = if files.all { Seq(0) } else { start };
         let found = Self { start, next: start, ..Self::default() };
-        let told = Progress::default();
-        let mut scanner = Scanner { disk, owner, shown_from, visit, progress, told, found };
+        let reported = Progress::default();
+        let mut scanner = Scanner { disk, owner, visit_from, visit, progress, reported, found };
         scanner.measure(files)?;
         for source in &mut files.checkpoints {
             scanner.checkpoint(source)?;
@@ -246,7 +248,7 @@ impl Scan {
         for (index, source) in files.segments.iter_mut().enumerate() {
             scanner.segment(source, index == 0, firsts.get(index + 1).copied())?;
         }
-        scanner.tell(true);
+        scanner.report_progress(true);
         let mut found = scanner.found;
         found.end = found.next;
         found.next = found.next.max(start);
@@ -269,10 +271,10 @@ struct Scanner<'a, 'b, D: Disk> {
     disk: &'a mut D,
     owner: Owner,
     /// The first log frame whose entries are passed on.
-    shown_from: Seq,
+    visit_from: Seq,
     visit: &'a mut Visit<'b, D>,
     progress: &'a mut dyn FnMut(Progress),
-    told: Progress,
+    reported: Progress,
     found: Scan,
 }
 
@@ -290,7 +292,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                         self.disk.size(&file)?
                     }
                 };
-                self.told.bytes_total = self.told.bytes_total.saturating_add(size);
+                self.reported.bytes_total = self.reported.bytes_total.saturating_add(size);
             }
         }
         Ok(())
@@ -391,7 +393,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
                 Step::Frame(head) => {
                     ended = false;
                     self.pass(&reader, &head);
-                    entries += self.show(kind, first, &reader, &head)?;
+                    entries += self.visit_entries(kind, first, &reader, &head)?;
                 }
                 Step::End => break,
                 Step::Bad => {
@@ -404,7 +406,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             }
         }
         if !ended {
-            self.find(kind, first, reader.at(), reader.next(), Fault::Unended);
+            self.find(kind, first, reader.at(), reader.next(), Fault::Incomplete);
         }
         Ok(())
     }
@@ -436,8 +438,8 @@ impl<D: Disk> Scanner<'_, '_, D> {
                     self.found.mark = self.found.mark.max(synced_up_to(&head));
                     self.found.next = head.seq.next();
                     self.found.clean = head.is_clean_end();
-                    if head.seq >= self.shown_from {
-                        self.show(kind, first, &reader, &head)?;
+                    if head.seq >= self.visit_from {
+                        self.visit_entries(kind, first, &reader, &head)?;
                     }
                 }
                 Step::End => return Ok(()),
@@ -476,7 +478,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             }
             match reader.search(self.disk, seq)? {
                 Search::Nothing => break,
-                Search::TooMuch => whole = true,
+                Search::SearchAbandoned => whole = true,
                 Search::Found => {
                     while let Step::Frame(head) = reader.step(self.disk)? {
                         whole |= seq <= head.mark;
@@ -495,9 +497,9 @@ impl<D: Disk> Scanner<'_, '_, D> {
         first: Seq,
         reader: &mut FrameReader<D::File>,
     ) -> Result<bool, DiskError> {
-        let found = reader.search_on(self.disk)?;
-        if found == Search::TooMuch {
-            self.find(kind, first, reader.at(), reader.next(), Fault::TooMuch);
+        let found = reader.search_resumable(self.disk)?;
+        if found == Search::SearchAbandoned {
+            self.find(kind, first, reader.at(), reader.next(), Fault::SearchAbandoned);
         }
         Ok(found == Search::Found)
     }
@@ -506,20 +508,20 @@ impl<D: Disk> Scanner<'_, '_, D> {
         debug_assert_eq!(reader.frame().len(), head.frame_size());
         self.found.frames += 1;
         self.found.bytes = self.found.bytes.saturating_add(head.frame_size() as u64);
-        self.tell(false);
+        self.report_progress(false);
     }
 
-    fn tell(&mut self, done: bool) {
-        let bytes = if done { self.told.bytes_total } else { self.found.bytes };
-        if done || bytes.saturating_sub(self.told.bytes) >= PROGRESS_STEP {
-            self.told.bytes = bytes;
-            self.told.records = self.found.entries;
-            (self.progress)(self.told);
+    fn report_progress(&mut self, done: bool) {
+        let bytes = if done { self.reported.bytes_total } else { self.found.bytes };
+        if done || bytes.saturating_sub(self.reported.bytes) >= PROGRESS_STEP {
+            self.reported.bytes = bytes;
+            self.reported.records = self.found.entries;
+            (self.progress)(self.reported);
         }
     }
 
     /// Passes on the entries of the frame that was just read, and counts them.
-    fn show(
+    fn visit_entries(
         &mut self,
         kind: Kind,
         first: Seq,

@@ -139,12 +139,12 @@ pub fn verify<D: Disk>(
         let (file, fault) = (IDENTITY.to_owned(), Fault::NoIdentity);
         findings.push(Finding { file, offset: 0, seq: Seq(0), fault });
     }
-    let mut show = |_: &mut D, entry: Entry<'_>| -> Result<(), DiskError> {
+    let mut visit_entries = |_: &mut D, entry: Entry<'_>| -> Result<(), DiskError> {
         verified.count(&entry);
         visit(entry);
         Ok(())
     };
-    let scan = Scan::run(disk, owner, &mut files, &mut show, progress)?;
+    let scan = Scan::run(disk, owner, &mut files, &mut visit_entries, progress)?;
     findings.extend(scan.findings);
     let last = scan.next.previous();
     if let Some(had) = had.filter(|had| *had > last) {

@@ -13,8 +13,8 @@ pub(crate) struct Candidate {
     /// Three subsets of `granted`: the voters whose log is not ahead of the candidate's, those that have lost at most
     /// their unsynced tail, and those that accept a disaster recovery start.
     up_to_date: Votes,
-    nearly_whole: Votes,
-    accepting: Votes,
+    lost_only_tail: Votes,
+    accepts_loss: Votes,
 }
 
 /// How an election is won.
@@ -46,7 +46,7 @@ impl Candidate {
     /// a leader meanwhile.
     pub(crate) fn on_vote(&mut self, from: NodeId, vote: Vote) {
         self.granted.retract(from);
-        for votes in [&mut self.up_to_date, &mut self.nearly_whole, &mut self.accepting] {
+        for votes in [&mut self.up_to_date, &mut self.lost_only_tail, &mut self.accepts_loss] {
             votes.retract(from);
         }
         if !vote.is_granted {
@@ -57,20 +57,20 @@ impl Candidate {
             self.up_to_date.add(from);
         }
         if vote.mark <= Mark::Tail {
-            self.nearly_whole.add(from);
+            self.lost_only_tail.add(from);
         }
         if vote.mark == Mark::Accepted {
-            self.accepting.add(from);
+            self.accepts_loss.add(from);
         }
     }
 
     pub(crate) fn outcome(&self, local: &Local) -> Option<Win> {
         if local.voters.is_quorum(self.granted) {
             // With an ordinary quorum, a member that is not recovering can lead, so a recovering one must not.
-            return (!local.is_marked()).then_some(Win::Quorum);
+            return (!local.is_recovering()).then_some(Win::Quorum);
         }
-        let nearly_whole = Tally { unmarked: self.nearly_whole, marked: self.up_to_date };
-        let is_allowed = self.accepting.count() > 0 || local.voters.is_quorum(nearly_whole);
+        let lost_only_tail = Tally { intact: self.lost_only_tail, recovering: self.up_to_date };
+        let is_allowed = self.accepts_loss.count() > 0 || local.voters.is_quorum(lost_only_tail);
         (is_allowed && self.up_to_date.includes(local.voters.all())).then_some(Win::Disaster)
     }
 }

@@ -33,17 +33,17 @@ impl Raft {
         self.wait(now, self.local.config.silence, rng);
     }
 
-    pub(crate) fn wait(&mut self, now: Instant, patience: Millis, rng: &mut Rng) {
-        self.plan_election(now, self.leader(), patience, rng);
+    pub(crate) fn wait(&mut self, now: Instant, timeout: Millis, rng: &mut Rng) {
+        self.reset_election_timer(now, self.leader(), timeout, rng);
     }
 
-    /// Sets the election timer. After the timeout `patience`, the connected voters campaign one after another in the
+    /// Sets the election timer. After the timeout `timeout`, the connected voters campaign one after another in the
     /// order of their ids. `led`, the previous leader, is left out of that order.
-    pub(crate) fn plan_election(
+    pub(crate) fn reset_election_timer(
         &mut self,
         now: Instant,
         led: Option<NodeId>,
-        patience: Millis,
+        timeout: Millis,
         rng: &mut Rng,
     ) {
         let Local { me, config, connected, voters, fitness, .. } = &self.local;
@@ -52,8 +52,9 @@ impl Raft {
         let is_eager =
             (*fitness == Fitness::Fit && voters.keeps(*me)) || self.local.is_sole_voter();
         let delay = rank * config.stagger.0 + if is_eager { 0 } else { config.silence.0 };
-        let jitter = if patience.0 == 0 { 0 } else { rng.below(config.stagger.0 / 2 + 1) };
-        self.stands_at = self.is_started.then(|| Timer(now + Millis(patience.0 + delay + jitter)));
+        let jitter = if timeout.0 == 0 { 0 } else { rng.below(config.stagger.0 / 2 + 1) };
+        self.election_deadline =
+            self.is_started.then(|| Timer(now + Millis(timeout.0 + delay + jitter)));
     }
 
     /// Whether this member may campaign. A member that the newest configuration leaves out must still campaign while
@@ -63,7 +64,7 @@ impl Raft {
     /// A learner must also campaign if its log is ahead of a candidate that counts it as a voter, because that
     /// candidate may be the most up to date of the voters. In both cases the member leads at most until its log is
     /// committed.
-    pub(crate) fn may_stand(&self) -> bool {
+    pub(crate) fn may_campaign(&self) -> bool {
         let local = &self.local;
         let map = local.committed_map();
         let voted_before = || map.voters().chain(map.candidates()).any(|id| id == local.me);
@@ -76,7 +77,7 @@ impl Raft {
             follower.leader = None;
         }
         self.wait(now, self.local.config.heartbeat, rng);
-        if self.may_stand() && !self.local.holds_messages() {
+        if self.may_campaign() && !self.local.holds_messages() {
             // Keep earlier answers. Otherwise links that are slower than the retries would never bring a quorum.
             self.pre_vote.get_or_insert_default().count_own(&self.local);
             self.ask_voters(true, false);
@@ -84,7 +85,7 @@ impl Raft {
         }
     }
 
-    pub(crate) fn stand(&mut self, now: Instant, is_disaster: bool, rng: &mut Rng) {
+    pub(crate) fn start_election(&mut self, now: Instant, is_disaster: bool, rng: &mut Rng) {
         let step =
             if is_disaster && !flawed(Flaw::DisasterReusesTerms) { TERMS_SKIPPED } else { 1 };
         self.follow(now, Term(self.local.promise.term.0 + step), rng);
@@ -95,7 +96,7 @@ impl Raft {
 
     fn vote_for(&mut self, candidate: NodeId, is_disaster: bool) {
         self.local.promise.vote = Some(candidate);
-        if is_disaster && self.local.is_marked() {
+        if is_disaster && self.local.is_recovering() {
             // If this disaster recovery start is interrupted, the next one needs no operator.
             self.local.promise.mark = Mark::Accepted;
         }
@@ -122,18 +123,18 @@ impl Raft {
     ) {
         let Campaign { is_pre_vote, is_disaster, last } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
-        let is_up_to_date = last >= own || self.gives_way_to(last) || flawed(Flaw::VotesForAnyLog);
+        let is_up_to_date = last >= own || self.defers_to(last) || flawed(Flaw::VotesForAnyLog);
         let is_free = match &self.role {
             _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
             Role::Candidate { .. } => true,
             // Refuse while the leader is alive, so that a member that alone can't reach it does not depose it.
             Role::Follower(follower) => {
-                follower.leader.is_none() || follower.heard.0 + silence <= now
+                follower.leader.is_none() || follower.last_received.0 + silence <= now
             }
             Role::Leader(_) => false,
         };
         self.is_needed |= is_free && !is_up_to_date && !self.local.voters.has(self.local.me);
-        let is_granted = is_free && (is_up_to_date || self.local.is_marked());
+        let is_granted = is_free && (is_up_to_date || self.local.is_recovering());
         if is_granted && !is_pre_vote {
             self.vote_for(from, is_disaster);
             self.pre_vote = None;
@@ -141,7 +142,8 @@ impl Raft {
         } else if is_granted && is_up_to_date && (last > own || from < self.local.me) {
             // If two members ask for pre-votes at once, one of them yields.
             self.pre_vote = None;
-            self.stands_at = self.stands_at.map(|at| Timer(at.0.max(now + stagger)));
+            self.election_deadline =
+                self.election_deadline.map(|at| Timer(at.0.max(now + stagger)));
         }
         let mark = self.local.promise.mark;
         self.local.send(from, Body::Vote(Vote { is_pre_vote, is_granted, is_up_to_date, mark }));
@@ -150,7 +152,7 @@ impl Raft {
     /// Whether this member votes for the log that ends at `last` because its own log is damaged. A disaster recovery
     /// start can't use a damaged log, so it takes the next best one (L12). An empty log does not qualify: it is not
     /// worth giving up what is left of the damaged one.
-    fn gives_way_to(&self, last: Position) -> bool {
+    fn defers_to(&self, last: Position) -> bool {
         self.is_damaged && self.local.promise.mark == Mark::Accepted && last.index.0 > 0
     }
 
@@ -177,12 +179,12 @@ impl Raft {
         {
             self.role =
                 Role::Leader(Box::new(Leader::new(now, &mut self.local, win == Win::Disaster)));
-            (self.pre_vote, self.stands_at, self.is_needed) = (None, None, false);
+            (self.pre_vote, self.election_deadline, self.is_needed) = (None, None, false);
         } else if let Some(win) =
             self.pre_vote.as_ref().and_then(|votes| votes.outcome(&self.local))
-            && self.may_stand()
+            && self.may_campaign()
         {
-            self.stand(now, win == Win::Disaster, rng);
+            self.start_election(now, win == Win::Disaster, rng);
         }
     }
 }

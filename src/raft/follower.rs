@@ -16,7 +16,7 @@ use base::{
 pub(crate) struct Follower {
     /// The leader. `None` until its first message arrives, and after it has timed out.
     pub(crate) leader: Option<NodeId>,
-    pub(crate) heard: Timer,
+    pub(crate) last_received: Timer,
     repeated: Timer,
     /// The index up to which this log is known to match the leader's.
     matched: Index,
@@ -29,7 +29,7 @@ pub(crate) struct Follower {
     owes_ack: bool,
     rejected: Option<(Index, Index)>,
     /// The index of the `Payload::Name` entry for this incarnation, whose commit ends its recovery.
-    name: Option<Index>,
+    recovery_entry: Option<Index>,
 }
 
 impl Follower {
@@ -44,9 +44,9 @@ impl Follower {
 
     /// Records that the leader was alive at `at`. Returns the time from which the election timeout counts, which may be
     /// in the future while the leader is busy.
-    pub(crate) fn on_heard(&mut self, at: Instant, leader: NodeId) -> Instant {
-        (self.leader, self.heard) = (Some(leader), Timer(at.max(self.heard.0)));
-        self.heard.0
+    pub(crate) fn on_leader_alive(&mut self, at: Instant, leader: NodeId) -> Instant {
+        (self.leader, self.last_received) = (Some(leader), Timer(at.max(self.last_received.0)));
+        self.last_received.0
     }
 
     /// Returns whether unanswered read index requests are to be sent again: to a new leader, and then twice in each
@@ -87,7 +87,7 @@ impl Follower {
                 && member == local.me
                 && (incarnation == local.incarnation || flawed(Flaw::AnyNameUnmarks))
             {
-                self.name.get_or_insert(index);
+                self.recovery_entry.get_or_insert(index);
             }
             if local.log.is_contradicted_by(Position { term: entry.term, index }) {
                 return false;
@@ -105,7 +105,7 @@ impl Follower {
                 local.log.push(entry);
             }
         }
-        local.count_by_newest_map();
+        local.update_voters();
         self.matched = self.matched.max(index);
         self.on_commit(local, commit);
         true
@@ -121,12 +121,17 @@ impl Follower {
 
     /// Records that the log was replaced by a snapshot that ends at this index.
     pub(crate) const fn on_installed(&mut self, index: Index) {
-        (self.matched, self.rejected, self.owes_ack, self.name) = (index, None, true, None);
+        (self.matched, self.rejected, self.owes_ack, self.recovery_entry) =
+            (index, None, true, None);
     }
 
     pub(crate) fn end_turn(&mut self, local: &mut Local) {
-        if local.is_marked() && self.name.is_some_and(|name| has_recovered(local, name)) {
-            unmark(local);
+        if local.is_recovering()
+            && self
+                .recovery_entry
+                .is_some_and(|recovery_entry| has_recovered(local, recovery_entry))
+        {
+            end_recovery(local);
             self.owes_ack = true;
         }
         let Some(leader) = self.leader else { return };
@@ -144,15 +149,16 @@ impl Follower {
     }
 }
 
-/// Whether the `Payload::Name` entry at index `name` is committed and durable on this member, which ends its recovery
-/// (L10).
-pub(crate) fn has_recovered(local: &Local, name: Index) -> bool {
-    name <= local.log.durable() && (name <= local.log.commit() || flawed(Flaw::UnmarksUncommitted))
+/// Whether the `Payload::Name` entry at index `recovery_entry` is committed and durable on this member, which ends its
+/// recovery (L10).
+pub(crate) fn has_recovered(local: &Local, recovery_entry: Index) -> bool {
+    recovery_entry <= local.log.durable()
+        && (recovery_entry <= local.log.commit() || flawed(Flaw::UnmarksUncommitted))
 }
 
 /// Ends this member's recovery. It may have voted in this term and forgotten it, so it votes only from the next term
 /// on.
-pub(crate) const fn unmark(local: &mut Local) {
+pub(crate) const fn end_recovery(local: &mut Local) {
     local.promise.mark = Mark::None;
     if local.promise.vote.is_none() {
         local.promise.vote = Some(local.me);

@@ -4,7 +4,7 @@ use std::{collections::VecDeque, sync::Arc};
 
 use crate::{
     entry::{Index, Mark, Payload},
-    follower::{has_recovered, unmark},
+    follower::{end_recovery, has_recovered},
     local::{Local, Timer},
     message::{Ack, Append, Body, Fitness, Round},
     progress::Progress,
@@ -19,10 +19,10 @@ use base::{
 
 /// A confirmation round first goes only to enough members for a quorum, and a new commit index only to the members that
 /// wait for it. The others get both after this delay, unless an append with entries has carried them.
-const SOON: Millis = Millis(5);
+const BROADCAST_DELAY: Millis = Millis(5);
 /// The maximum number of read index requests that wait for a confirmation round. A follower repeats a request that is
 /// dropped.
-const ASKERS_MAX: usize = 1024;
+const PENDING_READS_MAX: usize = 1024;
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Leader {
@@ -32,24 +32,24 @@ pub(crate) struct Leader {
     /// Whether this leader was elected in a disaster recovery start, so that all voters together are a quorum,
     /// recovering or not (L12). That ends when an ordinary quorum has its first entry: the next disaster needs a start
     /// of its own.
-    is_overruling: bool,
+    is_disaster_recovery: bool,
     /// The index of the `Payload::Name` entry for this member, if it is recovering.
-    name: Option<Index>,
+    recovery_entry: Option<Index>,
     /// The last confirmation round that has started. `confirmed` is the last one that a quorum has answered.
     round: Round,
     confirmed: Round,
     wants_round: bool,
-    askers: VecDeque<Asker>,
+    pending_reads: VecDeque<PendingRead>,
     transfer: Option<Transfer>,
     heartbeat_at: Timer,
-    soon_at: Option<Timer>,
+    broadcast_at: Option<Timer>,
     /// No leadership transfer starts before this time, because the last one failed.
-    rests_until: Timer,
+    transfer_backoff_until: Timer,
 }
 
 /// A follower's request for a read index.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Asker {
+struct PendingRead {
     id: NodeId,
     incarnation: u64,
     number: u64,
@@ -77,7 +77,7 @@ pub enum Refused {
 }
 
 impl Leader {
-    pub(crate) fn new(now: Instant, local: &mut Local, is_overruling: bool) -> Self {
+    pub(crate) fn new(now: Instant, local: &mut Local, is_disaster_recovery: bool) -> Self {
         let last = local.log.last().index;
         let peers = local.peers().map(|id| Progress::new(now, id, last)).collect();
         // After a rescue the configuration in force is in no member's log, so it becomes the first entry.
@@ -87,16 +87,16 @@ impl Leader {
         Self {
             peers,
             first,
-            is_overruling,
-            name: None,
+            is_disaster_recovery,
+            recovery_entry: None,
             round: Round(0),
             confirmed: Round(0),
             wants_round: false,
-            askers: VecDeque::new(),
+            pending_reads: VecDeque::new(),
             transfer: None,
             heartbeat_at: Timer(now + local.config.heartbeat),
-            soon_at: None,
-            rests_until: Timer(now),
+            broadcast_at: None,
+            transfer_backoff_until: Timer(now),
         }
     }
 
@@ -160,7 +160,7 @@ impl Leader {
     /// Starts a leadership transfer to a voter, which takes over once it has the whole log. Returns false if that voter
     /// can't lead, or if a transfer has just failed, because each attempt holds up the writes.
     pub(crate) fn begin_transfer(&mut self, now: Instant, local: &Local, to: NodeId) -> bool {
-        let is_fit = self.rests_until.0 <= now
+        let is_fit = self.transfer_backoff_until.0 <= now
             && self.peer(to).is_some_and(|peer| can_lead(now, local, peer));
         if is_fit && self.transfer.is_none() {
             self.transfer =
@@ -191,9 +191,15 @@ impl Leader {
         is_possible
     }
 
-    pub(crate) fn on_ask(&mut self, id: NodeId, incarnation: u64, number: u64, mark: Mark) {
-        if self.askers.len() < ASKERS_MAX && self.peer(id).is_some() {
-            self.askers.push_back(Asker {
+    pub(crate) fn on_read_request(
+        &mut self,
+        id: NodeId,
+        incarnation: u64,
+        number: u64,
+        mark: Mark,
+    ) {
+        if self.pending_reads.len() < PENDING_READS_MAX && self.peer(id).is_some() {
+            self.pending_reads.push_back(PendingRead {
                 id,
                 incarnation,
                 number,
@@ -210,16 +216,17 @@ impl Leader {
         } else {
             local.log.durable()
         };
-        let agreed = Index(self.agreed(local, own.0, local.log.commit().0, |peer| peer.matched.0));
+        let quorum_value =
+            Index(self.quorum_value(local, own.0, local.log.commit().0, |peer| peer.matched.0));
         // An entry of an earlier term can be replaced although a quorum has it (figure 3.7 of the thesis).
-        if agreed >= self.first || flawed(Flaw::CommitsEarlierTerm) {
-            local.log.commit_to(agreed);
+        if quorum_value >= self.first || flawed(Flaw::CommitsEarlierTerm) {
+            local.log.commit_to(quorum_value);
         }
         self.confirmed =
-            Round(self.agreed(local, self.round.0, self.confirmed.0, |peer| peer.round.0));
-        if self.is_overruling {
+            Round(self.quorum_value(local, self.round.0, self.confirmed.0, |peer| peer.round.0));
+        if self.is_disaster_recovery {
             let tally = self.tally(local, own >= self.first, |peer| peer.matched >= self.first);
-            self.is_overruling = !local.voters.is_quorum(tally);
+            self.is_disaster_recovery = !local.voters.is_quorum(tally);
         }
     }
 
@@ -227,7 +234,7 @@ impl Leader {
     pub(crate) fn has_quorum(&self, now: Instant, local: &Local) -> bool {
         self.is_quorum(
             local,
-            self.tally(local, true, |peer| peer.heard.0 + local.config.silence > now),
+            self.tally(local, true, |peer| peer.last_received.0 + local.config.silence > now),
         )
     }
 
@@ -238,7 +245,7 @@ impl Leader {
 
     pub(crate) fn next_timer(&self) -> Instant {
         let mut due = Earliest::NONE;
-        due.maybe(self.soon_at.map(|at| at.0));
+        due.maybe(self.broadcast_at.map(|at| at.0));
         due.maybe(self.transfer.map(|transfer| transfer.until.0));
         due.maybe((!self.peers.is_empty()).then_some(self.heartbeat_at.0));
         due.get().unwrap_or(Instant::FAR)
@@ -247,13 +254,13 @@ impl Leader {
     pub(crate) fn end_turn(&mut self, now: Instant, local: &mut Local) {
         self.follow_map(now, local);
         self.advance(local);
-        self.name_marked(now, local);
-        self.answer_askers(local);
+        self.append_recovery_entries(now, local);
+        self.answer_pending_reads(local);
         let is_heartbeat = self.heartbeat_at.0 <= now;
         if is_heartbeat {
             self.heartbeat_at = Timer(now + local.config.heartbeat);
         }
-        let is_late = self.soon_at.take_if(|at| at.0 <= now).is_some();
+        let is_late = self.broadcast_at.take_if(|at| at.0 <= now).is_some();
         let mut asked = Votes::default();
         if std::mem::take(&mut self.wants_round) {
             self.round.0 += 1;
@@ -272,12 +279,12 @@ impl Leader {
             let is_urgent =
                 peer.poll_probe() || is_heartbeat || is_overdue || asked.contains(peer.id);
             let entries = peer.take_entries(&local.log, local.config.window);
-            let lacks_commit = peer.is_replicating() && peer.told < commit;
+            let lacks_commit = peer.is_replicating() && peer.commit_sent < commit;
             if is_urgent
                 || !entries.is_empty()
-                || (lacks_commit && (is_late || peer.told < peer.awaits))
+                || (lacks_commit && (is_late || peer.commit_sent < peer.awaited_commit))
             {
-                peer.told = commit;
+                peer.commit_sent = commit;
                 peer.asked = if is_urgent { self.round } else { peer.asked };
                 let append =
                     Append { previous, entries, commit, shared, round: self.round, is_urgent };
@@ -287,7 +294,7 @@ impl Leader {
             }
         }
         if is_owing {
-            self.soon_at.get_or_insert(Timer(now + SOON));
+            self.broadcast_at.get_or_insert(Timer(now + BROADCAST_DELAY));
         }
         self.run_transfer(now, local);
     }
@@ -301,21 +308,23 @@ impl Leader {
     }
 
     /// Appends a `Payload::Name` entry for each recovering member that accepts entries, including this one (L10).
-    fn name_marked(&mut self, now: Instant, local: &mut Local) {
-        let (commit, patience) = (local.log.commit(), local.config.silence);
-        while let Some(peer) = self.peers.iter_mut().find(|peer| peer.needs_name(commit, patience))
+    fn append_recovery_entries(&mut self, now: Instant, local: &mut Local) {
+        let (commit, timeout) = (local.log.commit(), local.config.silence);
+        while let Some(peer) =
+            self.peers.iter_mut().find(|peer| peer.needs_recovery_entry(commit, timeout))
         {
-            peer.name = Some((local.log.last().index.next(), Timer(now)));
-            let name = Payload::Name { member: peer.id, incarnation: peer.incarnation };
-            self.append_for_all(local, name);
+            peer.recovery_entry = Some((local.log.last().index.next(), Timer(now)));
+            let recovery_entry = Payload::Name { member: peer.id, incarnation: peer.incarnation };
+            self.append_for_all(local, recovery_entry);
         }
-        match self.name {
-            _ if !local.is_marked() => {}
+        match self.recovery_entry {
+            _ if !local.is_recovering() => {}
             None => {
-                let name = Payload::Name { member: local.me, incarnation: local.incarnation };
-                self.name = Some(self.append_for_all(local, name));
+                let recovery_entry =
+                    Payload::Name { member: local.me, incarnation: local.incarnation };
+                self.recovery_entry = Some(self.append_for_all(local, recovery_entry));
             }
-            Some(name) if has_recovered(local, name) => unmark(local),
+            Some(recovery_entry) if has_recovered(local, recovery_entry) => end_recovery(local),
             Some(_) => {}
         }
     }
@@ -323,21 +332,21 @@ impl Leader {
     /// Appends an entry whose commit is sent to all members without delay.
     fn append_for_all(&mut self, local: &mut Local, payload: Payload) -> Index {
         let index = local.append(payload);
-        self.peers.iter_mut().for_each(|peer| peer.awaits = index);
+        self.peers.iter_mut().for_each(|peer| peer.awaited_commit = index);
         index
     }
 
     /// Answers the read index requests for which the leadership is confirmed. A read index is the commit index of a
     /// leader that has committed in its term, and was confirmed after the request arrived. The requesting follower
     /// counts towards the quorum for its own request (L5).
-    fn answer_askers(&mut self, local: &mut Local) {
-        if self.askers.is_empty()
+    fn answer_pending_reads(&mut self, local: &mut Local) {
+        if self.pending_reads.is_empty()
             || !(self.has_committed(local) || flawed(Flaw::ReadIndexBeforeCommit))
         {
             return;
         }
-        let mut askers = std::mem::take(&mut self.askers);
-        askers.retain(|&Asker { id, incarnation, number, mark, round }| {
+        let mut pending_reads = std::mem::take(&mut self.pending_reads);
+        pending_reads.retain(|&PendingRead { id, incarnation, number, mark, round }| {
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
             tally.add(id, mark);
             let is_confirmed = self.is_quorum(local, tally) || flawed(Flaw::ReadIndexUnconfirmed);
@@ -347,7 +356,7 @@ impl Leader {
             self.wants_round |= !is_confirmed && round > self.round;
             !is_confirmed
         });
-        self.askers = askers;
+        self.pending_reads = pending_reads;
     }
 
     /// Picks just enough followers to confirm this leader, preferring those that answered most recently.
@@ -368,7 +377,7 @@ impl Leader {
 
     fn run_transfer(&mut self, now: Instant, local: &mut Local) {
         if self.transfer.take_if(|transfer| transfer.until.0 <= now).is_some() {
-            self.rests_until = Timer(now + Millis(4 * local.config.silence.0));
+            self.transfer_backoff_until = Timer(now + Millis(4 * local.config.silence.0));
         }
         let wants_to_go = local.fitness != Fitness::Fit || !local.voters.keeps(local.me);
         if wants_to_go && let Some(to) = self.successor(now, local) {
@@ -383,7 +392,13 @@ impl Leader {
 
     /// Returns the highest value that a quorum has reached, but at least `least`. `own` is the leader's value, and `of`
     /// gives a follower's.
-    fn agreed(&self, local: &Local, own: u64, least: u64, of: impl Fn(&Progress) -> u64) -> u64 {
+    fn quorum_value(
+        &self,
+        local: &Local,
+        own: u64,
+        least: u64,
+        of: impl Fn(&Progress) -> u64,
+    ) -> u64 {
         self.peers.iter().map(&of).chain([own]).fold(least, |best, value| {
             let is_agreed =
                 || self.is_quorum(local, self.tally(local, own >= value, |peer| of(peer) >= value));
@@ -405,8 +420,8 @@ impl Leader {
 
     fn is_quorum(&self, local: &Local, tally: Tally) -> bool {
         local.voters.is_quorum(tally)
-            || (self.is_overruling
-                && tally.unmarked.with(tally.marked).includes(local.voters.all()))
+            || (self.is_disaster_recovery
+                && tally.intact.with(tally.recovering).includes(local.voters.all()))
     }
 }
 
@@ -417,6 +432,6 @@ fn can_lead(now: Instant, local: &Local, peer: &Progress) -> bool {
         && !peer.lacks_dropped(&local.log)
         && local.connected.contains(peer.id)
         && local.voters.keeps(peer.id)
-        && peer.heard.0 + Millis(2 * local.config.heartbeat.0) > now
+        && peer.last_received.0 + Millis(2 * local.config.heartbeat.0) > now
         && local.log.size(peer.matched, local.log.commit()) <= local.config.window
 }

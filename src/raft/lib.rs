@@ -28,7 +28,7 @@
 //! | `voters` | the members that vote, and which answers are a quorum |
 //! | `local` | the state that a member has in every role |
 //! | `follower`, `candidate`, `leader` | the state of each role; `progress` is the leader's view of one follower |
-//! | `questions` | the read indexes that a follower waits for |
+//! | `read_requests` | the read indexes that a follower waits for |
 //! | `bytes` | the bytes of a proposal, which all its pieces share |
 //! | `raft`, `queries`, `election`, `writing` | the interface, the changes of role, and what goes to the disk |
 //!
@@ -47,8 +47,8 @@ mod log;
 mod message;
 mod progress;
 mod queries;
-mod questions;
 mod raft;
+mod read_requests;
 mod terms;
 mod voters;
 mod writing;
@@ -60,6 +60,6 @@ pub use crate::{
     leader::Refused,
     local::Config,
     message::{Ack, Append, Body, Campaign, Fitness, Message, Round, Unfit, Vote},
-    questions::Question,
     raft::Raft,
+    read_requests::Question,
 };

@@ -91,7 +91,7 @@ impl Local {
         }
     }
 
-    pub(crate) fn is_marked(&self) -> bool {
+    pub(crate) fn is_recovering(&self) -> bool {
         self.promise.mark != Mark::None
     }
 
@@ -108,12 +108,12 @@ impl Local {
     pub(crate) fn learn(&mut self, map: &Map) {
         if map.epoch > self.known.epoch {
             self.known = Arc::new(map.clone());
-            self.count_by_newest_map();
+            self.update_voters();
         }
     }
 
     /// Updates `voters` to the newest configuration. Must be called after the log has changed.
-    pub(crate) fn count_by_newest_map(&mut self) {
+    pub(crate) fn update_voters(&mut self) {
         let (_, logged) = self.log.map_at(self.log.last().index);
         let newest = if logged.epoch > self.known.epoch { logged } else { &self.known };
         if !Arc::ptr_eq(newest, self.voters.map()) {
@@ -136,7 +136,7 @@ impl Local {
         let is_map = matches!(payload, Payload::Map(_));
         let index = self.log.push(Entry { term: self.promise.term, payload });
         if is_map {
-            self.count_by_newest_map();
+            self.update_voters();
         }
         index
     }
@@ -167,7 +167,7 @@ impl Local {
         self.log.on_writing(self.log.last().index);
         self.log.on_written();
         self.written_commit = self.log.commit();
-        self.count_by_newest_map();
+        self.update_voters();
     }
 
     pub(crate) const fn restore_promise(&mut self, promise: Promise) {
@@ -183,7 +183,7 @@ impl Local {
 
     /// Schedules the write of a new commit index. It is written with the next entries, or after a heartbeat interval,
     /// because only a restart and a backup need it.
-    pub(crate) fn plan_commit(&mut self, now: Instant) {
+    pub(crate) fn schedule_commit_write(&mut self, now: Instant) {
         if self.written_commit < self.log.before_pieces(self.log.commit().min(self.log.written())) {
             self.commit_due.get_or_insert(Timer(now + self.config.heartbeat));
         }
@@ -202,18 +202,18 @@ impl Local {
         self.commit_due.map(|due| due.0)
     }
 
-    /// Passes the unwritten records to `show`, with at most `room` bytes of entries. Returns whether they must be
+    /// Passes the unwritten records to `emit`, with at most `room` bytes of entries. Returns whether they must be
     /// synced. `commits` says that an entry of this term is committed as soon as this disk has it.
     pub(crate) fn write(
         &mut self,
         room: u64,
         commits: bool,
-        mut show: impl FnMut(&Record),
+        mut emit: impl FnMut(&Record),
     ) -> bool {
         let mut must_sync = self.promise != self.writing;
         if must_sync {
             self.writing = self.promise;
-            show(&Record::Promise(self.promise));
+            emit(&Record::Promise(self.promise));
         }
         let first = self.log.written();
         let mut last = self.log.position(first).expect("an entry stays until it is written");
@@ -222,7 +222,7 @@ impl Local {
         {
             // A member that forgot a configuration could begin a disaster recovery start among long-replaced voters.
             must_sync |= matches!(entry.payload, Payload::Map(_));
-            show(&Record::Entry { previous: last, entry: entry.clone() });
+            emit(&Record::Entry { previous: last, entry: entry.clone() });
             last = Position { term: entry.term, index: last.index.next() };
         }
         self.log.on_writing(last.index);
@@ -231,7 +231,7 @@ impl Local {
         let commit = self.log.before_pieces(commit);
         if let Some(position) = self.log.position(commit).filter(|_| commit > self.written_commit) {
             self.written_commit = commit;
-            show(&Record::Commit(position));
+            emit(&Record::Commit(position));
         }
         self.commit_due = None;
         must_sync

@@ -21,18 +21,18 @@ pub(crate) struct Progress {
     pub(crate) fitness: Fitness,
     /// The index up to which the follower is known to have the leader's log on disk.
     pub(crate) matched: Index,
-    /// The last confirmation round that the follower has answered. `heard` is when its last answer arrived.
+    /// The last confirmation round that the follower has answered. `last_received` is when its last answer arrived.
     pub(crate) round: Round,
-    pub(crate) heard: Timer,
+    pub(crate) last_received: Timer,
     /// The last round in which the follower was asked to answer at once.
     pub(crate) asked: Round,
-    /// The commit index that was last sent to the follower. Until that reaches `awaits`, a new one is sent without
-    /// delay.
-    pub(crate) told: Index,
-    pub(crate) awaits: Index,
+    /// The commit index that was last sent to the follower. Until that reaches `awaited_commit`, a new one is sent
+    /// without delay.
+    pub(crate) commit_sent: Index,
+    pub(crate) awaited_commit: Index,
     /// The index of the `Payload::Name` entry for the follower's incarnation, and when it was appended. Reset to `None`
     /// if a snapshot may hide that entry from the follower.
-    pub(crate) name: Option<(Index, Timer)>,
+    pub(crate) recovery_entry: Option<(Index, Timer)>,
     /// Set while the follower catches up after a snapshot: it needs the entries after this index.
     pub(crate) pinned: Option<Index>,
     next: Index,
@@ -63,11 +63,11 @@ impl Progress {
             fitness: Fitness::Fit,
             matched: Index(0),
             round: Round(0),
-            heard: Timer(now),
+            last_received: Timer(now),
             asked: Round(0),
-            told: Index(0),
-            awaits: last.next(),
-            name: None,
+            commit_sent: Index(0),
+            awaited_commit: last.next(),
+            recovery_entry: None,
             pinned: None,
             next: last.next(),
             flow: Flow::Probing { is_sent: false },
@@ -106,12 +106,12 @@ impl Progress {
 
     /// Whether a `Payload::Name` entry must be appended to end this follower's recovery (L10). A running member that is
     /// marked again forgets the `Name` entry that it has seen. So it gets another one if it is still recovering after
-    /// that entry is committed and the timeout `patience` has passed.
-    pub(crate) fn needs_name(&self, commit: Index, patience: Millis) -> bool {
+    /// that entry is committed and the timeout `timeout` has passed.
+    pub(crate) fn needs_recovery_entry(&self, commit: Index, timeout: Millis) -> bool {
         let is_spent = |(index, at): (Index, Timer)| {
-            index <= commit.min(self.matched) && at.0 + patience <= self.heard.0
+            index <= commit.min(self.matched) && at.0 + timeout <= self.last_received.0
         };
-        self.mark != Mark::None && self.is_replicating() && self.name.is_none_or(is_spent)
+        self.mark != Mark::None && self.is_replicating() && self.recovery_entry.is_none_or(is_spent)
     }
 
     /// Returns the index of the snapshot that the follower is being sent.
@@ -122,7 +122,7 @@ impl Progress {
     /// Records that a snapshot at `index` is being sent. The entries after an earlier snapshot stay pinned, because the
     /// follower may be saving that one, and then declines the new one.
     pub(crate) fn on_snapshot_begun(&mut self, index: Index) {
-        (self.flow, self.name) = (Flow::Snapshot(Some(index)), None);
+        (self.flow, self.recovery_entry) = (Flow::Snapshot(Some(index)), None);
         self.from_disk = Vec::new();
         self.pinned.get_or_insert(index);
     }
@@ -138,7 +138,7 @@ impl Progress {
 
     /// Goes back to probing, because what was sent may be lost.
     pub(crate) fn probe(&mut self) {
-        (self.flow, self.told) = (Flow::Probing { is_sent: false }, Index(0));
+        (self.flow, self.commit_sent) = (Flow::Probing { is_sent: false }, Index(0));
         (self.from_disk, self.from_disk_after) = (Vec::new(), Index(0));
     }
 
@@ -149,12 +149,12 @@ impl Progress {
         let has_lost = ack.mark != Mark::None && self.mark == Mark::None;
         if self.incarnation != 0 && (incarnation > self.incarnation || has_lost) {
             // The follower may have lost what it acknowledged before (L10).
-            (self.matched, self.round, self.name) = (Index(0), Round(0), None);
+            (self.matched, self.round, self.recovery_entry) = (Index(0), Round(0), None);
             self.probe();
         }
         self.incarnation = self.incarnation.max(incarnation);
-        (self.mark, self.fitness, self.heard) =
-            (ack.mark, ack.fitness, Timer(now.max(self.heard.0)));
+        (self.mark, self.fitness, self.last_received) =
+            (ack.mark, ack.fitness, Timer(now.max(self.last_received.0)));
         self.round = self.round.max(ack.round);
         self.matched = self.matched.max(ack.durable);
         match (self.flow, ack.rejected) {

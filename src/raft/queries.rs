@@ -6,8 +6,8 @@ use crate::{
     entry::{Entry, Index, Mark, Position, Promise, Snapshot, Term},
     leader::Leader,
     message::Round,
-    questions::Question,
     raft::{Raft, Role},
+    read_requests::Question,
     voters::Tally,
 };
 use base::{
@@ -154,8 +154,8 @@ impl Raft {
     /// Whether this member and those that it is connected to could form a quorum.
     #[must_use]
     pub fn reaches_quorum(&self) -> bool {
-        let unmarked = self.local.connected.with(Votes::from_iter([self.local.me]));
-        self.local.voters.is_quorum(Tally { unmarked, marked: Votes::default() })
+        let intact = self.local.connected.with(Votes::from_iter([self.local.me]));
+        self.local.voters.is_quorum(Tally { intact, recovering: Votes::default() })
     }
 
     #[must_use]
@@ -170,7 +170,7 @@ impl Raft {
 
     #[must_use]
     pub const fn readable(&self) -> Question {
-        self.questions.readable()
+        self.read_requests.readable()
     }
 
     /// In a leader: returns each follower's id, the index up to which it has the log on disk, and its `Mark`.

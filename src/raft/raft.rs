@@ -11,7 +11,7 @@ use crate::{
     local::{Config, Local, Timer},
     log::Log,
     message::{Append, Body, Fitness, Message, Round, Unfit},
-    questions::{Question, Questions},
+    read_requests::{Question, ReadRequests},
 };
 use base::{
     members::Map,
@@ -30,13 +30,13 @@ pub struct Raft {
     /// term.
     pub(crate) pre_vote: Option<Candidate>,
     /// The election timer: when this member asks for pre-votes, unless a leader contacts it first.
-    pub(crate) stands_at: Option<Timer>,
+    pub(crate) election_deadline: Option<Timer>,
     /// Whether a candidate with an older log has asked for this member's vote, although this member is not a voter in
     /// its own configuration. The member may then campaign itself.
     pub(crate) is_needed: bool,
     /// See [`Raft::set_damaged`].
     pub(crate) is_damaged: bool,
-    pub(crate) questions: Questions,
+    pub(crate) read_requests: ReadRequests,
     /// Whether `start` was called. Until then the member ignores messages and does not campaign.
     pub(crate) is_started: bool,
 }
@@ -57,10 +57,10 @@ impl Raft {
             local: Local::new(me, Arc::new(map.clone()), config),
             role: Role::Follower(Follower::default()),
             pre_vote: None,
-            stands_at: None,
+            election_deadline: None,
             is_needed: false,
             is_damaged: false,
-            questions: Questions::default(),
+            read_requests: ReadRequests::default(),
             is_started: false,
         }
     }
@@ -131,7 +131,7 @@ impl Raft {
     /// Reports a new connection on which requests can be sent to a member.
     pub fn on_connected(&mut self, member: NodeId) {
         self.local.connected.add(member);
-        self.questions.repeat();
+        self.read_requests.repeat();
         self.resend(member);
         if self.pre_vote.is_some() {
             self.ask_for_vote(member, true, false);
@@ -148,7 +148,7 @@ impl Raft {
         if let Role::Follower(follower) = &mut self.role
             && follower.leader.take_if(|leader| *leader == member).is_some()
         {
-            self.plan_election(now, Some(member), Millis(0), rng);
+            self.reset_election_timer(now, Some(member), Millis(0), rng);
         }
     }
 
@@ -157,15 +157,15 @@ impl Raft {
     pub fn on_sign_of_life(&mut self, until: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
-                let heard = follower.on_heard(until, member);
+                let last_received = follower.on_leader_alive(until, member);
                 follower.owe_ack();
-                self.wait(heard, self.local.config.silence, rng);
+                self.wait(last_received, self.local.config.silence, rng);
             }
             Role::Leader(leader) => {
                 leader
                     .peer_mut(member)
                     .into_iter()
-                    .for_each(|peer| peer.heard = Timer(until.max(peer.heard.0)));
+                    .for_each(|peer| peer.last_received = Timer(until.max(peer.last_received.0)));
             }
             Role::Candidate { .. } | Role::Follower(_) => {}
         }
@@ -182,10 +182,10 @@ impl Raft {
     pub fn expect_at(&mut self, at: Instant, member: NodeId, rng: &mut Rng) {
         match &mut self.role {
             Role::Follower(follower) if follower.leader == Some(member) => {
-                follower.heard = Timer(at)
+                follower.last_received = Timer(at)
             }
             Role::Leader(leader) => {
-                leader.peer_mut(member).into_iter().for_each(|peer| peer.heard = Timer(at));
+                leader.peer_mut(member).into_iter().for_each(|peer| peer.last_received = Timer(at));
             }
             Role::Candidate { .. } | Role::Follower(_) => {}
         }
@@ -216,7 +216,8 @@ impl Raft {
             }
             return Ok(());
         }
-        let may_stand = body == Body::Stand && self.may_stand() && !self.local.is_marked();
+        let may_campaign =
+            body == Body::Stand && self.may_campaign() && !self.local.is_recovering();
         match (body, &mut self.role) {
             (Body::Ack(ack), Role::Leader(leader)) => {
                 if !leader.on_ack(now, &self.local, from, incarnation, ack) {
@@ -226,17 +227,17 @@ impl Raft {
             (Body::Append(_), Role::Leader(_)) => return Err(Unfit("two leaders in one term")),
             (Body::Append(append), _) => return self.on_append(now, from, append, rng),
             (Body::Ask { number, mark }, Role::Leader(leader)) => {
-                leader.on_ask(from, incarnation, number, mark)
+                leader.on_read_request(from, incarnation, number, mark)
             }
             (Body::Campaign(campaign), _) => self.on_campaign(now, from, campaign, rng),
             (Body::ReadIndex { incarnation, number, index }, Role::Follower(follower)) => {
                 follower.on_commit(&mut self.local, index);
                 if incarnation == self.local.incarnation {
-                    self.questions.on_answer(Question(number), index);
+                    self.read_requests.on_answer(Question(number), index);
                 }
             }
-            (Body::Stand, Role::Follower(_)) if may_stand => {
-                self.stand(now, false, rng);
+            (Body::Stand, Role::Follower(_)) if may_campaign => {
+                self.start_election(now, false, rng);
             }
             (Body::Vote(vote), _) => self.on_vote(now, from, vote, rng),
             // These messages are for a role that this member has left. `Outdated` carries nothing but its term.
@@ -258,8 +259,8 @@ impl Raft {
         self.local.on_written();
         if was_held && self.local.promise.vote.is_some() && self.leader().is_none() {
             // The vote is sent only now, so restart the election timer. A sole voter has nobody to wait for.
-            let patience = if self.is_sole_voter() { Millis(0) } else { self.local.config.silence };
-            self.wait(now, patience, rng);
+            let timeout = if self.is_sole_voter() { Millis(0) } else { self.local.config.silence };
+            self.wait(now, timeout, rng);
             self.count_votes(now, rng);
         }
     }
@@ -270,12 +271,12 @@ impl Raft {
         if let Role::Leader(leader) = &mut self.role {
             leader.advance(&mut self.local);
         }
-        self.questions.on_commit(self.local.log.commit());
+        self.read_requests.on_commit(self.local.log.commit());
     }
 
     /// Handles the timers that have expired, and queues the messages to send.
     pub fn end_turn(&mut self, now: Instant, rng: &mut Rng) {
-        if self.stands_at.is_some_and(|at| at.0 <= now) {
+        if self.election_deadline.is_some_and(|at| at.0 <= now) {
             self.begin_pre_vote(now, rng);
         }
         match &mut self.role {
@@ -284,7 +285,7 @@ impl Raft {
                 follower.end_turn(&mut self.local);
                 if let Some(leader) =
                     follower.leader.filter(|leader| self.local.connected.contains(*leader))
-                    && let Some(Question(number)) = self.questions.poll()
+                    && let Some(Question(number)) = self.read_requests.poll()
                 {
                     self.local.send(leader, Body::Ask { number, mark: self.local.promise.mark });
                 }
@@ -299,8 +300,8 @@ impl Raft {
                 }
             }
         }
-        self.questions.on_commit(self.local.log.commit());
-        self.local.plan_commit(now);
+        self.read_requests.on_commit(self.local.log.commit());
+        self.local.schedule_commit_write(now);
     }
 }
 
@@ -310,7 +311,7 @@ impl Raft {
     #[must_use]
     pub fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
-        due.maybe(self.stands_at.map(|at| at.0));
+        due.maybe(self.election_deadline.map(|at| at.0));
         due.maybe(self.as_leader().map(Leader::next_timer));
         due.get()
     }
@@ -378,7 +379,7 @@ impl Raft {
     /// In a follower: requests a read index. A read that has arrived by now may run once the returned request is
     /// [readable](Raft::readable), and all committed entries are applied.
     pub const fn ask(&mut self) -> Question {
-        self.questions.want()
+        self.read_requests.want()
     }
 
     /// In a leader: records that a follower waits for the commit of all current entries, so that it is sent the commit
@@ -388,7 +389,7 @@ impl Raft {
         self.as_leader_mut()
             .and_then(|leader| leader.peer_mut(member))
             .into_iter()
-            .for_each(|peer| peer.awaits = last);
+            .for_each(|peer| peer.awaited_commit = last);
     }
 
     /// In a leader: returns the voter that could take over the leadership soonest.
@@ -474,12 +475,12 @@ impl Raft {
         }
         let Role::Follower(follower) = &mut self.role else { return Ok(()) };
         if follower.poll_repeat(now, self.local.config.silence) {
-            self.questions.repeat();
+            self.read_requests.repeat();
         }
-        let heard = follower.on_heard(now, from);
+        let last_received = follower.on_leader_alive(now, from);
         let fits = follower.on_append(&mut self.local, append);
         (self.pre_vote, self.is_needed) = (None, false);
-        self.wait(heard, self.local.config.silence, rng);
+        self.wait(last_received, self.local.config.silence, rng);
         if fits { Ok(()) } else { Err(Unfit::CONTRADICTION) }
     }
 }

@@ -16,22 +16,22 @@ pub(crate) struct Voters {
     sets: [Votes; 2],
 }
 
-/// The members that have agreed to something, split by whether they are recovering (`marked`).
+/// The members that have agreed to something, split by whether they are recovering (`recovering`).
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Tally {
-    pub(crate) unmarked: Votes,
-    pub(crate) marked: Votes,
+    pub(crate) intact: Votes,
+    pub(crate) recovering: Votes,
 }
 
 impl Tally {
     pub(crate) fn add(&mut self, member: NodeId, mark: Mark) {
         let counts = mark == Mark::None || flawed(Flaw::MarkedCounts);
-        if counts { &mut self.unmarked } else { &mut self.marked }.add(member);
+        if counts { &mut self.intact } else { &mut self.recovering }.add(member);
     }
 
     pub(crate) const fn retract(&mut self, member: NodeId) {
-        self.unmarked.retract(member);
-        self.marked.retract(member);
+        self.intact.retract(member);
+        self.recovering.retract(member);
     }
 }
 
@@ -59,14 +59,14 @@ impl Voters {
 
     /// Whether the tally is a quorum: the members that are not recovering must be a majority of each set (L10). In a
     /// set of two, one such member has all committed entries, so the other one may be recovering (L11).
-    pub(crate) fn is_quorum(&self, Tally { unmarked, marked }: Tally) -> bool {
+    pub(crate) fn is_quorum(&self, Tally { intact, recovering }: Tally) -> bool {
         self.sets.iter().all(|set| {
-            if set.bits() != 0 && unmarked.includes(*set) {
+            if set.bits() != 0 && intact.includes(*set) {
                 return true;
             }
-            let (size, sure) = (set.count(), set.among(unmarked).count());
+            let (size, sure) = (set.count(), set.among(intact).count());
             let is_pair = size == 2 && !flawed(Flaw::PairNeedsBoth);
-            2 * sure > size || (is_pair && sure == 1 && unmarked.with(marked).includes(*set))
+            2 * sure > size || (is_pair && sure == 1 && intact.with(recovering).includes(*set))
         })
     }
 
@@ -92,16 +92,21 @@ mod tests {
         let map = Arc::new(base::members::Members::single(1).map().clone());
         let sets = subsets().skip(1).flat_map(|old| subsets().skip(1).map(move |new| [old, new]));
         let mut pairs = 0;
-        for (sets, marked) in sets.flat_map(|sets| subsets().map(move |marked| (sets, marked))) {
+        for (sets, recovering) in
+            sets.flat_map(|sets| subsets().map(move |recovering| (sets, recovering)))
+        {
             let voters = Voters { map: Arc::clone(&map), sets };
-            let earlier = subsets()
-                .filter(|yes| voters.is_quorum(Tally { unmarked: *yes, marked: Votes::default() }));
-            let tally =
-                |yes: Votes| Tally { unmarked: yes.without(marked), marked: yes.among(marked) };
+            let earlier = subsets().filter(|yes| {
+                voters.is_quorum(Tally { intact: *yes, recovering: Votes::default() })
+            });
+            let tally = |yes: Votes| Tally {
+                intact: yes.without(recovering),
+                recovering: yes.among(recovering),
+            };
             for earlier in earlier {
                 for later in subsets().filter(|yes| voters.is_quorum(tally(*yes))) {
                     assert!(
-                        earlier.among(later).without(marked).count() > 0,
+                        earlier.among(later).without(recovering).count() > 0,
                         "{sets:?} {earlier:?} {later:?}"
                     );
                     pairs += 1;

@@ -18,12 +18,12 @@ impl Raft {
         self.local.has_unwritten(now)
     }
 
-    /// Passes the unwritten records to `show`, with at most `room` bytes of entries. They must become durable together
+    /// Passes the unwritten records to `emit`, with at most `room` bytes of entries. They must become durable together
     /// or not at all. Returns whether they must also be synced, as a `Promise` and a configuration must. The
     /// application must call [`Raft::on_written`] before it calls this again.
-    pub fn poll_write(&mut self, room: u64, show: impl FnMut(&Record)) -> bool {
+    pub fn poll_write(&mut self, room: u64, emit: impl FnMut(&Record)) -> bool {
         let commits = matches!(self.role, Role::Leader(_)) && self.local.is_sole_voter();
-        self.local.write(room, commits, show)
+        self.local.write(room, commits, emit)
     }
 
     /// Returns whether a commit index of at least `index` was handed to the disk. If not, the commit index is written

@@ -9,7 +9,7 @@ use crate::record::NodeId;
 
 /// A bit that is set in every identity. A configuration from an earlier release has a plain timestamp in place of the
 /// identity.
-const MARK: u64 = 1 << 63;
+const IDENTITY_BIT: u64 = 1 << 63;
 /// Number of low bits of an identity that are a hash of the directory ids.
 const HASH_BITS: u32 = 21;
 
@@ -22,11 +22,11 @@ impl ClusterIdentity {
     pub fn of(directory_ids: &[u64]) -> Self {
         let newest = directory_ids.iter().copied().max().unwrap_or_default();
         let bytes: Vec<u8> = directory_ids.iter().flat_map(|id| id.to_le_bytes()).collect();
-        Self(MARK | newest << HASH_BITS | xxh3_64(&bytes) >> (64 - HASH_BITS))
+        Self(IDENTITY_BIT | newest << HASH_BITS | xxh3_64(&bytes) >> (64 - HASH_BITS))
     }
 
     pub const fn from_bits(bits: u64) -> Option<Self> {
-        if bits & MARK == 0 { None } else { Some(Self(bits)) }
+        if bits & IDENTITY_BIT == 0 { None } else { Some(Self(bits)) }
     }
 
     pub const fn to_bits(self) -> u64 {
@@ -35,7 +35,7 @@ impl ClusterIdentity {
 
     /// Returns when the newest of the cluster's original data directories was created, in Unix milliseconds.
     pub const fn formed_ms(self) -> u64 {
-        (self.0 & !MARK) >> HASH_BITS
+        (self.0 & !IDENTITY_BIT) >> HASH_BITS
     }
 }
 

@@ -12,7 +12,7 @@ pub struct Skip {
     /// Number of elements whose header has not arrived.
     missing: usize,
     /// Bytes of the current element that are still to be skipped, including its CRLF.
-    passing: usize,
+    bytes_to_skip: usize,
     /// Bytes that the remaining elements may still declare within the limit.
     allowed: usize,
 }
@@ -34,16 +34,16 @@ impl Skip {
     pub(super) fn new(missing: usize, limits: &Limits) -> Option<Self> {
         let allowed =
             limits.request_skipped_max.checked_sub(missing.checked_mul(ELEMENT_SIZE_MIN)?)?;
-        Some(Self { missing, passing: 0, allowed })
+        Some(Self { missing, bytes_to_skip: 0, allowed })
     }
 
     pub fn take(&mut self, buf: &[u8]) -> Skipped {
         let mut pos = 0;
         loop {
-            let passed = self.passing.min(buf.len() - pos);
-            self.passing -= passed;
+            let passed = self.bytes_to_skip.min(buf.len() - pos);
+            self.bytes_to_skip -= passed;
             pos += passed;
-            if self.passing > 0 {
+            if self.bytes_to_skip > 0 {
                 return Skipped::More(pos);
             }
             if self.missing == 0 {
@@ -63,7 +63,7 @@ impl Skip {
                 return Skipped::Lost;
             };
             self.allowed -= size;
-            self.passing = size + 2;
+            self.bytes_to_skip = size + 2;
             self.missing -= 1;
             pos = next;
         }

@@ -50,9 +50,9 @@ pub(super) fn next_line<'a>(
     let stripped = line.strip_suffix(b"\r");
     let style = Style::of_line(dialect, stripped.is_some() && end.is_some());
     let mut line = stripped.unwrap_or(line);
-    let by_people = dialect != Dialect::Resp;
-    if by_people {
-        line = typed::without_mark(line);
+    let is_typed = dialect != Dialect::Resp;
+    if is_typed {
+        line = typed::without_bom(line);
         if typed::is_utf16(line) {
             return Step::Broken { error: RequestError::Utf16, style };
         }
@@ -67,7 +67,7 @@ pub(super) fn next_line<'a>(
         return Step::Broken { error: RequestError::Http, style };
     }
     let unescaped = memchr2(b'"', b'\'', line).is_some();
-    let looks = by_people && !line.is_ascii();
+    let looks = is_typed && !line.is_ascii();
     let split = if unescaped {
         split_quoted(line, looks, limits.args_max, workspace)
     } else {

@@ -4,10 +4,10 @@
 #![deny(clippy::indexing_slicing)]
 
 /// The byte-order mark with which Windows begins files in UTF-8.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
-pub(super) fn without_mark(line: &[u8]) -> &[u8] {
-    line.strip_prefix(MARK).unwrap_or(line)
+pub(super) fn without_bom(line: &[u8]) -> &[u8] {
+    line.strip_prefix(BOM).unwrap_or(line)
 }
 
 /// Whether a line begins a text in UTF-16, with or without a byte-order mark.

@@ -15,7 +15,7 @@ const ANSWERS_MAX: usize = 64;
 pub struct Question(pub u64);
 
 #[derive(Clone, Debug, Default, Hash)]
-pub(crate) struct Questions {
+pub(crate) struct ReadRequests {
     /// The last request that was sent. `readable <= answered <= asked` always holds.
     asked: Question,
     answered: Question,
@@ -25,7 +25,7 @@ pub(crate) struct Questions {
     answers: VecDeque<(Question, Index)>,
 }
 
-impl Questions {
+impl ReadRequests {
     /// Registers a new read. Returns the request whose answer the read must wait for.
     pub(crate) const fn want(&mut self) -> Question {
         self.is_wanted = true;
