@@ -84,7 +84,7 @@ struct Written {
 }
 
 /// Number of recent writes that are remembered for each file.
-const WRITES_KNOWN: usize = 16;
+const RECENT_WRITES_MAX: usize = 16;
 
 /// What a power failure does to one sector, or to a file's size.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -268,7 +268,7 @@ impl Inode {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         self.writes.push_back(Written { offset, len: bytes.len(), syncs: self.syncs });
-        if self.writes.len() > WRITES_KNOWN {
+        if self.writes.len() > RECENT_WRITES_MAX {
             self.writes.pop_front();
         }
         if self.cache.len() == offset {

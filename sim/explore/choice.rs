@@ -2,7 +2,7 @@
 
 use super::{
     host::Input,
-    outcomes::Fate,
+    outcomes::OpState,
     setup::{Loss, Pace, Role, Setup},
     wires::{Side, Wire},
     world::World,
@@ -10,7 +10,7 @@ use super::{
 use node::wire::{FRAME_SIZE_MAX, Frame, FrameStep, name_of_message};
 
 /// Maximum number of instantaneous events that may follow from one choice.
-const PROMPT_MAX: usize = 1_000;
+const IMMEDIATE_MAX: usize = 1_000;
 
 /// One event, including everything that follows from it automatically.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(super) enum Choice {
     /// A host's disk completes its batch.
     Durable(usize),
     /// A host's next timer fires, although it is far in the future.
-    Late(usize),
+    DistantTimer(usize),
     /// The peers of a host consider it dead.
     Mute(usize),
     /// A node that is down starts.
@@ -44,7 +44,7 @@ impl World {
     /// Returns every event that can happen next.
     pub(super) fn choices(&self) -> Vec<Choice> {
         let mut choices = Vec::new();
-        let (setup, spent) = (&*self.setup, self.spent);
+        let (setup, counts) = (&*self.setup, self.counts);
         self.add_asks(setup, &mut choices);
         choices.extend(self.change_to_ask().map(|_| Choice::Change));
         for (index, wire) in self.wires.iter().enumerate() {
@@ -55,12 +55,12 @@ impl World {
                 .into_iter()
                 .filter(|side| wire.can_arrive(*side) && !(stalled && *side == Side::Accepter));
             choices.extend(arrives.map(|side| Choice::Deliver(index, side)));
-            let breaks = spent.breaks < setup.breaks && self.is_in(setup.brittle, ends);
+            let breaks = counts.breaks < setup.breaks && self.is_in(setup.may_break, ends);
             if breaks {
                 if wire.end(Side::Accepter).open && wire.end(Side::Dialer).open {
                     choices.push(Choice::Break(index));
                 }
-                let asked = !wire.end(Side::Accepter).pieces.is_empty();
+                let asked = !wire.end(Side::Accepter).chunks.is_empty();
                 if asked && setup.answers == Pace::AtOnce {
                     choices.push(Choice::DeliverOnly(index));
                 }
@@ -75,7 +75,7 @@ impl World {
                 choices.push(Choice::Durable(at));
             }
             for to in at + 1..setup.nodes {
-                let wished = self.wishes(at, to) || self.wishes(to, at);
+                let wished = self.wanted_links(at, to) || self.wanted_links(to, at);
                 let apart =
                     self.is_in(setup.stalled, (at, to)) || self.is_in(setup.stalled, (to, at));
                 if wished && self.node(to).is_some() && setup.reconnects && !apart {
@@ -84,36 +84,36 @@ impl World {
             }
             if host.next_timer.is_some() {
                 let near = host.has_near_timer();
-                if near && spent.ticks < setup.ticks && self.may_tick(at) {
+                if near && counts.ticks < setup.ticks && self.may_tick(at) {
                     choices.push(Choice::Tick(at));
-                } else if !near && spent.lates < setup.lates {
-                    choices.push(Choice::Late(at));
+                } else if !near && counts.distant_timers < setup.distant_timers {
+                    choices.push(Choice::DistantTimer(at));
                 }
             }
         }
-        if spent.crashes < setup.crashes {
-            let up = setup.crashers.iter().map(|(role, loss)| (self.at(*role), *loss));
+        if counts.crashes < setup.crashes {
+            let up = setup.may_crash.iter().map(|(role, loss)| (self.at(*role), *loss));
             let up = up.filter(|(at, _)| self.node(*at).is_some());
             choices.extend(up.map(|(at, loss)| Choice::Crash(at, loss)));
         }
-        if spent.mutes < setup.mutes {
-            let muters = setup.muters.iter().map(|role| self.at(*role));
+        if counts.mutes < setup.mutes {
+            let may_be_muted = setup.may_be_muted.iter().map(|role| self.at(*role));
             let heard = |at: &usize| {
                 self.wires
                     .iter()
                     .any(|w| w.end(Side::Dialer).host == *at && w.end(Side::Accepter).open)
             };
-            choices.extend(muters.filter(heard).map(Choice::Mute));
+            choices.extend(may_be_muted.filter(heard).map(Choice::Mute));
         }
         choices
     }
 
     fn may_tick(&self, at: usize) -> bool {
-        let mut tickers = self.setup.tickers.iter().take(self.setup.nodes);
+        let mut ticking = self.setup.ticking.iter().take(self.setup.nodes);
         // Followers' heartbeats do not advance a membership change, and would multiply the number of states.
         let leader = self.node(at).and_then(|node| node.raft().leader());
         let is_idle = self.setup.change.is_some() && leader.is_some_and(|id| id.index() != at);
-        !is_idle && tickers.any(|role| self.at(*role) == at)
+        !is_idle && ticking.any(|role| self.at(*role) == at)
     }
 
     fn is_in(&self, links: &[(Role, Role)], ends: (usize, usize)) -> bool {
@@ -124,7 +124,7 @@ impl World {
         let first = setup.before.len();
         for (index, (role, _)) in setup.asks.iter().enumerate() {
             let index = first + index;
-            if self.outcomes.fates[index] != Fate::Unasked {
+            if self.outcomes.operations[index] != OpState::Unsent {
                 continue;
             }
             if self.node(self.at(*role)).is_some() {
@@ -144,8 +144,8 @@ impl World {
         }
         // A node whose connection is refused redials at once, so each pair gets only one attempt.
         let mut tried = Vec::new();
-        for _ in 0..PROMPT_MAX {
-            let is_next = |choice: &Choice| self.is_prompt(*choice) && !tried.contains(choice);
+        for _ in 0..IMMEDIATE_MAX {
+            let is_next = |choice: &Choice| self.is_immediate(*choice) && !tried.contains(choice);
             let Some(next) = self.choices().into_iter().find(is_next) else { return Ok(()) };
             tried.extend(matches!(next, Choice::Connect(..)).then_some(next));
             self.apply_one(next)?;
@@ -154,7 +154,7 @@ impl World {
     }
 
     /// Whether `choice` happens instantly in a setup with slow links.
-    fn is_prompt(&self, choice: Choice) -> bool {
+    fn is_immediate(&self, choice: Choice) -> bool {
         let Choice::Deliver(wire, _) = choice else { return matches!(choice, Choice::Connect(..)) };
         let host = |side| self.wires.get(wire).end(side).host;
         !self.is_in(self.setup.slow_links, (host(Side::Dialer), host(Side::Accepter)))
@@ -168,41 +168,41 @@ impl World {
                 self.ask(self.at(*role), index)?;
             }
             Choice::Break(wire) => {
-                self.spent.breaks += 1;
+                self.counts.breaks += 1;
                 self.break_wire(wire)?;
             }
             Choice::Change => self.ask_change()?,
             Choice::Connect(a, b) => self.connect(a, b)?,
             Choice::Crash(at, loss) => {
-                self.spent.crashes += 1;
+                self.counts.crashes += 1;
                 self.crash(at, loss)?;
             }
             Choice::Deliver(wire, side) => self.deliver(wire, side)?,
             Choice::DeliverOnly(wire) => {
-                self.spent.breaks += 1;
+                self.counts.breaks += 1;
                 self.deliver(wire, Side::Accepter)?;
                 self.break_wire(wire)?;
             }
             Choice::Durable(at) => self.input(at, Input::Durable)?,
-            Choice::Late(at) => {
-                self.spent.lates += 1;
+            Choice::DistantTimer(at) => {
+                self.counts.distant_timers += 1;
                 self.fire(at)?;
             }
             Choice::Mute(at) => {
-                self.spent.mutes += 1;
+                self.counts.mutes += 1;
                 self.mute(at)?;
             }
             Choice::Start(at) => self.start(at)?,
             Choice::Tick(at) => {
                 // Ticks need not be counted if they are unlimited.
                 if self.setup.ticks < u8::MAX {
-                    self.spent.ticks += 1;
+                    self.counts.ticks += 1;
                 }
                 self.fire(at)?;
             }
         }
         self.deliver_at_once()?;
-        self.wires.sweep();
+        self.wires.remove_closed();
         Ok(())
     }
 
@@ -210,9 +210,9 @@ impl World {
     /// them a choice.
     fn deliver_at_once(&mut self) -> Result<(), String> {
         let answers = self.setup.answers == Pace::AtOnce;
-        let other = |wire: &Wire, side| wire.end(side).pieces.front().is_some_and(|p| is_other(p));
+        let other = |wire: &Wire, side| wire.end(side).chunks.front().is_some_and(|p| is_other(p));
         let at_once = |wire: &Wire| {
-            if (answers && !wire.end(Side::Dialer).pieces.is_empty()) || other(wire, Side::Dialer) {
+            if (answers && !wire.end(Side::Dialer).chunks.is_empty()) || other(wire, Side::Dialer) {
                 Some(Side::Dialer)
             } else {
                 other(wire, Side::Accepter).then_some(Side::Accepter)
@@ -234,8 +234,8 @@ impl World {
         match choice {
             Choice::Ask(index) => {
                 let setup = &self.setup;
-                let (role, act) = setup.before.iter().chain(setup.asks).nth(index).expect("listed");
-                format!("a client asks n{}: {}", self.at(*role), act.words())
+                let (role, op) = setup.before.iter().chain(setup.asks).nth(index).expect("listed");
+                format!("a client asks n{}: {}", self.at(*role), op.words())
             }
             Choice::Break(wire) => format!("the link {} breaks", ends(wire)),
             Choice::Change => {
@@ -247,16 +247,16 @@ impl World {
             Choice::Deliver(wire, side) => {
                 let end = self.wires.get(wire).end(side);
                 let what =
-                    end.pieces.front().map_or_else(|| "the end of it".to_owned(), |p| frames(p));
+                    end.chunks.front().map_or_else(|| "the end of it".to_owned(), |p| frames(p));
                 format!("on the link {} n{} receives {what}", ends(wire), end.host)
             }
             Choice::DeliverOnly(wire) => {
                 let end = self.wires.get(wire).end(Side::Accepter);
-                let what = end.pieces.front().map_or(String::new(), |p| frames(p));
+                let what = end.chunks.front().map_or(String::new(), |p| frames(p));
                 format!("on the link {} n{} receives {what}; the link breaks", ends(wire), end.host)
             }
             Choice::Durable(at) => format!("the disk of n{at} completes a batch"),
-            Choice::Late(at) => format!("a far timer of n{at} fires"),
+            Choice::DistantTimer(at) => format!("a far timer of n{at} fires"),
             Choice::Mute(at) => format!("the others take n{at} for dead"),
             Choice::Start(at) => format!("n{at} starts"),
             Choice::Tick(at) => format!("a timer of n{at} fires"),

@@ -86,7 +86,7 @@ impl Transport for Turn {
 
     fn send(&mut self, link: LinkId, bytes: &[u8]) -> usize {
         match self.sent.iter_mut().find(|(known, _)| *known == link) {
-            Some((_, piece)) => *piece = [piece, bytes].concat().into(),
+            Some((_, chunk)) => *chunk = [chunk, bytes].concat().into(),
             None => self.sent.push((link, bytes.into())),
         }
         bytes.len()
@@ -265,16 +265,16 @@ fn select(node: &mut Node, now: Now, link: LinkId, db: Db) {
 }
 
 pub(super) fn fingerprint(state: &impl Hash) -> u64 {
-    let mut hasher = Gathered(Vec::with_capacity(8192));
+    let mut hasher = BufferingHasher(Vec::with_capacity(8192));
     state.hash(&mut hasher);
     hasher.finish()
 }
 
 /// A hasher that collects all bytes and hashes them at the end. A node has thousands of small fields, and a streaming
 /// hash is slow for those.
-struct Gathered(Vec<u8>);
+struct BufferingHasher(Vec<u8>);
 
-impl Hasher for Gathered {
+impl Hasher for BufferingHasher {
     #[inline]
     fn write(&mut self, bytes: &[u8]) {
         self.0.extend_from_slice(bytes);

@@ -4,8 +4,8 @@
 //! that can happen next (`choice`): a client sends a request, bytes arrive on a link, a timer fires, a disk completes a
 //! batch, a link breaks, a node crashes or starts. A world that was reached before is not searched again. So every
 //! order of events within the limits of a setup (`setup`) is covered, and the reported path to a failure is a shortest
-//! one (`search`). Each world must satisfy the invariants (`judge`) and be consistent with all worlds on the path to it
-//! (`past`), and what clients have seen must be linearizable (`outcomes`).
+//! one (`search`). Each world must satisfy the invariants (`invariants`) and be consistent with all worlds on the path
+//! to it (`history`), and what clients have seen must be linearizable (`outcomes`).
 //!
 //! Links are TCP connections, so nothing on one link is reordered or duplicated. But links close, and their two sides
 //! notice that at different times. Sessions continue over new links, and unacknowledged data is sent again (`wires`).
@@ -18,11 +18,11 @@
 //! delivery is searched.
 
 mod choice;
+mod history;
 mod host;
-mod judge;
+mod invariants;
 mod members;
 mod outcomes;
-mod past;
 mod search;
 mod setup;
 pub mod setups;
@@ -30,4 +30,4 @@ mod wires;
 mod world;
 
 pub use search::{Found, Violation, explore};
-pub use setup::{Act, Ask, Change, Loss, Pace, Role, Setup};
+pub use setup::{Ask, Change, ClientOp, Loss, Pace, Role, Setup};

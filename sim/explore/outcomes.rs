@@ -1,6 +1,6 @@
 //! The clients' requests and replies, and the check that they are linearizable.
 
-use super::setup::{Act, KEY};
+use super::setup::{ClientOp, KEY};
 use data::{
     check::{
         Budget, History, Operation, Verdict,
@@ -12,19 +12,19 @@ use data::{
 
 /// The outcome of one operation.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(super) enum Fate {
-    Unasked,
+pub(super) enum OpState {
+    Unsent,
     /// Sent, but not answered.
-    Asked {
+    Sent {
         at: u8,
     },
     /// The operation may have taken effect, or may still do so.
-    Doubt {
+    InDoubt {
         at: u8,
     },
     /// The operation had no effect, and never will.
     Refused,
-    Told {
+    Answered {
         at: u8,
         end: u8,
         answer: Answer<'static>,
@@ -34,61 +34,67 @@ pub(super) enum Fate {
 /// The outcomes of all operations, in the order in which the setup lists them.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Outcomes {
-    pub(super) fates: Vec<Fate>,
+    pub(super) operations: Vec<OpState>,
     /// Number of requests and replies so far, used as a logical clock.
     events: u8,
 }
 
 impl Outcomes {
     pub(super) fn new(asks: usize) -> Self {
-        Self { fates: vec![Fate::Unasked; asks], events: 0 }
+        Self { operations: vec![OpState::Unsent; asks], events: 0 }
     }
 
     pub(super) fn ask(&mut self, index: usize) {
         self.events += 1;
-        self.fates[index] = Fate::Asked { at: self.events };
+        self.operations[index] = OpState::Sent { at: self.events };
     }
 
     /// Records that the client's link broke before the reply arrived.
-    pub(super) fn lose(&mut self, index: usize) {
-        if let Fate::Asked { at } = self.fates[index] {
-            self.fates[index] = Fate::Doubt { at };
+    pub(super) fn on_link_lost(&mut self, index: usize) {
+        if let OpState::Sent { at } = self.operations[index] {
+            self.operations[index] = OpState::InDoubt { at };
         }
     }
 
     /// Records that a client received `bytes`, which must be one complete reply.
-    pub(super) fn hear(&mut self, index: usize, bytes: &[u8]) -> Result<(), String> {
-        let Fate::Asked { at } = self.fates[index] else {
+    pub(super) fn on_reply(&mut self, index: usize, bytes: &[u8]) -> Result<(), String> {
+        let OpState::Sent { at } = self.operations[index] else {
             return Err(format!("a second answer: {}", bytes.escape_ascii()));
         };
         self.events += 1;
         let answer =
             parse(bytes).ok_or_else(|| format!("not an answer: {}", bytes.escape_ascii()))?;
-        self.fates[index] = match &answer {
-            Answer::Error(text) if text.starts_with("INDOUBT") => Fate::Doubt { at },
-            Answer::Error(text) if text.starts_with("NOREPLICAS") => Fate::Refused,
-            _ => Fate::Told { at, end: self.events, answer },
+        self.operations[index] = match &answer {
+            Answer::Error(text) if text.starts_with("INDOUBT") => OpState::InDoubt { at },
+            Answer::Error(text) if text.starts_with("NOREPLICAS") => OpState::Refused,
+            _ => OpState::Answered { at, end: self.events, answer },
         };
         Ok(())
     }
 
     /// Whether the replies are linearizable. If `read` is given, a final GET that returns this value is added to the
     /// history.
-    pub(super) fn is_legal(&self, acts: &[Act], read: Option<Option<&[u8]>>) -> bool {
+    pub(super) fn is_linearizable(
+        &self,
+        operations: &[ClientOp],
+        read: Option<Option<&[u8]>>,
+    ) -> bool {
         let mut history = History::<Cell>::new();
-        for (act, fate) in acts.iter().zip(&self.fates) {
-            let (start, end, outcome) = match fate {
-                Fate::Unasked | Fate::Refused => continue,
-                Fate::Asked { at } | Fate::Doubt { at } => (*at, None, None),
-                Fate::Told { at, end, answer } => (*at, Some(*end), Some(Told(answer.clone()))),
+        for (op, state) in operations.iter().zip(&self.operations) {
+            let (start, end, outcome) = match state {
+                OpState::Unsent | OpState::Refused => continue,
+                OpState::Sent { at } | OpState::InDoubt { at } => (*at, None, None),
+                OpState::Answered { at, end, answer } => {
+                    (*at, Some(*end), Some(Told(answer.clone())))
+                }
             };
             let (start, end) = (start.into(), end.map(u64::from));
-            history.push(Operation { start, end, op: act.asked(), outcome, client: None });
+            history.push(Operation { start, end, op: op.asked(), outcome, client: None });
         }
         if let Some(value) = read {
             let now = u64::from(self.events) + 1;
             let answer = value.map_or(Answer::Nil, |value| Answer::Bulk(value.to_vec().into()));
-            let op = Act::Get.asked();
+            let op = ClientOp::Get.asked();
             let outcome = Some(Told(answer));
             history.push(Operation { start: now, end: Some(now), op, outcome, client: None });
         }
@@ -96,18 +102,20 @@ impl Outcomes {
     }
 
     /// Formats the operations and their outcomes for an error message.
-    pub(super) fn tell(&self, acts: &[Act]) -> String {
-        let one = |(act, fate): (&Act, &Fate)| {
-            let words = act.words().replace(&format!(" {KEY}"), "");
-            match fate {
-                Fate::Unasked => None,
-                Fate::Asked { .. } => Some(format!("{words} -> ...")),
-                Fate::Doubt { .. } => Some(format!("{words} -> in doubt")),
-                Fate::Refused => Some(format!("{words} -> refused")),
-                Fate::Told { answer, .. } => Some(format!("{words} -> {}", Told(answer.clone()))),
+    pub(super) fn describe(&self, operations: &[ClientOp]) -> String {
+        let one = |(op, state): (&ClientOp, &OpState)| {
+            let words = op.words().replace(&format!(" {KEY}"), "");
+            match state {
+                OpState::Unsent => None,
+                OpState::Sent { .. } => Some(format!("{words} -> ...")),
+                OpState::InDoubt { .. } => Some(format!("{words} -> in doubt")),
+                OpState::Refused => Some(format!("{words} -> refused")),
+                OpState::Answered { answer, .. } => {
+                    Some(format!("{words} -> {}", Told(answer.clone())))
+                }
             }
         };
-        let all: Vec<String> = acts.iter().zip(&self.fates).filter_map(one).collect();
+        let all: Vec<String> = operations.iter().zip(&self.operations).filter_map(one).collect();
         all.join("; ")
     }
 }

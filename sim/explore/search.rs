@@ -54,9 +54,9 @@ impl fmt::Display for Violation {
 
 /// An identity hasher, for values that are already hashes.
 #[derive(Default)]
-struct Plain(u64);
+struct IdentityHasher(u64);
 
-impl Hasher for Plain {
+impl Hasher for IdentityHasher {
     fn finish(&self) -> u64 {
         self.0
     }
@@ -82,47 +82,47 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
         complete: false,
         violation: None,
     };
-    let first = match guarded(|| begin(setup)) {
+    let first = match catch_panic(|| begin(setup)) {
         Ok(first) => first,
         Err(reason) => {
             found.violation = Some(Violation { reason, steps: Vec::new() });
             return found;
         }
     };
-    let mut seen: HashSet<u64, BuildHasherDefault<Plain>> = HashSet::default();
+    let mut seen: HashSet<u64, BuildHasherDefault<IdentityHasher>> = HashSet::default();
     seen.insert(first.fingerprint());
     // For each state: its predecessor, and the choice that led from there.
-    let mut ways: Vec<(usize, Choice)> = vec![(0, Choice::Tick(0))];
+    let mut paths: Vec<(usize, Choice)> = vec![(0, Choice::Tick(0))];
     let mut open: VecDeque<(usize, usize, World)> = VecDeque::new();
     open.push_back((0, 0, first));
     while let Some((at, depth, world)) = open.pop_front() {
         for choice in world.choices() {
             found.steps += 1;
             let mut next = world.clone();
-            let outcome = guarded(|| {
+            let outcome = catch_panic(|| {
                 next.apply(choice)?;
-                next.judge(&world)
+                next.check(&world)
             });
             if let Err(reason) = outcome {
-                let mut way = vec![choice];
+                let mut path = vec![choice];
                 let mut state = at;
                 while state != 0 {
-                    way.push(ways[state].1);
-                    state = ways[state].0;
+                    path.push(paths[state].1);
+                    state = paths[state].0;
                 }
-                way.reverse();
-                found.violation = Some(Violation { reason, steps: narrate(setup, &way) });
+                path.reverse();
+                found.violation = Some(Violation { reason, steps: describe_path(setup, &path) });
                 return found;
             }
-            if !next.is_within() || !seen.insert(next.fingerprint()) {
+            if !next.is_within_terms() || !seen.insert(next.fingerprint()) {
                 continue;
             }
             found.depth = found.depth.max(depth + 1);
-            found.told += usize::from(next.is_told());
-            found.recovered += usize::from(next.is_told() && next.has_recovered());
-            found.changed += usize::from(next.is_told() && next.has_changed_members());
-            ways.push((at, choice));
-            open.push_back((ways.len() - 1, depth + 1, next));
+            found.told += usize::from(next.all_are_answered());
+            found.recovered += usize::from(next.all_are_answered() && next.has_recovered());
+            found.changed += usize::from(next.all_are_answered() && next.has_changed_members());
+            paths.push((at, choice));
+            open.push_back((paths.len() - 1, depth + 1, next));
             found.states += 1;
             if found.states >= states_max {
                 return found;
@@ -133,23 +133,23 @@ pub fn explore(setup: &Setup, states_max: usize) -> Found {
     found
 }
 
-/// Runs `act` and turns a panic into an error. A node panics when it finds an invariant broken.
-fn guarded<T>(act: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-    catch_unwind(AssertUnwindSafe(act)).unwrap_or_else(|panic| {
+/// Calls `run` and turns a panic into an error. A node panics when it finds an invariant broken.
+fn catch_panic<T>(run: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().cloned();
         let text = text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
         Err(format!("a node panicked: {}", text.unwrap_or_default()))
     })
 }
 
-/// Describes each step of `way`. Builds the initial world again, because keeping it would have kept all later hosts in
+/// Describes each step of `path`. Builds the initial world again, because keeping it would have kept all later hosts in
 /// memory.
-fn narrate(setup: &Setup, way: &[Choice]) -> Vec<String> {
+fn describe_path(setup: &Setup, path: &[Choice]) -> Vec<String> {
     let mut world = begin(setup).expect("it began before");
     let mut steps = Vec::new();
-    for choice in way {
+    for choice in path {
         steps.push(world.describe(*choice));
-        if guarded(|| world.apply(*choice)).is_err() {
+        if catch_panic(|| world.apply(*choice)).is_err() {
             break;
         }
     }
@@ -161,12 +161,12 @@ fn begin(setup: &Setup) -> Result<World, String> {
     // Partitions take effect only when the search starts.
     let free = Setup { stalled: &[], slow_links: &[], reconnects: true, ..*setup };
     let mut world = World::new(free)?;
-    run_to_rest(&mut world)?;
+    run_until_idle(&mut world)?;
     elect(&mut world)?;
     for (index, (role, _)) in setup.before.iter().enumerate() {
         let at = world.at(*role);
         world.ask(at, index)?;
-        run_to_rest(&mut world)?;
+        run_until_idle(&mut world)?;
     }
     if setup.joint {
         run_to_joint(&mut world)?;
@@ -192,7 +192,7 @@ fn elect(world: &mut World) -> Result<(), String> {
         let near = founders.clone().find(|at| world.host(*at).has_near_timer());
         let Some(next) = leader.or(near) else { break };
         world.fire(next)?;
-        run_to_rest(world)?;
+        run_until_idle(world)?;
     }
     Err("the cluster does not form".to_owned())
 }
@@ -200,10 +200,10 @@ fn elect(world: &mut World) -> Result<(), String> {
 /// Requests the membership change, and advances time until the configuration is joint.
 fn run_to_joint(world: &mut World) -> Result<(), String> {
     world.ask_change()?;
-    run_to_rest(world)?;
+    run_until_idle(world)?;
     (world.setup.founders()..world.setup.nodes).try_for_each(|at| world.start(at))?;
     for _ in 0..100 {
-        run_to_rest(world)?;
+        run_until_idle(world)?;
         if world.maps.values().any(|map| map.stage == Stage::Joint) {
             return Ok(());
         }
@@ -213,7 +213,7 @@ fn run_to_joint(world: &mut World) -> Result<(), String> {
 }
 
 /// Applies all connects, deliveries and disk completions: the events that need no timer and are not faults.
-fn run_to_rest(world: &mut World) -> Result<(), String> {
+fn run_until_idle(world: &mut World) -> Result<(), String> {
     for _ in 0..10_000 {
         let calm = |choice: &Choice| {
             matches!(choice, Choice::Connect(..) | Choice::Deliver(..) | Choice::Durable(_))

@@ -18,7 +18,7 @@ pub(super) const NEAR: Millis = Millis(1_000);
 
 /// An operation on the one key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Act {
+pub enum ClientOp {
     Delete,
     Get,
     Increment,
@@ -26,7 +26,7 @@ pub enum Act {
     SetAbsent(&'static str),
 }
 
-impl Act {
+impl ClientOp {
     /// Returns the request as a client sends it.
     pub(super) fn words(self) -> String {
         match self {
@@ -65,7 +65,7 @@ pub enum Role {
 }
 
 /// An operation, and the node to which its client sends it.
-pub type Ask = (Role, Act);
+pub type Ask = (Role, ClientOp);
 
 /// A membership change. The node that joins, if any, is the last node of the setup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -119,16 +119,16 @@ pub struct Setup {
     /// The highest term that is searched. The search starts in term 1.
     pub terms: u64,
     /// The nodes that may crash, each with what it loses.
-    pub crashers: &'static [(Role, Loss)],
+    pub may_crash: &'static [(Role, Loss)],
     /// Maximum total number of crashes.
     pub crashes: u8,
     /// Links, as (dialer, accepter), that may break and lose everything in flight.
-    pub brittle: &'static [(Role, Role)],
+    pub may_break: &'static [(Role, Role)],
     /// Maximum number of link breaks.
     pub breaks: u8,
     /// The nodes that their peers may consider dead while they still believe that they are connected.
-    pub muters: &'static [Role],
-    /// Maximum number of times that one of `muters` is considered dead.
+    pub may_be_muted: &'static [Role],
+    /// Maximum number of times that one of `may_be_muted` is considered dead.
     pub mutes: u8,
     /// Links, as (dialer, accepter), on which no request arrives: a one-way partition.
     pub stalled: &'static [(Role, Role)],
@@ -137,11 +137,11 @@ pub struct Setup {
     /// Whether two nodes reconnect after a link closes. They never do if one of their links is stalled.
     pub reconnects: bool,
     /// The nodes whose near timers (see `NEAR`) may fire at any time.
-    pub tickers: &'static [Role],
+    pub ticking: &'static [Role],
     /// Maximum total number of ticks. `u8::MAX` means no limit.
     pub ticks: u8,
     /// Maximum number of times that a timer beyond `NEAR` fires.
-    pub lates: u8,
+    pub distant_timers: u8,
     /// The nodes whose disks may complete batches at any time. The other disks complete them instantly.
     pub slow_disks: &'static [Role],
     /// When responses on a link arrive.
@@ -160,18 +160,18 @@ impl Setup {
         change: None,
         joint: false,
         terms: 2,
-        crashers: &[],
+        may_crash: &[],
         crashes: 0,
-        brittle: &[],
+        may_break: &[],
         breaks: 0,
-        muters: &[],
+        may_be_muted: &[],
         mutes: 0,
         stalled: &[],
         slow_links: &[],
         reconnects: true,
-        tickers: &[Role::Leader, Role::Other(0), Role::Other(1), Role::Other(2), Role::Other(3)],
+        ticking: &[Role::Leader, Role::Other(0), Role::Other(1), Role::Other(2), Role::Other(3)],
         ticks: u8::MAX,
-        lates: 0,
+        distant_timers: 0,
         slow_disks: &[],
         answers: Pace::AtOnce,
     };

@@ -1,6 +1,6 @@
 //! The setups that are searched: small ones for routine runs, and larger ones for long runs.
 
-use super::setup::{Act, Change, Loss, Pace, Role, Setup};
+use super::setup::{Change, ClientOp, Loss, Pace, Role, Setup};
 use base::record::Db;
 
 const L: Role = Role::Leader;
@@ -10,68 +10,68 @@ const C: Role = Role::Other(2);
 const D: Role = Role::Other(3);
 
 /// No timer fires, and clients send their requests in order.
-const CALM: Setup = Setup { in_order: true, tickers: &[], ..Setup::PLAIN };
+const NO_TIMERS: Setup = Setup { in_order: true, ticking: &[], ..Setup::PLAIN };
 /// When the leader is gone, A starts an election at once, and B may start one at any time.
-const ELECTION: Setup = Setup { tickers: &[B], ticks: 1, ..CALM };
+const ELECTION: Setup = Setup { ticking: &[B], ticks: 1, ..NO_TIMERS };
 /// The other nodes may consider the leader dead at any time.
-const DEPOSED: Setup = Setup { muters: &[L], mutes: 1, ..ELECTION };
+const DEPOSED: Setup = Setup { may_be_muted: &[L], mutes: 1, ..ELECTION };
 /// Like `DEPOSED`, and the old leader does not learn of the election.
 const CUT_OFF: Setup = Setup { stalled: &[(A, L), (B, L)], reconnects: false, ..DEPOSED };
 /// The slow links for setups in which only the initial leader's messages can be delayed.
 const FROM_LEADER: &[(Role, Role)] = &[(L, A), (L, B)];
-const QUORUM: Setup = Setup { db: Db::QUORUM, ..CALM };
+const QUORUM: Setup = Setup { db: Db::QUORUM, ..NO_TIMERS };
 
 /// One key, one to three operations, two terms, one or two faults.
 pub const SMALL: &[Setup] = &[
     // A write at a leader that is being replaced, and a read at a follower.
-    Setup { name: "takeover", asks: &[(L, Act::Increment), (B, Act::Get)], ..CUT_OFF },
+    Setup { name: "takeover", asks: &[(L, ClientOp::Increment), (B, ClientOp::Get)], ..CUT_OFF },
     // Either of two candidates may win, and the old leader takes part in the election.
-    Setup { name: "rivals", asks: &[(L, Act::Increment)], reconnects: false, ..DEPOSED },
+    Setup { name: "rivals", asks: &[(L, ClientOp::Increment)], reconnects: false, ..DEPOSED },
     // The old leader reconnects with the messages that it still had to send.
     Setup {
         name: "old leader returns",
-        asks: &[(L, Act::Increment), (B, Act::Increment)],
+        asks: &[(L, ClientOp::Increment), (B, ClientOp::Increment)],
         slow_links: &[(L, A), (L, B), (A, L)],
         ..DEPOSED
     },
     // A read at a leader that does not know that it has a successor.
-    Setup { name: "stale read", asks: &[(B, Act::Set("a")), (L, Act::Get)], ..CUT_OFF },
+    Setup { name: "stale read", asks: &[(B, ClientOp::Set("a")), (L, ClientOp::Get)], ..CUT_OFF },
     // Checks what a leader reveals of its own write while its disk is slow.
     Setup {
         name: "own write",
-        asks: &[(L, Act::Set("a")), (L, Act::SetAbsent("b")), (L, Act::Get)],
+        asks: &[(L, ClientOp::Set("a")), (L, ClientOp::SetAbsent("b")), (L, ClientOp::Get)],
         slow_disks: &[L],
-        ..CALM
+        ..NO_TIMERS
     },
     // The same check as "own write", for a deletion.
     Setup {
         name: "own deletion",
-        before: &[(L, Act::Set("a"))],
-        asks: &[(L, Act::Delete), (L, Act::Get), (A, Act::Get)],
+        before: &[(L, ClientOp::Set("a"))],
+        asks: &[(L, ClientOp::Delete), (L, ClientOp::Get), (A, ClientOp::Get)],
         slow_disks: &[L],
-        ..CALM
+        ..NO_TIMERS
     },
     // Reads at followers while a write is being replicated.
     Setup {
         name: "follower reads",
-        asks: &[(L, Act::Set("a")), (A, Act::Get), (B, Act::Get)],
+        asks: &[(L, ClientOp::Set("a")), (A, ClientOp::Get), (B, ClientOp::Get)],
         in_order: false,
-        ..CALM
+        ..NO_TIMERS
     },
     // A request is on its way to the leader, and its link breaks.
     Setup {
         name: "forwarded",
-        asks: &[(A, Act::Increment), (L, Act::Increment)],
+        asks: &[(A, ClientOp::Increment), (L, ClientOp::Increment)],
         in_order: false,
-        brittle: &[(A, L)],
+        may_break: &[(A, L)],
         breaks: 1,
-        ..CALM
+        ..NO_TIMERS
     },
     // A request is on its way to the leader, and the leader crashes.
     Setup {
         name: "forwarded to the dead",
-        asks: &[(B, Act::Increment)],
-        crashers: &[(L, Loss::Undurable)],
+        asks: &[(B, ClientOp::Increment)],
+        may_crash: &[(L, Loss::Undurable)],
         crashes: 1,
         reconnects: false,
         ..ELECTION
@@ -79,17 +79,17 @@ pub const SMALL: &[Setup] = &[
     // A follower finds the replies for its earlier incarnation in the log.
     Setup {
         name: "forwarder restarts",
-        asks: &[(A, Act::Increment), (A, Act::Set("a"))],
-        crashers: &[(A, Loss::Undurable)],
+        asks: &[(A, ClientOp::Increment), (A, ClientOp::Set("a"))],
+        may_crash: &[(A, Loss::Undurable)],
         crashes: 1,
         slow_links: FROM_LEADER,
-        ..CALM
+        ..NO_TIMERS
     },
     // A leader crashes and restarts.
     Setup {
         name: "leader restarts",
-        asks: &[(L, Act::Increment), (A, Act::Increment)],
-        crashers: &[(L, Loss::Undurable)],
+        asks: &[(L, ClientOp::Increment), (A, ClientOp::Increment)],
+        may_crash: &[(L, Loss::Undurable)],
         crashes: 1,
         slow_links: FROM_LEADER,
         ..ELECTION
@@ -97,8 +97,8 @@ pub const SMALL: &[Setup] = &[
     // A voter crashes and restarts while the leader is being replaced.
     Setup {
         name: "voter restarts",
-        asks: &[(L, Act::Increment)],
-        crashers: &[(A, Loss::Undurable)],
+        asks: &[(L, ClientOp::Increment)],
+        may_crash: &[(A, Loss::Undurable)],
         crashes: 1,
         slow_links: &[(L, A), (A, B), (B, A)],
         ..DEPOSED
@@ -106,27 +106,27 @@ pub const SMALL: &[Setup] = &[
     // A leader crashes before its own disk, or that of a follower, has an entry.
     Setup {
         name: "slow disks",
-        asks: &[(L, Act::Set("a")), (A, Act::Get)],
+        asks: &[(L, ClientOp::Set("a")), (A, ClientOp::Get)],
         slow_disks: &[L, A],
-        crashers: &[(L, Loss::Undurable)],
+        may_crash: &[(L, Loss::Undurable)],
         crashes: 1,
         reconnects: false,
-        ..CALM
+        ..NO_TIMERS
     },
     // A follower loses all its data, or its last batch, and recovers.
     Setup {
         name: "follower loses data",
-        asks: &[(L, Act::Increment)],
-        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1))],
+        asks: &[(L, ClientOp::Increment)],
+        may_crash: &[(A, Loss::Everything), (A, Loss::Batches(1))],
         crashes: 1,
         slow_links: FROM_LEADER,
-        ..CALM
+        ..NO_TIMERS
     },
     // The leader loses all its data, or its last batch.
     Setup {
         name: "leader loses data",
-        asks: &[(L, Act::Increment), (B, Act::Get)],
-        crashers: &[(L, Loss::Everything), (L, Loss::Batches(1))],
+        asks: &[(L, ClientOp::Increment), (B, ClientOp::Get)],
+        may_crash: &[(L, Loss::Everything), (L, Loss::Batches(1))],
         crashes: 1,
         slow_links: FROM_LEADER,
         ..ELECTION
@@ -135,42 +135,42 @@ pub const SMALL: &[Setup] = &[
     Setup {
         name: "pair loses data",
         nodes: 2,
-        asks: &[(L, Act::Increment), (A, Act::Get)],
-        crashers: &[(L, Loss::Everything), (A, Loss::Everything)],
+        asks: &[(L, ClientOp::Increment), (A, ClientOp::Get)],
+        may_crash: &[(L, Loss::Everything), (A, Loss::Everything)],
         crashes: 1,
         slow_links: &[(L, A)],
-        tickers: &[L, A],
+        ticking: &[L, A],
         ..ELECTION
     },
     // One of five members acknowledges a write, and loses it in a power failure before it is committed.
     Setup {
         name: "acknowledged and forgotten",
         nodes: 5,
-        asks: &[(L, Act::Increment)],
-        crashers: &[(A, Loss::Batches(1))],
+        asks: &[(L, ClientOp::Increment)],
+        may_crash: &[(A, Loss::Batches(1))],
         crashes: 1,
         slow_links: &[(L, A), (L, B), (L, C)],
         stalled: &[(L, D)],
-        ..CALM
+        ..NO_TIMERS
     },
     // Database 1: two reads while a write is being replicated.
     Setup {
         name: "quorum reads",
-        asks: &[(L, Act::Set("a")), (L, Act::Get), (B, Act::Get)],
+        asks: &[(L, ClientOp::Set("a")), (L, ClientOp::Get), (B, ClientOp::Get)],
         ..QUORUM
     },
     // Two writes at different nodes.
     Setup {
         name: "quorum writes",
-        asks: &[(L, Act::Set("a")), (A, Act::Set("b")), (B, Act::Get)],
+        asks: &[(L, ClientOp::Set("a")), (A, ClientOp::Set("b")), (B, ClientOp::Get)],
         slow_links: &[(L, A), (L, B), (A, B), (B, L)],
         ..QUORUM
     },
     // One of the two nodes that have a write loses it.
     Setup {
         name: "quorum loses data",
-        asks: &[(L, Act::Set("a")), (B, Act::Get)],
-        crashers: &[(A, Loss::Everything)],
+        asks: &[(L, ClientOp::Set("a")), (B, ClientOp::Get)],
+        may_crash: &[(A, Loss::Everything)],
         crashes: 1,
         slow_links: &[(L, A), (L, B), (B, L)],
         ..QUORUM
@@ -178,7 +178,8 @@ pub const SMALL: &[Setup] = &[
 ];
 
 /// The base of the membership setups. A change takes four heartbeats of the leader.
-const CHANGE: Setup = Setup { asks: &[(L, Act::Increment)], tickers: &[L], ticks: 4, ..CALM };
+const CHANGE: Setup =
+    Setup { asks: &[(L, ClientOp::Increment)], ticking: &[L], ticks: 4, ..NO_TIMERS };
 /// C replaces B, so the old majority (L, B) and the new majority (A, C) have no member in common.
 const REPLACE: Setup = Setup { nodes: 4, change: Some(Change::Replace(B)), joint: true, ..CHANGE };
 
@@ -189,8 +190,8 @@ pub const CHANGES: &[Setup] = &[
         name: "add",
         nodes: 4,
         change: Some(Change::Add),
-        before: &[(L, Act::Increment)],
-        asks: &[(L, Act::Delete)],
+        before: &[(L, ClientOp::Increment)],
+        asks: &[(L, ClientOp::Delete)],
         slow_links: &[(C, L)],
         ..CHANGE
     },
@@ -198,16 +199,16 @@ pub const CHANGES: &[Setup] = &[
     Setup {
         name: "remove the leader",
         change: Some(Change::Remove(L)),
-        asks: &[(A, Act::Increment)],
+        asks: &[(A, ClientOp::Increment)],
         slow_links: &[(A, L)],
-        tickers: &[A],
+        ticking: &[A],
         ..CHANGE
     },
     // A member that was declared dead restarts, before or after the last step of the change.
     Setup {
         name: "remove the dead",
         change: Some(Change::RemoveDead(B)),
-        crashers: &[(B, Loss::Undurable)],
+        may_crash: &[(B, Loss::Undurable)],
         crashes: 1,
         slow_links: &[(B, L)],
         ..CHANGE
@@ -217,7 +218,7 @@ pub const CHANGES: &[Setup] = &[
     // A read at the learner is still pending when the learner becomes a voter.
     Setup {
         name: "replace and read",
-        asks: &[(L, Act::Increment), (C, Act::Get)],
+        asks: &[(L, ClientOp::Increment), (C, ClientOp::Get)],
         slow_links: &[(C, A), (C, L)],
         ticks: 2,
         ..REPLACE
@@ -225,7 +226,7 @@ pub const CHANGES: &[Setup] = &[
     // A member of the new majority loses its data, including the configuration.
     Setup {
         name: "replace and lose data",
-        crashers: &[(A, Loss::Everything), (C, Loss::Everything)],
+        may_crash: &[(A, Loss::Everything), (C, Loss::Everything)],
         crashes: 1,
         slow_links: &[(B, A)],
         ticks: 3,
@@ -234,11 +235,11 @@ pub const CHANGES: &[Setup] = &[
     // The leader is deposed while a write is on its way to the learner.
     Setup {
         name: "replace and take over",
-        muters: &[L],
+        may_be_muted: &[L],
         mutes: 1,
         stalled: &[(A, L), (B, L), (C, L)],
         slow_links: &[(L, C)],
-        tickers: &[L, A],
+        ticking: &[L, A],
         ..REPLACE
     },
     // The leader crashes while it proposes the final configuration.
@@ -246,13 +247,13 @@ pub const CHANGES: &[Setup] = &[
         name: "remove and restart",
         change: Some(Change::Remove(B)),
         joint: true,
-        before: &[(L, Act::Increment)],
+        before: &[(L, ClientOp::Increment)],
         asks: &[],
-        crashers: &[(L, Loss::Undurable)],
+        may_crash: &[(L, Loss::Undurable)],
         crashes: 1,
         terms: 3,
         slow_links: &[(L, A)],
-        tickers: &[L, A],
+        ticking: &[L, A],
         ..CHANGE
     },
 ];
@@ -261,60 +262,70 @@ pub const CHANGES: &[Setup] = &[
 pub const LARGE: &[Setup] = &[
     Setup {
         name: "three clients",
-        asks: &[(L, Act::Increment), (A, Act::Increment), (B, Act::Get)],
+        asks: &[(L, ClientOp::Increment), (A, ClientOp::Increment), (B, ClientOp::Get)],
         in_order: false,
         ..DEPOSED
     },
     Setup {
         name: "three terms",
-        asks: &[(L, Act::Increment), (A, Act::Increment), (B, Act::Get)],
-        muters: &[L, A, B],
+        asks: &[(L, ClientOp::Increment), (A, ClientOp::Increment), (B, ClientOp::Get)],
+        may_be_muted: &[L, A, B],
         mutes: 2,
         ticks: 2,
-        lates: 2,
+        distant_timers: 2,
         terms: 3,
         ..Setup::PLAIN
     },
     Setup {
         name: "crash and timeout",
-        asks: &[(L, Act::Set("a")), (B, Act::SetAbsent("b")), (A, Act::Get)],
-        crashers: &[(L, Loss::Undurable), (A, Loss::Undurable)],
+        asks: &[(L, ClientOp::Set("a")), (B, ClientOp::SetAbsent("b")), (A, ClientOp::Get)],
+        may_crash: &[(L, Loss::Undurable), (A, Loss::Undurable)],
         crashes: 1,
         ticks: 2,
-        lates: 1,
+        distant_timers: 1,
         terms: 3,
         ..Setup::PLAIN
     },
     Setup {
         name: "late answers",
-        asks: &[(L, Act::Increment), (L, Act::Get), (A, Act::Get)],
-        brittle: &[(L, A), (L, B), (A, L), (B, L)],
+        asks: &[(L, ClientOp::Increment), (L, ClientOp::Get), (A, ClientOp::Get)],
+        may_break: &[(L, A), (L, B), (A, L), (B, L)],
         breaks: 1,
-        crashers: &[(L, Loss::Undurable)],
+        may_crash: &[(L, Loss::Undurable)],
         crashes: 1,
         answers: Pace::Free,
         ..ELECTION
     },
     Setup {
         name: "loss and takeover",
-        asks: &[(L, Act::Increment), (B, Act::Get)],
-        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
+        asks: &[(L, ClientOp::Increment), (B, ClientOp::Get)],
+        may_crash: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
         crashes: 1,
         slow_links: &[(L, A), (L, B), (B, L)],
         ..DEPOSED
     },
     Setup {
         name: "reads while recovering",
-        asks: &[(L, Act::Increment), (A, Act::Get)],
-        crashers: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
+        asks: &[(L, ClientOp::Increment), (A, ClientOp::Get)],
+        may_crash: &[(A, Loss::Everything), (A, Loss::Batches(1)), (A, Loss::Batches(2))],
         crashes: 1,
         slow_links: &[(L, A), (L, B), (A, L)],
-        ..CALM
+        ..NO_TIMERS
     },
-    Setup { name: "five", nodes: 5, asks: &[(L, Act::Increment), (B, Act::Get)], ..DEPOSED },
+    Setup {
+        name: "five",
+        nodes: 5,
+        asks: &[(L, ClientOp::Increment), (B, ClientOp::Get)],
+        ..DEPOSED
+    },
     Setup {
         name: "quorum on all links",
-        asks: &[(L, Act::Set("a")), (A, Act::Set("b")), (B, Act::Get), (A, Act::Get)],
+        asks: &[
+            (L, ClientOp::Set("a")),
+            (A, ClientOp::Set("b")),
+            (B, ClientOp::Get),
+            (A, ClientOp::Get),
+        ],
         ..QUORUM
     },
 ];

@@ -33,7 +33,7 @@ pub(super) struct End {
     /// Whether this side has neither closed the link nor learned that the other side has.
     pub(super) open: bool,
     /// The pieces that are in flight to this side.
-    pub(super) pieces: VecDeque<Rc<[u8]>>,
+    pub(super) chunks: VecDeque<Rc<[u8]>>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -53,7 +53,7 @@ impl Wire {
     /// Whether `side` has something to receive: a piece, or the notice that the link is closed.
     pub(super) fn can_arrive(&self, side: Side) -> bool {
         let end = self.end(side);
-        end.open && (!end.pieces.is_empty() || !self.end(side.other()).open)
+        end.open && (!end.chunks.is_empty() || !self.end(side.other()).open)
     }
 }
 
@@ -77,7 +77,7 @@ impl Wires {
     }
 
     pub(super) fn open(&mut self, dialer: (usize, LinkId), accepter: (usize, LinkId)) -> usize {
-        let end = |(host, link)| End { host, link, open: true, pieces: VecDeque::new() };
+        let end = |(host, link)| End { host, link, open: true, chunks: VecDeque::new() };
         let wire = Wire { ends: [end(dialer), end(accepter)] };
         let names = |wire: &Wire| (wire.ends[0].host, wire.ends[1].host);
         let at = self.all.partition_point(|known| names(known) <= names(&wire));
@@ -98,26 +98,26 @@ impl Wires {
     }
 
     /// Sends a piece to the other side, unless that side is closed.
-    pub(super) fn send(&mut self, (index, from): (usize, Side), piece: &Rc<[u8]>) {
+    pub(super) fn send(&mut self, (index, from): (usize, Side), chunk: &Rc<[u8]>) {
         let end = Rc::make_mut(&mut self.all[index]).end_mut(from.other());
         if end.open {
-            end.pieces.push_back(Rc::clone(piece));
+            end.chunks.push_back(Rc::clone(chunk));
         }
     }
 
     pub(super) fn take(&mut self, index: usize, side: Side) -> Option<Rc<[u8]>> {
-        Rc::make_mut(&mut self.all[index]).end_mut(side).pieces.pop_front()
+        Rc::make_mut(&mut self.all[index]).end_mut(side).chunks.pop_front()
     }
 
     /// Closes an end. Data in flight to it is lost, but data that it has sent may still arrive.
     pub(super) fn close(&mut self, index: usize, side: Side) {
         let end = Rc::make_mut(&mut self.all[index]).end_mut(side);
         end.open = false;
-        end.pieces.clear();
+        end.chunks.clear();
     }
 
     /// Removes links of which both ends are closed.
-    pub(super) fn sweep(&mut self) {
+    pub(super) fn remove_closed(&mut self) {
         self.all.retain(|wire| wire.ends.iter().any(|end| end.open));
     }
 

@@ -7,10 +7,10 @@
 use std::{collections::BTreeMap, rc::Rc};
 
 use super::{
+    history::History,
     host::{Host, Input, Turn, fingerprint},
     outcomes::Outcomes,
-    past::Past,
-    setup::{Act, Loss, NEAR, Role, Setup},
+    setup::{ClientOp, Loss, NEAR, Role, Setup},
     wires::{Side, Wires},
 };
 use base::{members::Map, record::NodeId};
@@ -18,54 +18,55 @@ use node::{Addresses, LinkId, Node, Origin};
 
 /// Counts of the events that a setup limits.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Spent {
+pub(super) struct EventCounts {
     pub(super) crashes: u8,
     pub(super) breaks: u8,
     pub(super) mutes: u8,
     pub(super) ticks: u8,
-    pub(super) lates: u8,
+    pub(super) distant_timers: u8,
 }
 
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) setup: Rc<Setup>,
     /// The clients' operations, including those that run before the search.
-    pub(super) acts: Rc<[Act]>,
+    pub(super) operations: Rc<[ClientOp]>,
     hosts: Vec<Rc<Host>>,
     /// For each host, a bit mask of the hosts that its node wants to connect to.
-    wishes: [u8; u8::BITS as usize],
+    wanted_links: [u8; u8::BITS as usize],
     pub(super) wires: Wires,
     /// For each operation, the host and link on which its client waits for the reply.
     clients: Vec<Option<(usize, LinkId)>>,
     /// The host and link of the client that requested the membership change.
     pub(super) operator: Option<(usize, LinkId)>,
     pub(super) outcomes: Outcomes,
-    pub(super) spent: Spent,
+    pub(super) counts: EventCounts,
     /// The host index for each role, the leader first.
     roles: Rc<[usize]>,
     /// The facts observed on the path to this world. The fingerprint excludes them, and also `maps`, which holds the
     /// configurations seen on the path, by epoch.
-    pub(super) past: Past,
+    pub(super) history: History,
     pub(super) maps: Rc<BTreeMap<u32, Map>>,
 }
 
 impl World {
     /// Creates a world whose nodes have just started with empty disks.
     pub(super) fn new(setup: Setup) -> Result<Self, String> {
-        let acts: Rc<[Act]> = setup.before.iter().chain(setup.asks).map(|(_, act)| *act).collect();
+        let operations: Rc<[ClientOp]> =
+            setup.before.iter().chain(setup.asks).map(|(_, op)| *op).collect();
         let mut world = Self {
             hosts: vec![Host::new(); setup.nodes],
-            wishes: Default::default(),
+            wanted_links: Default::default(),
             wires: Wires::default(),
-            clients: vec![None; acts.len()],
-            outcomes: Outcomes::new(acts.len()),
-            spent: Spent::default(),
+            clients: vec![None; operations.len()],
+            outcomes: Outcomes::new(operations.len()),
+            counts: EventCounts::default(),
             roles: (0..setup.nodes).collect(),
-            past: Past::default(),
+            history: History::default(),
             maps: Rc::default(),
             operator: None,
             setup: Rc::new(setup),
-            acts,
+            operations,
         };
         for at in 0..setup.founders() {
             world.start(at)?;
@@ -85,8 +86,8 @@ impl World {
         self.host(at).node()
     }
 
-    pub(super) const fn wishes(&self, from: usize, to: usize) -> bool {
-        self.wishes[from] >> to & 1 == 1
+    pub(super) const fn wanted_links(&self, from: usize, to: usize) -> bool {
+        self.wanted_links[from] >> to & 1 == 1
     }
 
     pub(super) fn at(&self, role: Role) -> usize {
@@ -107,12 +108,12 @@ impl World {
         let hosts: Vec<u64> = self.hosts().map(Host::fingerprint).collect();
         fingerprint(&(
             hosts,
-            self.wishes,
+            self.wanted_links,
             &self.wires,
             &self.clients,
             self.operator,
             &self.outcomes,
-            self.spent,
+            self.counts,
         ))
     }
 
@@ -121,7 +122,10 @@ impl World {
         self.outcomes.ask(index);
         let link = self.free_link(at);
         self.clients[index] = Some((at, link));
-        self.input(at, Input::Request { link, words: self.acts[index].words(), hangs_up: true })
+        self.input(
+            at,
+            Input::Request { link, words: self.operations[index].words(), hangs_up: true },
+        )
     }
 
     /// Delivers the next piece to one side of a link, or the notice that the link is closed.
@@ -129,7 +133,7 @@ impl World {
         let end = self.wires.get(wire).end(side);
         let (host, link) = (end.host, end.link);
         match self.wires.take(wire, side) {
-            Some(piece) => self.input(host, Input::Bytes(link, piece)),
+            Some(chunk) => self.input(host, Input::Bytes(link, chunk)),
             None => self.close_end(wire, side),
         }
     }
@@ -169,10 +173,10 @@ impl World {
     /// Hello.
     pub(super) fn connect(&mut self, a: usize, b: usize) -> Result<(), String> {
         for (from, to) in [(a, b), (b, a)] {
-            if !self.wishes(from, to) {
+            if !self.wanted_links(from, to) {
                 continue;
             }
-            self.wishes[from] &= !(1 << to);
+            self.wanted_links[from] &= !(1 << to);
             let (here, there) = (self.free_link(from), self.free_link(to));
             let wire = self.wires.open((from, here), (to, there));
             self.input(to, Input::Open(there, Origin::Accepted(Addresses::UNKNOWN)))?;
@@ -200,11 +204,11 @@ impl World {
     /// Crashes a node. All other nodes notice at once.
     pub(super) fn crash(&mut self, at: usize, loss: Loss) -> Result<(), String> {
         self.input(at, Input::Crash(loss))?;
-        self.wishes[at] = 0;
+        self.wanted_links[at] = 0;
         for (index, client) in self.clients.iter_mut().enumerate() {
             if client.is_some_and(|(host, _)| host == at) {
                 *client = None;
-                self.outcomes.lose(index);
+                self.outcomes.on_link_lost(index);
             }
         }
         for wire in 0..self.wires.len() {
@@ -215,7 +219,7 @@ impl World {
                 }
             }
         }
-        self.wires.sweep();
+        self.wires.remove_closed();
         Ok(())
     }
 
@@ -239,22 +243,22 @@ impl World {
             .host(at)
             .after(input, is_slow, &self.setup)
             .map_err(|why| format!("n{at}: {why}"))?;
-        host.turns.iter().try_for_each(|turn| self.carry_out(at, turn))?;
+        host.turns.iter().try_for_each(|turn| self.apply_turn(at, turn))?;
         self.hosts[at] = host;
         if let Some(node) = self.hosts[at].node() {
-            self.past.note(node, self.setup.db).map_err(|why| format!("n{at} {why}"))?;
+            self.history.note(node, self.setup.db).map_err(|why| format!("n{at} {why}"))?;
         }
         self.note_map(at)
     }
 
     /// Applies the network effects of a turn to the links and clients.
-    fn carry_out(&mut self, at: usize, turn: &Turn) -> Result<(), String> {
-        for (link, piece) in &turn.sent {
+    fn apply_turn(&mut self, at: usize, turn: &Turn) -> Result<(), String> {
+        for (link, chunk) in &turn.sent {
             if let Some(index) = self.clients.iter().position(|c| *c == Some((at, *link))) {
-                self.outcomes.hear(index, piece)?;
+                self.outcomes.on_reply(index, chunk)?;
                 self.clients[index] = None;
             } else if let Some(end) = self.wires.find(at, *link) {
-                self.wires.send(end, piece);
+                self.wires.send(end, chunk);
             }
         }
         for link in &turn.closed {
@@ -262,7 +266,7 @@ impl World {
                 self.wires.close(wire, side);
             }
         }
-        turn.dialed.iter().for_each(|peer| self.wishes[at] |= 1 << peer.index());
+        turn.dialed.iter().for_each(|peer| self.wanted_links[at] |= 1 << peer.index());
         Ok(())
     }
 }

@@ -19,7 +19,7 @@ pub struct MemoryLog {
     batches: Vec<usize>,
     /// The first incarnation that this log was replayed to, or 0 before that.
     directory_id: u64,
-    at_work: Option<(Batch, Vec<u8>, bool)>,
+    in_progress: Option<(Batch, Vec<u8>, bool)>,
     /// Number of bytes of `durable` that survive a power failure.
     synced: usize,
     /// The length of `durable` when `mark` was last called.
@@ -68,7 +68,7 @@ impl MemoryLog {
     }
 
     pub fn finish(&mut self) -> Option<Batch> {
-        let (batch, entries, sync) = self.at_work.take()?;
+        let (batch, entries, sync) = self.in_progress.take()?;
         self.batches.push(self.durable.len());
         self.durable.extend(entries);
         if sync {
@@ -79,7 +79,7 @@ impl MemoryLog {
 
     /// Simulates the end of the process. Whatever is not durable is lost.
     pub fn crash(&mut self) {
-        (self.at_work, self.saving) = (None, false);
+        (self.in_progress, self.saving) = (None, false);
     }
 
     /// Returns the commands that the node has saved because it could not merge them.
@@ -203,15 +203,15 @@ impl MemoryLog {
 
 impl Storage for MemoryLog {
     fn is_idle(&self) -> bool {
-        self.at_work.is_none()
+        self.in_progress.is_none()
     }
 
     fn append(&mut self, append: Append<'_>) -> Appended {
-        assert!(self.at_work.is_none(), "one batch at a time");
+        assert!(self.in_progress.is_none(), "one batch at a time");
         if append.rotate {
             self.segment = self.durable.len();
         }
-        self.at_work = Some((append.batch, std::mem::take(append.entries), append.sync));
+        self.in_progress = Some((append.batch, std::mem::take(append.entries), append.sync));
         Appended::UnderWay
     }
 

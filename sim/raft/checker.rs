@@ -66,7 +66,7 @@ impl Checker {
     }
 
     /// Forgets the committed entries that none of these logs contains. A disaster may lose only those.
-    pub(crate) fn keep_what_is_in(&mut self, logs: &[Raft]) {
+    pub(crate) fn forget_lost_entries(&mut self, logs: &[Raft]) {
         let kept = logs.iter().map(|raft| self.prefix_in(raft)).max();
         self.committed.truncate(kept.unwrap_or(0));
     }

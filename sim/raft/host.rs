@@ -47,15 +47,16 @@ impl Hash for Clock {
     fn hash<H: Hasher>(&self, _: &mut H) {}
 }
 
-/// A read in progress. Its result must include the log up to `least`: all that was committed anywhere when it arrived.
+/// A read in progress. Its result must include the log up to `index_min`: all that was committed anywhere when it
+/// arrived.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(crate) struct Read {
-    least: Index,
-    way: Way,
+    index_min: Index,
+    state: ReadState,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
-enum Way {
+enum ReadState {
     Asked(Question),
     /// A leader has run the read on its log up to `saw`. The reply is held until `round` is confirmed and `saw` is
     /// applied.
@@ -136,7 +137,7 @@ impl Host {
     }
 
     pub(crate) fn read(&mut self, checker: &Checker) {
-        self.reads.push(Read { least: checker.commit(), way: Way::New });
+        self.reads.push(Read { index_min: checker.commit(), state: ReadState::New });
     }
 
     /// Handles a packet. Returns `Packet::Declined` as the reply to a snapshot that is not wanted.
@@ -232,31 +233,35 @@ impl Host {
     }
 
     fn begin_reads(&mut self) {
-        for Read { way, .. } in &mut self.reads {
-            *way = match (*way, self.raft.leads()) {
-                (Way::Asked(_), None) => *way,
-                (Way::Held { term, .. }, Some(leads)) if term == leads => *way,
-                (_, Some(term)) => {
-                    Way::Held { term, round: self.raft.confirm(), saw: self.raft.last().index }
-                }
-                (_, None) => Way::Asked(self.raft.ask()),
+        for Read { state, .. } in &mut self.reads {
+            *state = match (*state, self.raft.leads()) {
+                (ReadState::Asked(_), None) => *state,
+                (ReadState::Held { term, .. }, Some(leads)) if term == leads => *state,
+                (_, Some(term)) => ReadState::Held {
+                    term,
+                    round: self.raft.confirm(),
+                    saw: self.raft.last().index,
+                },
+                (_, None) => ReadState::Asked(self.raft.ask()),
             };
         }
     }
 
     fn end_reads(&mut self) -> Checked {
         for read in std::mem::take(&mut self.reads) {
-            let shown = match read.way {
-                Way::Asked(question) => (question <= self.raft.readable()).then_some(self.applied),
-                Way::Held { term, round, saw } => {
+            let shown = match read.state {
+                ReadState::Asked(question) => {
+                    (question <= self.raft.readable()).then_some(self.applied)
+                }
+                ReadState::Held { term, round, saw } => {
                     let is_confirmed =
                         self.raft.leads() == Some(term) && round <= self.raft.confirmed();
                     (is_confirmed && saw <= self.applied).then_some(saw)
                 }
-                Way::New => None,
+                ReadState::New => None,
             };
             match shown {
-                Some(shown) => require(shown >= read.least, "a read misses a committed entry")?,
+                Some(shown) => require(shown >= read.index_min, "a read misses a committed entry")?,
                 None => self.reads.push(read),
             }
         }

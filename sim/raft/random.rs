@@ -18,9 +18,10 @@ use base::{
 };
 use raft::{Config, Mark, Message, Payload, Record};
 
-/// Duration of the period with faults, in milliseconds. `CALM` is the time that the members then have to converge.
-const STORM: u64 = 8000;
-const CALM: u64 = 20_000;
+/// Duration of the period with faults, in milliseconds. `QUIET_PERIOD_MS` is the time that the members then have to
+/// converge.
+const FAULT_PERIOD_MS: u64 = 8000;
+const QUIET_PERIOD_MS: u64 = 20_000;
 
 /// Counts of events over all runs, which show that the simulation covers them.
 #[derive(Debug, Default)]
@@ -53,7 +54,7 @@ enum Fault {
 }
 
 #[derive(Debug)]
-enum Due {
+enum Scheduled {
     Arrival(NodeId, Packet),
     Boot,
     Client,
@@ -75,13 +76,13 @@ struct Machine {
     timer: Option<u64>,
 }
 
-struct Storm<'a> {
+struct Simulation<'a> {
     world: World,
     machines: Vec<Machine>,
     rng: Rng,
     now: u64,
     serial: u64,
-    queue: BTreeMap<(u64, u64), (NodeId, Due)>,
+    queue: BTreeMap<(u64, u64), (NodeId, Scheduled)>,
     cut: BTreeSet<(NodeId, NodeId)>,
     faults: Vec<Fault>,
     /// Percentage of the packets that are lost, and (`late`) that may be delayed for long.
@@ -100,31 +101,35 @@ struct Storm<'a> {
 /// # Errors
 /// If a property is violated.
 pub fn run(seed: u64, totals: &mut Totals) -> Result<(), String> {
-    let mut storm = Storm::new(seed, totals)?;
-    while let Some(((at, _), (id, due))) = storm.queue.pop_first() {
-        if at >= STORM && storm.now < STORM {
-            storm.calm();
+    let mut simulation = Simulation::new(seed, totals)?;
+    while let Some(((at, _), (id, due))) = simulation.queue.pop_first() {
+        if at >= FAULT_PERIOD_MS && simulation.now < FAULT_PERIOD_MS {
+            simulation.stop_faults();
         }
-        storm.now = at;
-        storm.handle(id, due)?;
-        if at > STORM + 1000 {
-            let Some(why) = storm.world.unsettled() else { break };
-            if at >= STORM + CALM {
-                return Err(format!("{why}: {}", storm.world.states()));
+        simulation.now = at;
+        simulation.handle(id, due)?;
+        if at > FAULT_PERIOD_MS + 1000 {
+            let Some(why) = simulation.world.divergence() else { break };
+            if at >= FAULT_PERIOD_MS + QUIET_PERIOD_MS {
+                return Err(format!("{why}: {}", simulation.world.states()));
             }
         }
     }
-    storm.totals.commits += storm.world.checker.commit().0;
-    storm.totals.elections += storm.world.checker.elections();
-    storm.totals.maps += storm.world.checker.map().map_or(0, |map| u64::from(map.epoch) - 1);
-    storm.world.unsettled().map_or(Ok(()), |why| Err(format!("{why}: {}", storm.world.states())))
+    simulation.totals.commits += simulation.world.checker.commit().0;
+    simulation.totals.elections += simulation.world.checker.elections();
+    simulation.totals.maps +=
+        simulation.world.checker.map().map_or(0, |map| u64::from(map.epoch) - 1);
+    simulation
+        .world
+        .divergence()
+        .map_or(Ok(()), |why| Err(format!("{why}: {}", simulation.world.states())))
 }
 
 pub(crate) fn pick<T: Copy>(rng: &mut Rng, all: &[T]) -> T {
     all[rng.below(all.len() as u64) as usize]
 }
 
-impl<'a> Storm<'a> {
+impl<'a> Simulation<'a> {
     fn new(seed: u64, totals: &'a mut Totals) -> Result<Self, String> {
         use Fault::{
             Crash, Doubt, Gossip, Heal, Members, Partition, Pause, Reluctance, Revert, Stall,
@@ -151,7 +156,7 @@ impl<'a> Storm<'a> {
         let (window, kept) =
             (pick(&mut rng, &[1, 500, 1 << 20]), pick(&mut rng, &[1, 1000, 1 << 20]));
         let world = World::new((voters, members), Config { window, kept, ..CONFIG }, &mut rng)?;
-        let mut storm = Self {
+        let mut simulation = Self {
             machines: vec![Machine::default(); world.hosts.len()],
             world,
             now: 0,
@@ -167,34 +172,36 @@ impl<'a> Storm<'a> {
             rng,
             totals,
         };
-        storm.world.ids().for_each(|id| storm.later(0, id, Due::Timer));
-        storm.later(100, NodeId(0), Due::Client);
-        storm.later(200, NodeId(0), Due::Fault);
-        Ok(storm)
+        simulation.world.ids().for_each(|id| simulation.schedule(0, id, Scheduled::Timer));
+        simulation.schedule(100, NodeId(0), Scheduled::Client);
+        simulation.schedule(200, NodeId(0), Scheduled::Fault);
+        Ok(simulation)
     }
 
-    fn later(&mut self, delay: u64, at: NodeId, due: Due) {
+    fn schedule(&mut self, delay: u64, at: NodeId, due: Scheduled) {
         self.serial += 1;
         self.queue.insert((self.now + delay, self.serial), (at, due));
     }
 
     /// Picks a random member. Half of the time it picks a leader, if there is one.
-    fn anybody(&mut self) -> NodeId {
+    fn pick_member(&mut self) -> NodeId {
         let ids: Vec<NodeId> = self.world.ids().collect();
         let leader = ids.iter().find(|id| self.world.hosts[id.index()].raft.leads().is_some());
         let other = pick(&mut self.rng, &ids);
         pick(&mut self.rng, &[other, leader.copied().unwrap_or(other)])
     }
 
-    fn handle(&mut self, at: NodeId, due: Due) -> Checked {
+    fn handle(&mut self, at: NodeId, due: Scheduled) -> Checked {
         let (host, machine) = (&mut self.world.hosts[at.index()], &mut self.machines[at.index()]);
         host.clock.0 = Instant::ZERO + Millis(self.now);
         match due {
-            Due::Boot if !host.is_up => self.world.boot(at, &mut self.rng),
-            Due::Client | Due::Fault if self.now >= STORM + 500 => return Ok(()),
-            Due::Client => {
-                let (delay, next) = (1 + self.rng.below(self.client_ms), self.anybody());
-                self.later(delay, next, Due::Client);
+            Scheduled::Boot if !host.is_up => self.world.boot(at, &mut self.rng),
+            Scheduled::Client | Scheduled::Fault if self.now >= FAULT_PERIOD_MS + 500 => {
+                return Ok(());
+            }
+            Scheduled::Client => {
+                let (delay, next) = (1 + self.rng.below(self.client_ms), self.pick_member());
+                self.schedule(delay, next, Scheduled::Client);
                 if self.world.hosts[at.index()].is_up {
                     let write =
                         pick(&mut self.rng, &[Event::Write, Event::Write, Event::WriteInPieces]);
@@ -202,26 +209,28 @@ impl<'a> Storm<'a> {
                     self.world.apply(at, event, &mut self.rng)?;
                 }
             }
-            Due::Fault if self.now >= STORM => return Ok(()),
-            Due::Fault => {
-                let (delay, next) = (1 + self.rng.below(self.fault_ms), self.anybody());
-                self.later(delay, next, Due::Fault);
-                self.strike(at)?;
+            Scheduled::Fault if self.now >= FAULT_PERIOD_MS => return Ok(()),
+            Scheduled::Fault => {
+                let (delay, next) = (1 + self.rng.below(self.fault_ms), self.pick_member());
+                self.schedule(delay, next, Scheduled::Fault);
+                self.inject(at)?;
             }
             _ if !host.is_up => return Ok(()),
             due if machine.paused_until > self.now => {
                 let delay = machine.paused_until - self.now;
-                self.later(delay, at, due);
+                self.schedule(delay, at, due);
                 return Ok(());
             }
-            Due::Arrival(from, packet) => self.world.deliver((from, at), packet, &mut self.rng)?,
-            Due::Closed(other) => self.world.close(at, other, &mut self.rng),
-            Due::Written(number) if number == machine.writes => {
+            Scheduled::Arrival(from, packet) => {
+                self.world.deliver((from, at), packet, &mut self.rng)?
+            }
+            Scheduled::Closed(other) => self.world.close(at, other, &mut self.rng),
+            Scheduled::Written(number) if number == machine.writes => {
                 machine.is_writing = false;
                 self.totals.snapshots += u64::from(host.on_written(&mut self.rng));
             }
-            Due::Boot | Due::Written(_) => {}
-            Due::Timer => machine.timer = machine.timer.filter(|timer| *timer > self.now),
+            Scheduled::Boot | Scheduled::Written(_) => {}
+            Scheduled::Timer => machine.timer = machine.timer.filter(|timer| *timer > self.now),
         }
         self.end_turn(at)
     }
@@ -246,10 +255,10 @@ impl<'a> Storm<'a> {
             (machine.is_writing, machine.writes) = (true, machine.writes + 1);
             let delay =
                 machine.stalled_until.saturating_sub(self.now) + self.rng.below(self.disk_ms);
-            let due = Due::Written(machine.writes);
-            self.later(delay, at, due);
+            let due = Scheduled::Written(machine.writes);
+            self.schedule(delay, at, due);
         }
-        timer.into_iter().for_each(|timer| self.later(timer - self.now, at, Due::Timer));
+        timer.into_iter().for_each(|timer| self.schedule(timer - self.now, at, Scheduled::Timer));
         Ok(())
     }
 
@@ -263,12 +272,12 @@ impl<'a> Storm<'a> {
         for _ in 0..=u64::from(self.rng.below(500) < self.late) {
             let longest = if self.rng.below(100) < self.late { 600 } else { 4 };
             let delay = 1 + self.rng.below(longest);
-            self.later(delay, to, Due::Arrival(from, packet.clone()));
+            self.schedule(delay, to, Scheduled::Arrival(from, packet.clone()));
         }
         Ok(())
     }
 
-    fn strike(&mut self, at: NodeId) -> Checked {
+    fn inject(&mut self, at: NodeId) -> Checked {
         let (fault, is_up) =
             (pick(&mut self.rng, &self.faults), self.world.hosts[at.index()].is_up);
         let (until, ids) = (self.now + self.rng.below(1000), self.world.ids());
@@ -292,7 +301,7 @@ impl<'a> Storm<'a> {
             }
             Fault::Members => {
                 let voters = self.rng.bits();
-                if self.is_bearable(None, Some(Votes::of_bits(voters).among(ids.collect()))) {
+                if self.is_tolerable(None, Some(Votes::of_bits(voters).among(ids.collect()))) {
                     self.world.apply(at, Event::Members(voters), &mut self.rng)?;
                 }
             }
@@ -301,7 +310,7 @@ impl<'a> Storm<'a> {
             Fault::Revert => self.world.apply(at, Event::Revert, &mut self.rng)?,
             Fault::Stall => self.machines[at.index()].stalled_until = until,
             Fault::Stand => self.world.apply(at, Event::Stand, &mut self.rng)?,
-            Fault::Doubt | Fault::Tail | Fault::Wipe if !self.is_bearable(Some(at), None) => {}
+            Fault::Doubt | Fault::Tail | Fault::Wipe if !self.is_tolerable(Some(at), None) => {}
             Fault::Doubt => {
                 let mark = pick(&mut self.rng, &[Mark::Tail, Mark::Lost]);
                 self.world.apply(at, Event::Doubt(mark), &mut self.rng)?;
@@ -314,7 +323,7 @@ impl<'a> Storm<'a> {
                 )?;
             }
             Fault::Transfer => {
-                let (to, host) = (self.anybody(), &mut self.world.hosts[at.index()]);
+                let (to, host) = (self.pick_member(), &mut self.world.hosts[at.index()]);
                 host.raft.transfer(host.clock.0, to);
             }
         }
@@ -327,12 +336,12 @@ impl<'a> Storm<'a> {
         self.machines[at.index()] = Machine { writes, ..Machine::default() };
         let longest = pick(&mut self.rng, &[10, 10, 1500]);
         let delay = self.rng.below(longest);
-        self.later(delay, at, Due::Boot);
+        self.schedule(delay, at, Scheduled::Boot);
         if self.rng.below(2) == 0 {
             self.world
                 .ids()
                 .filter(|id| *id != at)
-                .for_each(|id| self.later(0, id, Due::Closed(at)));
+                .for_each(|id| self.schedule(0, id, Scheduled::Closed(at)));
         }
         Ok(())
     }
@@ -342,7 +351,7 @@ impl<'a> Storm<'a> {
     fn disaster(&mut self) -> Checked {
         let has_operator = self.rng.below(2) == 0
             || self.world.hosts.iter().any(|host| host.worst_mark() > Mark::Tail);
-        let accepting = self.anybody();
+        let accepting = self.pick_member();
         for id in self.world.ids() {
             let how = match has_operator {
                 true if id == accepting => Event::Wipe(Mark::Accepted),
@@ -354,14 +363,14 @@ impl<'a> Storm<'a> {
         // If all disks that knew of the last disaster recovery start are lost, its terms can't be known.
         self.world.forget_terms_above_disks();
         self.world.accept_disaster();
-        self.queue.retain(|_, (_, due)| !matches!(due, Due::Arrival(..)));
+        self.queue.retain(|_, (_, due)| !matches!(due, Scheduled::Arrival(..)));
         self.totals.disasters += 1;
         Ok(())
     }
 
     /// Returns whether every set of voters that may be in force tolerates the disks lost so far. `also_lost` adds one
     /// more lost disk, and `also_set` one more set of voters.
-    fn is_bearable(&self, also_lost: Option<NodeId>, also_set: Option<Votes>) -> bool {
+    fn is_tolerable(&self, also_lost: Option<NodeId>, also_set: Option<Votes>) -> bool {
         let marked = self
             .world
             .hosts
@@ -376,7 +385,7 @@ impl<'a> Storm<'a> {
             held.chain(on_the_way).filter(|map| map.epoch > committed.epoch).chain([committed]);
         let sets = maps.flat_map(|map| [map.voters().collect(), map.candidates().collect()]);
         sets.chain(also_set)
-            .all(|set: Votes| set.among(lost).count() <= bearable_losses(set.count()))
+            .all(|set: Votes| set.among(lost).count() <= tolerable_losses(set.count()))
     }
 
     /// Heals the partitions, and reports new connections to each member, which then assumes that what it sent may be
@@ -389,7 +398,7 @@ impl<'a> Storm<'a> {
         }
     }
 
-    fn calm(&mut self) {
+    fn stop_faults(&mut self) {
         (self.lost, self.late, self.disk_ms) = (0, 0, 2);
         self.reconnect();
         // Real nodes send each other the committed configuration on each new connection.
@@ -400,15 +409,16 @@ impl<'a> Storm<'a> {
 }
 
 /// Returns how many of the voters may lose their disks: fewer than half, or one of two (L11).
-const fn bearable_losses(voters: usize) -> usize {
+const fn tolerable_losses(voters: usize) -> usize {
     if voters == 2 { 1 } else { voters.saturating_sub(1) / 2 }
 }
 
-fn maps_in(due: &Due) -> impl Iterator<Item = &Map> {
+fn maps_in(due: &Scheduled) -> impl Iterator<Item = &Map> {
     let entries = match due {
-        Due::Arrival(_, Packet::Message(Message { body: raft::Body::Append(append), .. })) => {
-            &append.entries[..]
-        }
+        Scheduled::Arrival(
+            _,
+            Packet::Message(Message { body: raft::Body::Append(append), .. }),
+        ) => &append.entries[..],
         _ => &[],
     };
     entries.iter().filter_map(|entry| {

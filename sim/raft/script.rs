@@ -65,7 +65,7 @@ impl Script {
             script.transcript += &format!("> {step}\n");
             script
                 .step(step)
-                .and_then(|()| script.flow())
+                .and_then(|()| script.run_until_idle())
                 .map_err(|failure| format!("{step}: {failure}"))?;
             script.transcript += &format!("  = {}\n", script.world.states());
         }
@@ -123,7 +123,7 @@ impl Script {
             }
             ("pass", &[from, to]) => {
                 let waiting = self.world.links.get(&(from, to)).map_or(0, VecDeque::len);
-                return (0..waiting).try_for_each(|_| self.carry((from, to)));
+                return (0..waiting).try_for_each(|_| self.deliver_first((from, to)));
             }
             ("relink", &[from, to]) => {
                 self.world.hosts[from.index()].raft.on_connected(to);
@@ -149,15 +149,15 @@ impl Script {
         for _ in 0..50 {
             for id in self.world.ids() {
                 self.world.apply(id, Event::Beat, &mut self.rng)?;
-                self.flow()?;
+                self.run_until_idle()?;
             }
         }
         self.transcript.truncate(told);
-        self.world.unsettled().map_or(Ok(()), |why| Err(why.to_owned()))
+        self.world.divergence().map_or(Ok(()), |why| Err(why.to_owned()))
     }
 
     /// Completes disk writes and delivers packets, until only stalled writes and held packets are left.
-    fn flow(&mut self) -> Checked {
+    fn run_until_idle(&mut self) -> Checked {
         for _ in 0..10_000 {
             let can_write = |id: &NodeId| {
                 self.world.hosts[id.index()].writing.is_some() && !self.stalled.contains(id)
@@ -169,13 +169,13 @@ impl Script {
             let Some(&link) = self.world.links.keys().find(|link| !self.held.contains(link)) else {
                 return Ok(());
             };
-            self.carry(link)?;
+            self.deliver_first(link)?;
         }
         Err("packets without end".to_owned())
     }
 
     /// Delivers the first packet of a link, or drops it if the link is cut.
-    fn carry(&mut self, (from, to): Link) -> Checked {
+    fn deliver_first(&mut self, (from, to): Link) -> Checked {
         let Some(packet) = self.world.take(from, to) else { return Ok(()) };
         let is_lost = self.cut.contains(&(from, to));
         let lost = if is_lost { " (lost)" } else { "" };

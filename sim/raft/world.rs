@@ -211,7 +211,7 @@ impl World {
     /// Makes the checker accept the loss of entries that no disk has any more.
     pub(crate) fn accept_disaster(&mut self) {
         let logs: Vec<_> = self.hosts.iter().map(|host| host.raft.clone()).collect();
-        self.checker.keep_what_is_in(&logs);
+        self.checker.forget_lost_entries(&logs);
     }
 
     /// Makes the checker accept the reuse of the terms of a disaster recovery start of which no disk has a trace.
@@ -240,7 +240,7 @@ impl World {
     /// Returns why the members have not converged to one leader with all data applied everywhere, or `None` if they
     /// have.
     #[must_use]
-    pub fn unsettled(&self) -> Option<&'static str> {
+    pub fn divergence(&self) -> Option<&'static str> {
         let any = |wrong: &dyn Fn(&Host) -> bool| self.hosts.iter().any(wrong);
         if !any(&|host| host.raft.leads().is_some() && host.raft.commit() == host.raft.last().index)
         {

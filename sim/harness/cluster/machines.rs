@@ -1,6 +1,6 @@
 //! Skews the clocks of a node, and replaces a node with one that joins on another port.
 
-use super::{Cluster, places::Place};
+use super::{Cluster, endpoints::Endpoint};
 use base::{
     members::{Map, MemberAddress, Members},
     time::Now,
@@ -30,29 +30,30 @@ impl Cluster {
     pub fn make_way(&mut self, node: usize) -> MemberAddress {
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
-        host.place = host.place.successor();
-        MemberAddress::parse(&host.place.name()).expect("a name of a test cluster")
+        host.endpoint = host.endpoint.successor();
+        MemberAddress::parse(&host.endpoint.name()).expect("a name of a test cluster")
     }
 
     /// Starts the replacement from `make_way` with an empty disk, and with a configuration that lists its address.
     pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
-        self.hosts[node].place.joined = Some(Members::joining(map, address).expect("it is listed"));
+        self.hosts[node].endpoint.joined =
+            Some(Members::joining(map, address).expect("it is listed"));
         self.start(node);
     }
 
     /// Starts a node that is down with an empty disk, as the initial member that originally had this index.
     pub fn found(&mut self, node: usize) {
-        self.hosts[node].place = Place::of_founder(node);
+        self.hosts[node].endpoint = Endpoint::of_founder(node);
         self.start(node);
     }
 
     pub(super) fn listener_at(&self, port: u16) -> Option<usize> {
-        self.hosts.iter().position(|host| host.place.port == port)
+        self.hosts.iter().position(|host| host.endpoint.port == port)
     }
 
     pub(super) fn members_at_start(&self, node: usize) -> Members {
-        self.hosts[node].place.joined.clone().unwrap_or_else(|| {
-            let founder = |at| Place::of_founder(at).name();
+        self.hosts[node].endpoint.joined.clone().unwrap_or_else(|| {
+            let founder = |at| Endpoint::of_founder(at).name();
             let peers = Vec::from_iter(self.fellows(node).map(founder));
             Members::form(&founder(node), &peers).expect("names of a test cluster")
         })

@@ -10,16 +10,16 @@ use std::{
 };
 
 mod clocks;
+mod endpoints;
 mod image;
 mod machines;
-mod places;
 mod steps;
 mod wires;
 
 use clocks::Clocks;
+use endpoints::Endpoint;
+pub use endpoints::FIRST_CLUSTER_PORT;
 use image::image;
-pub use places::FIRST_CLUSTER_PORT;
-use places::Place;
 pub use steps::{Step, Wire};
 use wires::Wires;
 
@@ -73,7 +73,7 @@ struct Host {
     next_link: u32,
     incarnation: u64,
     clocks: Clocks,
-    place: Place,
+    endpoint: Endpoint,
 }
 
 /// A client's side of its connection.
@@ -141,7 +141,7 @@ impl Cluster {
             next_link: 0,
             incarnation: 0,
             clocks: Clocks::default(),
-            place: Place::of_founder(node),
+            endpoint: Endpoint::of_founder(node),
         };
         let mut cluster = Self {
             setup,
@@ -485,14 +485,14 @@ impl Cluster {
         }
         if pipe.closed {
             self.pipes.remove(&from);
-            self.tell_closed(to);
+            self.notify_closed(to);
             return true;
         }
         false
     }
 
     /// Notifies `end` that the other side of its link is gone.
-    fn tell_closed(&mut self, end: End) {
+    fn notify_closed(&mut self, end: End) {
         match end {
             End::Client(client) => self.clients[client].closed = true,
             End::Node(node, link) => {
@@ -510,8 +510,8 @@ impl Cluster {
     fn cut_link(&mut self, end: End) {
         if let Some(pipe) = self.pipes.remove(&end) {
             self.pipes.remove(&pipe.to);
-            self.tell_closed(end);
-            self.tell_closed(pipe.to);
+            self.notify_closed(end);
+            self.notify_closed(pipe.to);
         }
     }
 

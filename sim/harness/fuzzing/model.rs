@@ -18,7 +18,7 @@ use base::{
 /// Maximum number of operations in one run: enough for every fault to combine with every other.
 const STEPS_MAX: usize = 200;
 /// The time within which a cluster without faults must converge: several repair passes, plus the longest redial delay.
-const PATIENCE: Millis = Millis(120_000);
+const CONVERGENCE_TIMEOUT: Millis = Millis(120_000);
 
 type Key = u8;
 type Value = Option<u16>;
@@ -120,7 +120,7 @@ impl Model {
             13 => self.restart(node),
             14 => self.cluster.advance(Millis(u64::from(place) * 20)),
             15 => self.flush(node, key),
-            _ => self.bounce(node),
+            _ => self.restart_intact(node),
         }
     }
 
@@ -171,7 +171,7 @@ impl Model {
     }
 
     /// Restarts a node with its disk intact, so nothing is lost.
-    fn bounce(&mut self, node: usize) {
+    fn restart_intact(&mut self, node: usize) {
         if self.cluster.node(node).is_some() {
             self.cluster.crash(node);
             self.cluster.restart(node);
@@ -205,8 +205,8 @@ impl Model {
         for node in 0..self.cluster.len() {
             self.restart(node);
         }
-        let agreed = self.cluster.advance_until(PATIENCE, Cluster::agrees);
-        assert!(agreed, "replicas differ after {PATIENCE:?} without faults");
+        let agreed = self.cluster.advance_until(CONVERGENCE_TIMEOUT, Cluster::agrees);
+        assert!(agreed, "replicas differ after {CONVERGENCE_TIMEOUT:?} without faults");
         self.learn();
         // Check that clients see what the stores hold.
         for node in 0..self.cluster.len() {

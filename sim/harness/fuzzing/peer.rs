@@ -34,14 +34,14 @@ pub fn peer(data: &[u8]) {
         input.push(PEER_BYTE);
     }
     if mode & 2 == 2 {
-        greet(&node, dialed, &mut input);
+        append_handshake(&node, dialed, &mut input);
     }
     input.extend_from_slice(rest);
     for piece in input.chunks(usize::from(mode >> 2) + 1) {
         node.handle_bytes(now, link, piece);
-        finish_turn(&mut node, now, &mut Void, &mut disk);
+        finish_turn(&mut node, now, &mut NullTransport, &mut disk);
         disk.work(&mut node, now);
-        finish_turn(&mut node, now, &mut Void, &mut disk);
+        finish_turn(&mut node, now, &mut NullTransport, &mut disk);
         assert!(node.wants_read(link) || node.poll_dirty().is_none());
     }
     node.store().check();
@@ -118,7 +118,7 @@ pub(super) fn node() -> Node {
 }
 
 /// Appends the handshake frames of a well-behaved peer to `input`.
-fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
+fn append_handshake(node: &Node, dialed: bool, input: &mut Vec<u8>) {
     if dialed {
         let (incarnation, generation, pos, wall_ms) = (9, 0, 0, 1_000);
         let (directory_id, formed) = (8, true);
@@ -142,9 +142,9 @@ fn greet(node: &Node, dialed: bool, input: &mut Vec<u8>) {
 }
 
 /// A transport that accepts and discards everything.
-pub(super) struct Void;
+pub(super) struct NullTransport;
 
-impl Transport for Void {
+impl Transport for NullTransport {
     fn dial(&mut self, _peer: NodeId) {}
 
     fn send(&mut self, _link: LinkId, bytes: &[u8]) -> usize {

@@ -107,7 +107,7 @@ fn parts(bytes: &[u8]) -> bool {
     sized(bytes).for_each(|part| node.recover(Entry::Strong(part)));
     disk.recover(&mut node, now, 5, false);
     for _ in 0..3 {
-        finish_turn(&mut node, now, &mut peer::Void, &mut disk);
+        finish_turn(&mut node, now, &mut peer::NullTransport, &mut disk);
         disk.work(&mut node, now);
     }
     node.store().strong.check();

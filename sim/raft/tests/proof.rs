@@ -16,7 +16,7 @@ use raft_sim::{
 };
 
 /// For each planted bug: a script that exposes it, and a part of the expected error message.
-const STORIES: &[(Flaw, &str, &str)] = &[
+const PLANTED_BUG_SCRIPTS: &[(Flaw, &str, &str)] = &[
     (Flaw::VoteNotSynced, "3/3 only:01 stall:1 stand:0 only:12 crash:1 stand:2", "two leaders"),
     (Flaw::VotesForAnyLog, "3/3 stand:0 only:01 write:0 only:12 stand:2", "lacks a committed"),
     (
@@ -86,8 +86,8 @@ const STORIES: &[(Flaw, &str, &str)] = &[
 ];
 
 #[test]
-fn stories_hold_and_show_their_planted_bugs() {
-    for (flaw, script, finding) in STORIES {
+fn scripts_pass_and_expose_their_planted_bugs() {
+    for (flaw, script, finding) in PLANTED_BUG_SCRIPTS {
         assert_eq!(Script::run(script).err(), None, "{script}");
         let failure = with(*flaw, || Script::run(script).err());
         assert!(
@@ -99,9 +99,9 @@ fn stories_hold_and_show_their_planted_bugs() {
 
 /// The flaws of the Raft crate come first in `Flaw::ALL`. Those from `HalfARequest` on are planted in the node.
 #[test]
-fn each_planted_bug_has_a_story() {
+fn each_planted_bug_has_a_script() {
     for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
-        assert!(STORIES.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
+        assert!(PLANTED_BUG_SCRIPTS.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
     }
 }
 
@@ -146,7 +146,7 @@ fn no_entries_are_kept_for_a_snapshot_once_the_first_of_them_is_gone() {
 }
 
 #[test]
-fn noise_breaks_no_member() {
+fn random_input_breaks_no_member() {
     for seed in 0..2000 {
         assert_eq!(noise::run(seed), Ok(()), "seed {seed}");
     }

@@ -242,11 +242,11 @@ fn crafted_bytes_cost_bounded_work() {
     let Err(OpenError::Damage(findings)) = replay(&mut disk, &Mode::Normal) else {
         panic!("too much to search is damage")
     };
-    assert_eq!(findings.last().map(|finding| &finding.fault), Some(&Fault::TooMuch));
+    assert_eq!(findings.last().map(|finding| &finding.fault), Some(&Fault::SearchAbandoned));
 }
 
 #[test]
-fn progress_is_told_and_memory_bounded_by_a_frame() {
+fn progress_is_reported_and_memory_bounded_by_a_frame() {
     let mut disk = MemoryDisk::default();
     let mut appender = reopen(&mut disk).0.appender;
     let batch: Vec<u8> = (0..200).flat_map(|number| entry(number, 1)).collect();

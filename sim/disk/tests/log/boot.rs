@@ -9,7 +9,7 @@ use quorate_disk::MemoryDisk;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Runs an incarnation that writes one entry. Returns whether its startup reported data loss.
-fn live(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool {
+fn run_incarnation(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool {
     let run_info = RunInfo { everysec, boot: boot.to_owned(), ..RunInfo::default() };
     let who = (&home(), &run_info);
     let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
@@ -22,7 +22,7 @@ fn live(disk: &mut MemoryDisk, everysec: bool, boot: &str, clean: bool) -> bool 
 }
 
 #[test]
-fn a_machine_that_went_down_takes_what_only_the_system_had() {
+fn a_reboot_loses_what_was_only_in_the_page_cache() {
     // Each case: the previous incarnation (everysec, boot id, clean shutdown), the next boot id, and whether loss is
     // reported.
     let cases = [
@@ -38,8 +38,11 @@ fn a_machine_that_went_down_takes_what_only_the_system_had() {
     for ((everysec, boot, clean), next, lost) in cases {
         for next_lax in [false, true] {
             let mut disk = MemoryDisk::default();
-            assert!(!live(&mut disk, everysec, boot, clean), "a new directory has lost nothing");
-            let found = live(&mut disk, next_lax, next, false);
+            assert!(
+                !run_incarnation(&mut disk, everysec, boot, clean),
+                "a new directory has lost nothing"
+            );
+            let found = run_incarnation(&mut disk, next_lax, next, false);
             assert_eq!(found, lost, "{everysec} {boot:?} {clean}, then {next_lax} {next:?}");
         }
     }
@@ -64,13 +67,16 @@ fn a_disaster_recovery_start_is_remembered_until_the_node_has_recovered() {
 #[test]
 fn a_loss_is_remembered_until_the_node_has_recovered() {
     let mut disk = MemoryDisk::default();
-    live(&mut disk, true, "a", false);
-    assert!(live(&mut disk, false, "b", true));
-    assert!(live(&mut disk, false, "b", true), "it ended before it had recovered");
+    run_incarnation(&mut disk, true, "a", false);
+    assert!(run_incarnation(&mut disk, false, "b", true));
+    assert!(run_incarnation(&mut disk, false, "b", true), "it ended before it had recovered");
     recovered(&mut disk).expect("a healthy disk");
-    assert!(!live(&mut disk, true, "b", false));
+    assert!(!run_incarnation(&mut disk, true, "b", false));
     recovered(&mut disk).expect("a healthy disk");
-    assert!(live(&mut disk, true, "c", false), "that says nothing about later incarnations");
+    assert!(
+        run_incarnation(&mut disk, true, "c", false),
+        "that says nothing about later incarnations"
+    );
 }
 
 /// Successive incarnations on one directory. `seen` is the extent of the last log, as the machine remembers it.
@@ -83,7 +89,7 @@ struct Incarnations {
 impl Incarnations {
     /// Runs an incarnation that writes `frames` frames and syncs the first `synced` of them. Returns what its startup
     /// found to be missing from the previous log.
-    fn live(&mut self, (frames, synced): (u64, u64), clean: bool) -> Loss {
+    fn run_incarnation(&mut self, (frames, synced): (u64, u64), clean: bool) -> Loss {
         let run_info = RunInfo {
             everysec: self.everysec,
             boot: "a".to_owned(),
@@ -122,7 +128,7 @@ impl Incarnations {
 }
 
 #[test]
-fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
+fn a_log_that_was_cut_between_two_frames_is_detected_by_its_remembered_length() {
     // Each case: whether the sync policy is everysec, whether the previous incarnation shut down cleanly, the number of
     // frames cut off, and the expected loss.
     let cases = [
@@ -139,13 +145,13 @@ fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
     ];
     for (everysec, clean, frames, lost) in cases {
         let mut incarnations = Incarnations { disk: MemoryDisk::default(), everysec, seen: None };
-        assert_eq!(incarnations.live((5, 2), clean), Loss::None);
+        assert_eq!(incarnations.run_incarnation((5, 2), clean), Loss::None);
         if clean {
             // After a clean shutdown, the record in the directory itself is enough.
             incarnations.seen = None;
         }
         incarnations.cut(frames);
-        let found = incarnations.live((0, 0), false);
+        let found = incarnations.run_incarnation((0, 0), false);
         assert_eq!(found, lost, "everysec {everysec}, clean {clean}, {frames} frames cut off");
     }
 }
@@ -153,18 +159,18 @@ fn a_log_that_was_cut_between_two_frames_is_known_by_who_remembers_it() {
 #[test]
 fn an_incarnation_that_nobody_remembers_may_have_lost_what_it_had_not_synced() {
     let mut incarnations = Incarnations { disk: MemoryDisk::default(), everysec: true, seen: None };
-    incarnations.live((5, 5), false);
+    incarnations.run_incarnation((5, 5), false);
     incarnations.seen = None;
-    assert_eq!(incarnations.live((1, 0), false), Loss::Tail);
+    assert_eq!(incarnations.run_incarnation((1, 0), false), Loss::Tail);
     // An incarnation that ended before the machine recorded it cannot have acknowledged anything.
     let before = incarnations.seen;
-    assert_eq!(incarnations.live((0, 0), false), Loss::None);
+    assert_eq!(incarnations.run_incarnation((0, 0), false), Loss::None);
     incarnations.seen = before;
-    assert_eq!(incarnations.live((0, 0), false), Loss::None);
+    assert_eq!(incarnations.run_incarnation((0, 0), false), Loss::None);
 }
 
 /// Opens the directory, writes a frame and crashes. Returns the incarnation number and the history found at startup.
-fn die(disk: &mut MemoryDisk) -> (u64, History) {
+fn open_and_crash(disk: &mut MemoryDisk) -> (u64, History) {
     let who = (&home(), &RunInfo::default());
     let opened = log::open(disk, who, 5, &Mode::Normal, &mut |_| {}, &mut |_| {});
     let mut opened = opened.expect("a healthy disk");
@@ -175,23 +181,23 @@ fn die(disk: &mut MemoryDisk) -> (u64, History) {
 #[test]
 fn the_history_stays_until_the_node_has_recovered() {
     let mut disk = MemoryDisk::default();
-    let (first, history) = die(&mut disk);
+    let (first, history) = open_and_crash(&mut disk);
     assert!(!history.has_past(), "nothing was there");
-    let (second, _) = die(&mut disk);
-    let (third, history) = die(&mut disk);
+    let (second, _) = open_and_crash(&mut disk);
+    let (third, history) = open_and_crash(&mut disk);
     assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}"));
     renumbered(&mut disk, 70).expect("a healthy disk");
-    let (fourth, history) = die(&mut disk);
+    let (fourth, history) = open_and_crash(&mut disk);
     assert_eq!(history.to_string(), format!("{first}:1 {second}:2 {third}:3 70:3 71"));
     recovered(&mut disk).expect("a healthy disk");
-    assert_eq!(die(&mut disk).1.to_string(), format!("{fourth}:4 72"));
+    assert_eq!(open_and_crash(&mut disk).1.to_string(), format!("{fourth}:4 72"));
 }
 
 #[test]
 fn identities_of_other_releases_open() {
     let mut disk = MemoryDisk::default();
-    let (first, _) = die(&mut disk);
-    let (second, _) = die(&mut disk);
+    let (first, _) = open_and_crash(&mut disk);
+    let (second, _) = open_and_crash(&mut disk);
     let rewrite = |change: &dyn Fn(&str) -> String| {
         let mut disk = disk.clone();
         let text = String::from_utf8(disk.bytes("identity").expect("it is there").to_vec());
@@ -200,7 +206,7 @@ fn identities_of_other_releases_open() {
         let lines = change(lines);
         let sum = xxh3_64(lines.as_bytes());
         disk.put("identity", format!("{lines}checksum {sum:016x}\n").as_bytes());
-        die(&mut disk).1
+        open_and_crash(&mut disk).1
     };
     let line = format!("history {first}:1 {second}\n");
     let without = |instead: &str| {

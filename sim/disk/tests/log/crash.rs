@@ -21,7 +21,7 @@ struct Tally {
 }
 
 /// Runs one script with a crash at each possible point.
-fn exhaust(script: &[Step], tally: &mut Tally) {
+fn crash_everywhere(script: &[Step], tally: &mut Tally) {
     let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
     for at in 1..=whole.disk.changes() + 1 {
         let mut disk = MemoryDisk::default();
@@ -30,7 +30,7 @@ fn exhaust(script: &[Step], tally: &mut Tally) {
         tally.points += 1;
         for loss in Loss::all(&world.disk) {
             let mut disk = world.disk.clone();
-            loss.befall(&mut disk);
+            loss.inflict(&mut disk);
             tally.losses += 1;
             check(&world, disk.clone(), tally);
             if Loss::FEW.map(|few| format!("{few:?}")).contains(&format!("{loss:?}")) {
@@ -52,7 +52,7 @@ fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
         };
         for loss in Loss::FEW {
             let mut disk = crashed.clone();
-            loss.befall(&mut disk);
+            loss.inflict(&mut disk);
             tally.inner += 1;
             check(world, disk, tally);
         }
@@ -74,21 +74,21 @@ fn check(world: &World, mut disk: MemoryDisk, tally: &mut Tally) {
     let (opened, shown) = reopen(&mut disk);
     world.expect(&shown);
     assert!(!opened.report.lost());
-    Loss::All(Fate::Lost, 0).befall(&mut disk);
+    Loss::All(Fate::Lost, 0).inflict(&mut disk);
     let (mut opened, again) = reopen(&mut disk);
     assert_eq!(shown, again, "what was shown once is shown again");
     opened.appender.append(&mut disk, &entry(999, 9), false).expect("healthy");
     opened.appender.sync(&mut disk).expect("healthy");
-    Loss::All(Fate::Lost, 0).befall(&mut disk);
+    Loss::All(Fate::Lost, 0).inflict(&mut disk);
     let (_, mut after) = reopen(&mut disk);
     assert_eq!(after.pop(), Some((999, 9)), "what is synced comes back");
     assert_eq!(shown, after);
     tally.opens += 3;
 }
 
-fn exhaust_script(index: usize) {
+fn crash_script_everywhere(index: usize) {
     let mut tally = Tally::default();
-    exhaust(SCRIPTS[index], &mut tally);
+    crash_everywhere(SCRIPTS[index], &mut tally);
     assert!(tally.points > 30 && tally.losses > 500 && tally.inner > 2000, "{tally:?}");
 }
 
@@ -98,34 +98,34 @@ fn no_crash_with_padding_or_a_sync_aside_loses_what_was_synced() {
     // An empty frame is small enough to be padded, and the next frame overwrites part of the padding.
     let padded = [Pad(400), Append(2), Sync, Append(0), Sync, Append(0), Sync];
     for rest in [&[Append(1), SyncAside, Reopen][..], &[Rotate(1), Sync], &[Close]] {
-        exhaust(&[&padded, rest].concat(), &mut Tally::default());
+        crash_everywhere(&[&padded, rest].concat(), &mut Tally::default());
     }
 }
 
 #[test]
 fn no_crash_loses_what_was_synced() {
-    exhaust_script(0);
+    crash_script_everywhere(0);
 }
 
 #[test]
 fn no_crash_around_a_checkpoint_loses_what_was_synced() {
-    exhaust_script(1);
+    crash_script_everywhere(1);
 }
 
 #[test]
 fn no_crash_far_from_syncs_loses_what_was_synced() {
-    exhaust_script(2);
+    crash_script_everywhere(2);
 }
 
 #[test]
 fn no_crash_in_restarts_loses_what_was_synced() {
-    exhaust_script(3);
+    crash_script_everywhere(3);
 }
 
 /// A sync fails and the process restarts, so it finds data in the page cache that is not on the disk. Whatever that
 /// startup replays must survive a power failure.
 #[test]
-fn a_failed_sync_fools_no_start() {
+fn a_failed_sync_misleads_no_startup() {
     for script in SCRIPTS {
         let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
         for at in 1..=whole.disk.changes() {
@@ -134,7 +134,7 @@ fn a_failed_sync_fools_no_start() {
             let world = World::play(disk, script, SEGMENT_SIZE);
             let mut tally = Tally::default();
             let mut disk = world.disk.clone();
-            Loss::Kill.befall(&mut disk);
+            Loss::Kill.inflict(&mut disk);
             check(&world, disk.clone(), &mut tally);
             crash_in_open(&world, &disk, &mut tally);
         }
@@ -151,13 +151,13 @@ fn a_failed_sync_leaves_no_hole() {
             let mut disk = MemoryDisk::default();
             disk.set_trouble(Some(Trouble::SyncFails(at)));
             let mut disk = World::play(disk, script, SEGMENT_SIZE).disk;
-            Loss::Kill.befall(&mut disk);
+            Loss::Kill.inflict(&mut disk);
             disk.set_trouble(None);
             let (mut opened, mut shown) = replay(&mut disk, &Mode::Normal).expect("no damage");
             let appender = &mut opened.appender;
             appender.append(&mut disk, &entry(1000, 9), false).expect("no trouble");
             appender.sync(&mut disk).expect("no trouble");
-            Loss::All(Fate::Lost, 0).befall(&mut disk);
+            Loss::All(Fate::Lost, 0).inflict(&mut disk);
             shown.push((1000, 9));
             let (_, found) = replay(&mut disk, &Mode::Normal).expect("no damage");
             assert_eq!(found, shown, "sync {at} fails");
@@ -183,7 +183,7 @@ fn a_full_disk_is_an_error_and_with_room_again_nothing_is_missing() {
             }
             disk.set_trouble(None);
             check(&world, disk.clone(), &mut Tally::default());
-            Loss::All(Fate::Lost, 0).befall(&mut disk);
+            Loss::All(Fate::Lost, 0).inflict(&mut disk);
             check(&world, disk, &mut Tally::default());
         }
     }

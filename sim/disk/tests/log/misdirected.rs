@@ -50,18 +50,19 @@ fn mark(disk: &MemoryDisk) -> Seq {
     whole.max().unwrap_or_default().max(first.previous())
 }
 
-/// Returns the entries of all segment frames in `spoilt` that are at their correct offset and are marked as synced.
-/// `sound` is the same disk without the damage.
-fn intact(sound: &MemoryDisk, spoilt: &MemoryDisk) -> Replayed {
-    let (mut entries, mark) = (Vec::new(), mark(spoilt));
-    for name in names(spoilt).iter().filter(|name| name.starts_with("log-")) {
-        let [sound, spoilt] = [sound, spoilt].map(|disk| disk.bytes(name).unwrap_or_default());
+/// Returns the entries of all segment frames in `damaged` that are at their correct offset and are marked as synced.
+/// `original` is the same disk without the damage.
+fn intact(original: &MemoryDisk, damaged: &MemoryDisk) -> Replayed {
+    let (mut entries, mark) = (Vec::new(), mark(damaged));
+    for name in names(damaged).iter().filter(|name| name.starts_with("log-")) {
+        let [original, damaged] =
+            [original, damaged].map(|disk| disk.bytes(name).unwrap_or_default());
         let mut at = HEADER_SIZE;
-        while let Some(head) = sound.get(at..).and_then(FrameHead::decode) {
+        while let Some(head) = original.get(at..).and_then(FrameHead::decode) {
             let frame = at..at + FRAME_HEAD_SIZE + head.size;
             at = frame.end;
-            let mut payload = &sound[frame.start + FRAME_HEAD_SIZE..frame.end];
-            let is_there = sound.get(frame.clone()) == spoilt.get(frame) && head.seq <= mark;
+            let mut payload = &original[frame.start + FRAME_HEAD_SIZE..frame.end];
+            let is_there = original.get(frame.clone()) == damaged.get(frame) && head.seq <= mark;
             while let (true, Ok(Some(entry))) = (is_there, Entry::split_first(&mut payload)) {
                 entries.push(number(&entry));
             }
@@ -99,12 +100,12 @@ fn misdirect_each_write(script: &[Step], segment_size: u64) -> (u64, u64) {
 /// misdirected.
 fn check(world: &World, what: &str) -> Option<bool> {
     let mut disk = world.disk.clone();
-    Loss::All(Fate::Kept, usize::MAX).befall(&mut disk);
-    let mut sound = disk.clone();
-    if !sound.mend() {
+    Loss::All(Fate::Kept, usize::MAX).inflict(&mut disk);
+    let mut original = disk.clone();
+    if !original.mend() {
         return None;
     }
-    let (_, whole) = reopen(&mut sound);
+    let (_, whole) = reopen(&mut original);
     world.expect(&whole);
     let left = mark(&disk);
     match replay(&mut disk.clone(), &Mode::Normal) {
@@ -116,12 +117,12 @@ fn check(world: &World, what: &str) -> Option<bool> {
             Some(false)
         }
         Err(OpenError::Damage(_)) => {
-            let spoilt = disk.clone();
+            let damaged = disk.clone();
             let repair = Mode::Repair { suffix: "7".to_owned() };
             let (opened, saved) = replay(&mut disk, &repair).expect("a repair");
             assert!(opened.report.lost(), "{what}");
             assert!(saved.iter().all(|entry| whole.contains(entry)), "{what}");
-            let lost = intact(&sound, &spoilt).into_iter().find(|entry| !saved.contains(entry));
+            let lost = intact(&original, &damaged).into_iter().find(|entry| !saved.contains(entry));
             assert_eq!(lost, None, "intact, and lost: {what}");
             let (opened, again) = reopen(&mut disk);
             assert!(opened.report.lost() && again == saved, "{what}");
@@ -132,7 +133,7 @@ fn check(world: &World, what: &str) -> Option<bool> {
 }
 
 #[test]
-fn no_misdirected_write_is_believed() {
+fn no_misdirected_write_is_replayed() {
     let (mut damaged, mut other) = (0, 0);
     for script in SCRIPTS {
         let (more, others) = misdirect_each_write(script, SEGMENT_SIZE);

@@ -15,7 +15,7 @@ const SEGMENT_SIZE: u64 = 1500;
 fn played(script: usize) -> (World, MemoryDisk) {
     let mut world = World::play(MemoryDisk::default(), SCRIPTS[script], SEGMENT_SIZE);
     let mut disk = std::mem::take(&mut world.disk);
-    Loss::All(Fate::Kept, usize::MAX).befall(&mut disk);
+    Loss::All(Fate::Kept, usize::MAX).inflict(&mut disk);
     (world, disk)
 }
 
@@ -74,17 +74,17 @@ fn flip_everything(script: usize) {
 }
 
 #[test]
-fn no_flipped_byte_is_believed() {
+fn no_flipped_byte_is_replayed() {
     flip_everything(0);
 }
 
 #[test]
-fn no_flipped_byte_around_a_checkpoint_is_believed() {
+fn no_flipped_byte_around_a_checkpoint_is_replayed() {
     flip_everything(1);
 }
 
 #[test]
-fn no_flipped_byte_far_from_syncs_is_believed() {
+fn no_flipped_byte_far_from_syncs_is_replayed() {
     flip_everything(2);
 }
 
@@ -158,7 +158,7 @@ fn repair_and_crash(disk: &MemoryDisk, whole: &Replayed, name: &str) {
         let done = replay(&mut crashed, &repair()).is_ok();
         for loss in Loss::FEW {
             let mut disk = crashed.clone();
-            loss.befall(&mut disk);
+            loss.inflict(&mut disk);
             match replay(&mut disk.clone(), &Mode::Normal) {
                 Ok((opened, shown)) => assert!(opened.report.lost() && shown == saved),
                 Err(OpenError::Damage(_)) => {}
@@ -258,5 +258,5 @@ fn what_was_cut_off_may_come_back() {
 fn damage_as_tail() {
     use base::probe::{Mutant, plant};
     plant(Some(Mutant::DamageAsTail));
-    no_flipped_byte_is_believed();
+    no_flipped_byte_is_replayed();
 }

@@ -250,7 +250,7 @@ impl Loss {
         all
     }
 
-    pub(super) fn befall(self, disk: &mut MemoryDisk) {
+    pub(super) fn inflict(self, disk: &mut MemoryDisk) {
         let mut thing = 0;
         let mut chance = 0;
         let mut fate: Box<dyn FnMut() -> Fate> = match self {

@@ -8,13 +8,13 @@ pub const FIRST_CLUSTER_PORT: usize = 19000;
 const PORT_STEP: u16 = 1000;
 
 #[derive(Clone, Debug)]
-pub(super) struct Place {
+pub(super) struct Endpoint {
     pub(super) port: u16,
     /// The membership that the node received when it joined. Later configurations are in its log.
     pub(super) joined: Option<Members>,
 }
 
-impl Place {
+impl Endpoint {
     pub(super) const fn of_founder(node: usize) -> Self {
         Self { port: (FIRST_PORT + node) as u16, joined: None }
     }

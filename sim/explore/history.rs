@@ -10,11 +10,11 @@ use node::Node;
 use raft::{Index, Position, Raft, Term};
 
 /// The version and the value of the key.
-type Held = (Version, Option<Vec<u8>>);
+type KeyState = (Version, Option<Vec<u8>>);
 
 /// The observed facts. Worlds share each table until one of them adds to it.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Past {
+pub(super) struct History {
     leaders: Rc<BTreeMap<Term, NodeId>>,
     /// The terms of the committed entries.
     terms: Rc<BTreeMap<Index, Term>>,
@@ -23,11 +23,11 @@ pub(super) struct Past {
     /// The hashes of entries, committed or not.
     entries: Rc<BTreeMap<Position, u64>>,
     /// The state of the key in database 0 after each entry.
-    tables: Rc<BTreeMap<Position, Held>>,
+    tables: Rc<BTreeMap<Position, KeyState>>,
     values: Rc<BTreeMap<Version, Option<Vec<u8>>>>,
 }
 
-impl Past {
+impl History {
     /// Records the state of an idle node. The error says which earlier fact it contradicts.
     pub(super) fn note(&mut self, node: &Node, db: Db) -> Result<(), String> {
         let raft = node.raft();
@@ -83,7 +83,7 @@ pub(super) fn position(raft: &Raft, index: Index) -> Option<Position> {
     raft.snapshot(index).map(|snapshot| snapshot.last)
 }
 
-fn held(node: &Node, db: Db) -> Held {
+fn held(node: &Node, db: Db) -> KeyState {
     let record = node.store().held((db, StrongDb::FIRST), KEY.as_bytes());
     record.map_or((Version::NONE, None), |record| (record.version, record.value.map(Vec::from)))
 }

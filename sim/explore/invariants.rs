@@ -1,7 +1,7 @@
 //! Checks the invariants in each world (`docs/protocol.md#invariants`). Those that compare a node with earlier
-//! worlds are in [`past`](super::past).
+//! worlds are in [`history`](super::history).
 
-use super::{host::Host, outcomes::Fate, past::position, world::World};
+use super::{history::position, host::Host, outcomes::OpState, world::World};
 use base::{
     members::{Member, Stage},
     record::{Db, NodeId},
@@ -11,31 +11,31 @@ use raft::{Mark, Position, Raft};
 
 impl World {
     /// Checks this world. `before` is the world before the last step.
-    pub(super) fn judge(&self, before: &Self) -> Result<(), String> {
+    pub(super) fn check(&self, before: &Self) -> Result<(), String> {
         let answered = self.outcomes != before.outcomes;
-        if answered && !self.outcomes.is_legal(&self.acts, None) {
-            return Err(format!("not linearizable: {}", self.outcomes.tell(&self.acts)));
+        if answered && !self.outcomes.is_linearizable(&self.operations, None) {
+            return Err(format!("not linearizable: {}", self.outcomes.describe(&self.operations)));
         }
-        self.judge_leaders()?;
-        self.judge_quorums()?;
+        self.check_leaders()?;
+        self.check_quorums()?;
         if self.setup.db == Db::STRONG
-            && (answered || self.past.committed_value() != before.past.committed_value())
+            && (answered || self.history.committed_value() != before.history.committed_value())
         {
-            self.judge_committed_value()?;
+            self.check_committed_value()?;
         }
         Ok(())
     }
 
     /// Whether the terms are within the setup's limit.
-    pub(super) fn is_within(&self) -> bool {
+    pub(super) fn is_within_terms(&self) -> bool {
         self.rafts().all(|raft| raft.term().0 <= self.setup.terms)
     }
 
     /// Checks that each leader has every entry that was committed up to its term.
-    fn judge_leaders(&self) -> Result<(), String> {
+    fn check_leaders(&self) -> Result<(), String> {
         for raft in self.rafts() {
             if let (Some(term), Some(leader)) = (raft.leads(), raft.leader())
-                && let Some(at) = self.past.committed_by(term).filter(|at| !has(raft, *at))
+                && let Some(at) = self.history.committed_by(term).filter(|at| !has(raft, *at))
             {
                 return Err(format!(
                     "n{} leads {term:?} without the committed entry {at}",
@@ -48,8 +48,8 @@ impl World {
 
     /// Checks that committed entries cannot be lost: the voting members whose disks lack the last one must not form a
     /// quorum.
-    fn judge_quorums(&self) -> Result<(), String> {
-        let (at, Some(map)) = (self.past.committed(), self.maps.values().last()) else {
+    fn check_quorums(&self) -> Result<(), String> {
+        let (at, Some(map)) = (self.history.committed(), self.maps.values().last()) else {
             return Ok(());
         };
         let lacks = |id: NodeId| {
@@ -67,14 +67,14 @@ impl World {
     }
 
     /// Checks that a read which returned the committed value would be linearizable.
-    fn judge_committed_value(&self) -> Result<(), String> {
-        let Some(value) = self.past.committed_value() else { return Ok(()) };
-        if self.outcomes.is_legal(&self.acts, Some(value)) {
+    fn check_committed_value(&self) -> Result<(), String> {
+        let Some(value) = self.history.committed_value() else { return Ok(()) };
+        if self.outcomes.is_linearizable(&self.operations, Some(value)) {
             return Ok(());
         }
         let value =
             value.map_or_else(|| "nothing".into(), |value| value.escape_ascii().to_string());
-        Err(format!("{value} is committed after: {}", self.outcomes.tell(&self.acts)))
+        Err(format!("{value} is committed after: {}", self.outcomes.describe(&self.operations)))
     }
 
     fn rafts(&self) -> impl Iterator<Item = &Raft> {
@@ -84,18 +84,18 @@ impl World {
     /// Whether all faults have happened, a leader of the newest term is serving, and every node that can reconnect is
     /// voting.
     pub(super) fn has_recovered(&self) -> bool {
-        let (setup, spent) = (&self.setup, self.spent);
+        let (setup, counts) = (&self.setup, self.counts);
         let newest = self.rafts().map(Raft::term).max();
         let is_back = |host: &Host| host.node().is_some_and(Node::votes) || !setup.reconnects;
-        (spent.crashes, spent.breaks, spent.mutes) == (setup.crashes, setup.breaks, setup.mutes)
+        (counts.crashes, counts.breaks, counts.mutes) == (setup.crashes, setup.breaks, setup.mutes)
             && self.rafts().any(|raft| raft.leads() == newest && raft.is_serving())
             && self.hosts().all(is_back)
     }
 
     /// Whether every operation was sent and answered.
-    pub(super) fn is_told(&self) -> bool {
-        let over = |fate: &Fate| !matches!(fate, Fate::Asked { .. } | Fate::Unasked);
-        self.outcomes.fates.iter().all(over)
+    pub(super) fn all_are_answered(&self) -> bool {
+        let over = |outcome: &OpState| !matches!(outcome, OpState::Sent { .. } | OpState::Unsent);
+        self.outcomes.operations.iter().all(over)
     }
 }
 
