@@ -30,53 +30,53 @@ fn update() -> bool {
 }
 
 /// A cluster of three, with a client for each node.
-struct Stage {
-    cluster: Cluster,
+struct TestCluster {
+    nodes: Cluster,
     clients: [Option<usize>; 3],
 }
 
-impl Stage {
+impl TestCluster {
     fn new() -> Self {
         let mut cluster = Cluster::new(Setup::default());
         cluster.advance(Millis(1000));
-        Self { cluster, clients: [None; 3] }
+        Self { nodes: cluster, clients: [None; 3] }
     }
 
     /// Sends a request and returns the reply.
     fn ask(&mut self, node: usize, request: &str) -> String {
-        let open = self.clients[node].filter(|client| !self.cluster.is_closed(*client));
-        let client = open.unwrap_or_else(|| self.cluster.connect(node));
+        let open = self.clients[node].filter(|client| !self.nodes.is_closed(*client));
+        let client = open.unwrap_or_else(|| self.nodes.connect(node));
         self.clients[node] = Some(client);
-        self.cluster.send(client, format!("{request}\n").as_bytes());
-        self.cluster.settle();
+        self.nodes.send(client, format!("{request}\n").as_bytes());
+        self.nodes.settle();
         self.replies()
     }
 
     /// The replies that all clients have received since the last call.
     fn replies(&mut self) -> String {
         let clients = self.clients.into_iter().flatten();
-        let replies = clients.map(|client| self.cluster.take_received(client));
+        let replies = clients.map(|client| self.nodes.take_received(client));
         let replies: Vec<String> =
             replies.map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).collect();
         replies.concat()
     }
 
     /// An event that is not a request.
-    fn happen(&mut self, what: &str) {
+    fn apply_event(&mut self, what: &str) {
         let words: Vec<&str> = what.split(' ').collect();
         let number = |word: &str| word.parse::<usize>().expect("a number");
         match words[..] {
             ["node", node, "is", "killed"] => {
-                self.cluster.crash(number(node));
+                self.nodes.crash(number(node));
                 self.clients[number(node)] = None;
             }
-            ["node", node, "starts", "again"] => self.cluster.restart(number(node)),
+            ["node", node, "starts", "again"] => self.nodes.restart(number(node)),
             ["nodes", a, "and", b, "can't", ..] => {
-                self.cluster.stall(number(a), number(b));
-                self.cluster.stall(number(b), number(a));
+                self.nodes.stall(number(a), number(b));
+                self.nodes.stall(number(b), number(a));
             }
-            ["all", "nodes", "can", ..] => self.cluster.heal(),
-            [ms, "ms", "later"] => self.cluster.advance(Millis(number(ms) as u64)),
+            ["all", "nodes", "can", ..] => self.nodes.heal(),
+            [ms, "ms", "later"] => self.nodes.advance(Millis(number(ms) as u64)),
             _ => panic!("nothing that happens: {what}"),
         }
     }
@@ -84,7 +84,7 @@ impl Stage {
     fn replay(&mut self, line: &str) -> String {
         match (line.strip_prefix("# "), line.split_once("> ")) {
             (Some(what), _) => {
-                self.happen(what);
+                self.apply_event(what);
                 format!("{line}\n{}", self.replies())
             }
             (None, Some((node, request))) if node.len() == 1 => {
@@ -110,10 +110,10 @@ fn sessions_print_what_the_documents_show() {
     ] {
         let path = folder().join(name);
         let text = fs::read_to_string(&path).expect("a readable document");
-        let (mut stage, mut inside, mut played) = (Stage::new(), false, String::new());
+        let (mut cluster, mut inside, mut played) = (TestCluster::new(), false, String::new());
         for line in text.lines() {
             if inside && line != "```" {
-                played += &stage.replay(line);
+                played += &cluster.replay(line);
                 continue;
             }
             sessions += usize::from(line == "```session");
@@ -125,22 +125,22 @@ fn sessions_print_what_the_documents_show() {
             fs::write(&path, &played).expect("a writable document");
         } else {
             println!("{name}");
-            same(&played, &text);
+            assert_same(&played, &text);
         }
     }
     assert!(sessions > 8, "the sessions were found");
 }
 
 /// A command in a shell beside the demo, whose ports begin at 9000.
-fn type_in(stage: &mut Stage, command: &str) -> String {
+fn run_in_shell(cluster: &mut TestCluster, command: &str) -> String {
     let node = |port: &str| port.parse::<usize>().expect("a port") - 9000;
     if let Some(rest) = command.strip_prefix("printf '") {
         let (requests, port) = rest.split_once("\\n' | nc -N localhost ").expect("netcat");
-        return requests.split("\\n").map(|request| stage.ask(node(port), request)).collect();
+        return requests.split("\\n").map(|request| cluster.ask(node(port), request)).collect();
     }
     let rest = command.strip_prefix("redis-cli -p ").expect("netcat or redis-cli");
     let (port, request) = rest.split_once(' ').expect("a request");
-    let answer = stage.ask(node(port), request);
+    let answer = cluster.ask(node(port), request);
     // At a terminal redis-cli prints the type of a number.
     let kind = if answer.trim_end().parse::<i64>().is_ok() { "(integer) " } else { "" };
     format!("{kind}{answer}")
@@ -149,7 +149,7 @@ fn type_in(stage: &mut Stage, command: &str) -> String {
 #[test]
 fn sessions_print_what_the_readme_shows() {
     let text = fs::read_to_string(readme()).expect("a readable document");
-    let (mut stage, mut played) = (Stage::new(), String::new());
+    let (mut cluster, mut played) = (TestCluster::new(), String::new());
     let (mut commands, mut answered) = (0, false);
     for line in text.lines() {
         let command = line.strip_prefix("$ ");
@@ -160,7 +160,7 @@ fn sessions_print_what_the_readme_shows() {
         played += line;
         played.push('\n');
         if let Some(command) = command {
-            played += &type_in(&mut stage, command);
+            played += &run_in_shell(&mut cluster, command);
             commands += 1;
             answered = true;
         }
@@ -169,7 +169,7 @@ fn sessions_print_what_the_readme_shows() {
     if update() {
         fs::write(readme(), &played).expect("a writable document");
     } else {
-        same(&played, &text);
+        assert_same(&played, &text);
     }
 }
 
@@ -218,12 +218,12 @@ fn the_list_of_commands_is_current() {
     if update() {
         fs::write(&path, &current).expect("a writable document");
     } else {
-        same(&current, &text);
+        assert_same(&current, &text);
     }
 }
 
 /// Shows the first difference between two texts.
-fn same(current: &str, written: &str) {
+fn assert_same(current: &str, written: &str) {
     let mut lines = current.lines().zip(written.lines());
     let difference = lines.find(|(current, written)| current != written);
     assert_eq!(difference, None, "now and as it is written");

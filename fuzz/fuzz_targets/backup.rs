@@ -1,4 +1,4 @@
-//! Arbitrary bytes as a backup. The body says what must hold.
+//! Arbitrary bytes as a backup. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

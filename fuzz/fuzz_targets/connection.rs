@@ -1,4 +1,4 @@
-//! Arbitrary bytes as what a client sends to a connection. The body says what must hold.
+//! Arbitrary bytes as what a client sends to a connection. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

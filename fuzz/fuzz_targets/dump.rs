@@ -1,4 +1,4 @@
-//! Arbitrary bytes as the payload of RESTORE. The body says what must hold.
+//! Arbitrary bytes as the payload of RESTORE. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

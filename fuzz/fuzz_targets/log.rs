@@ -1,4 +1,4 @@
-//! Arbitrary bytes as a data directory. The body says what must hold.
+//! Arbitrary bytes as a data directory. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as scripts and their parsers. The body says what must hold.
+//! Arbitrary bytes as scripts and their parsers. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as operations and faults on a cluster, against a map. The body says what must hold.
+//! Arbitrary bytes as operations and faults on a cluster, against a map. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

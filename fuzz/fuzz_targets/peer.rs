@@ -1,4 +1,4 @@
-//! Arbitrary bytes as what a peer sends to a node. The body says what must hold.
+//! Arbitrary bytes as what a peer sends to a node. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as an RDB file. The body says what must hold.
+//! Arbitrary bytes as an RDB file. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -1,4 +1,4 @@
-//! Arbitrary bytes as RESP requests. The body says what must hold.
+//! Arbitrary bytes as RESP requests. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

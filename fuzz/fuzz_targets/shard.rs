@@ -1,4 +1,4 @@
-//! Arbitrary bytes as what a node of another shard sends. The body says what must hold.
+//! Arbitrary bytes as what a node of another shard sends. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -1,4 +1,5 @@
-//! Arbitrary bytes as what the strong databases read from members and from the disk. The body says what must hold.
+//! Arbitrary bytes as what the strong databases read from members and from the disk. The checks are in
+//! `sim/harness/fuzzing`.
 
 #![no_main]
 

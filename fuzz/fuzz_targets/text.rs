@@ -1,4 +1,4 @@
-//! Arbitrary bytes as lines of text. The body says what must hold.
+//! Arbitrary bytes as lines of text. The checks are in `sim/harness/fuzzing`.
 
 #![no_main]
 

@@ -11,7 +11,7 @@ from checks import PORTS, check, raises, same
 
 IS_CALLER = __name__ == "__main__"
 NODE = f"redis://127.0.0.1:{PORTS[0 if IS_CALLER else 1]}"
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 app = Celery("tasks", broker=NODE, backend=NODE)
 
 
@@ -31,22 +31,22 @@ def reverse(text: str) -> str:
 
 
 def result_and_error() -> None:
-    same(divide.delay(42, 6).get(PATIENCE_SECONDS), 7)
-    raises(ZeroDivisionError, lambda: divide.delay(1, 0).get(PATIENCE_SECONDS))
+    same(divide.delay(42, 6).get(TIMEOUT_SECONDS), 7)
+    raises(ZeroDivisionError, lambda: divide.delay(1, 0).get(TIMEOUT_SECONDS))
 
 
 def chain_and_chord() -> None:
-    same(chain(divide.s(100, 5), divide.s(4))().get(PATIENCE_SECONDS), 5)
-    same(chord([divide.s(60, by) for by in range(1, 7)], join.s())().get(PATIENCE_SECONDS), "60 30 20 15 12 10")
+    same(chain(divide.s(100, 5), divide.s(4))().get(TIMEOUT_SECONDS), 5)
+    same(chord([divide.s(60, by) for by in range(1, 7)], join.s())().get(TIMEOUT_SECONDS), "60 30 20 15 12 10")
 
 
 def large_job() -> None:
     """The worker records the job, encoded in Base64, in a transaction."""
-    same(reverse.delay("ab" * 3_500_000).get(PATIENCE_SECONDS) == "ba" * 3_500_000, True)
+    same(reverse.delay("ab" * 3_500_000).get(TIMEOUT_SECONDS) == "ba" * 3_500_000, True)
 
 
 def remote_control() -> None:
-    tasks = app.control.inspect(["worker@test"], timeout=PATIENCE_SECONDS).registered()
+    tasks = app.control.inspect(["worker@test"], timeout=TIMEOUT_SECONDS).registered()
     same(tasks, {"worker@test": ["divide", "join", "reverse"]})
 
 

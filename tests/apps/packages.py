@@ -66,7 +66,7 @@ def build_go(place: Path) -> Path:
 
 
 def python() -> Path:
-    """An interpreter that has the packages of `requirements.txt`."""
+    """Returns a Python interpreter that has the packages of `requirements.txt`."""
     folder, pins = INSTALLED / "python", HERE / "requirements.txt"
     if not is_current(folder, pins):
         print(f"installing packages with pip into {folder}", file=sys.stderr)

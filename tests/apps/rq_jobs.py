@@ -10,13 +10,13 @@ from redis import Redis
 from rq import Queue, Worker
 from rq.job import Job
 
-PATIENCE_SECONDS = 30
+TIMEOUT_SECONDS = 30
 queue = Queue("jobs", connection=Redis("127.0.0.1", PORTS[0]))
 observer = Redis("127.0.0.1", PORTS[2])
 
 
 def outcome(job: Job) -> tuple[str, object]:
-    result = Job.fetch(job.id, observer).latest_result(timeout=PATIENCE_SECONDS)
+    result = Job.fetch(job.id, observer).latest_result(timeout=TIMEOUT_SECONDS)
     assert result, f"{job.description} has no result"
     return result.type.name, result.return_value
 

@@ -22,7 +22,7 @@ class Program:
     name: str
     kind: str
     path: str
-    # Instead of the workload's level.
+    # The consistency level, if it overrides that of the workload.
     level: str | None = None
 
     @property
@@ -58,7 +58,7 @@ def ask(port: int, *words: str) -> str:
 
 
 class Server:
-    """One process, or those of a cluster. One alone has the first core to itself."""
+    """One server process, or those of a cluster. A single one has the first core to itself."""
 
     def __init__(self, program: Program, settings: Settings) -> None:
         self.program, self.settings = program, settings
@@ -155,7 +155,7 @@ class Server:
         return next((port for port in self.ports if re.search(r"slots_led:[1-9]", ask(port, "INFO"))), None)
 
     def cpu_seconds(self) -> float:
-        """Of all threads, and of child processes that have ended."""
+        """Returns the CPU time of all threads, and of child processes that have ended."""
         rows = [Path(f"/proc/{one.pid}/stat").read_text().rsplit(")", 1)[1].split() for one in self.processes]
         children = sum(int(ticks) for row in rows for ticks in row[13:15]) / os.sysconf("SC_CLK_TCK")
         # What clock_getcpuclockid(3) returns on Linux. Ticks are too coarse for short rounds.

@@ -1,19 +1,19 @@
-// What the checks in JavaScript share: one line for each, and which failures are no failures yet.
+// Helpers for the checks in JavaScript: each prints one line, and is skipped if the node lacks a command.
 
 export const PORTS = process.env.QUORATE_PORTS.split(' ').map(Number);
 const STRICT = !['', '0', undefined].includes(process.env.QUORATE_CLIENTS_STRICT);
-// Far longer than any check takes: a client that waits for ever must not.
-const PATIENCE_MS = 15_000;
+// The timeout of a check, far longer than any takes. It ends a client that would wait forever.
+const TIMEOUT_MS = 15_000;
 
 export async function check(name, body, needs) {
   const slow = new Promise((_, fail) => {
-    setTimeout(() => fail(new Error(`no end after ${PATIENCE_MS} ms`)), PATIENCE_MS).unref();
+    setTimeout(() => fail(new Error(`no end after ${TIMEOUT_MS} ms`)), TIMEOUT_MS).unref();
   });
   try {
     await Promise.race([body(), slow]);
     console.log(`ok ${name}`);
   } catch (error) {
-    // What a batch met is within.
+    // The errors of a batch are nested inside its error.
     const text = [error, error?.errors?.[0], ...(error?.replies ?? [])].map(String).join(' ');
     if (needs && !STRICT && /unknown (sub)?command/i.test(text)) {
       console.log(`SKIPPED ${name}: the node has no ${needs}: ${text}`);

@@ -1,4 +1,4 @@
-"""What the checks in Python share: one line for each, and which failures are no failures yet."""
+"""Helpers for the checks in Python: each prints one line, and is skipped if the node lacks a command."""
 
 import os
 import sys

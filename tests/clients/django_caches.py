@@ -23,7 +23,7 @@ settings.configure(
             "KEY_PREFIX": "other",
             "OPTIONS": {"CLIENT_CLASS": "django_redis.client.DefaultClient"},
         },
-        # A cache may lose what it holds: the level that asks nobody else.
+        # A cache may lose data, so it uses the eventual database, which waits for no other node.
         "eventual": {
             "BACKEND": "django.core.cache.backends.redis.RedisCache",
             "LOCATION": f"{NODE}/2",
@@ -105,7 +105,7 @@ def clear(cache):
 
 
 def script_numbers(cache):
-    """django-redis counts by a script of its own, so that of many at once none gets lost."""
+    """django-redis increments with a script, so that no concurrent increment is lost."""
     cache.set("n", 5, 300)
     same((cache.incr("n"), cache.incr("n", 4), cache.decr("n", 3), cache.get("n")), (6, 10, 7, 7))
     same(0 < cache.ttl("n") <= 300, True)

@@ -39,7 +39,7 @@ async def redlock():
 
 
 def at_once(count, use):
-    """The results of so many threads, each with a client of the next node."""
+    """Runs threads that each have a client of the next node, and returns their results."""
     with ThreadPoolExecutor(count) as pool:
         return list(pool.map(use, [redis.Redis(port=PORTS[turn % len(PORTS)]) for turn in range(count)]))
 

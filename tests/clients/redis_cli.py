@@ -23,7 +23,7 @@ def cli(*args, stdin=b"", timeout=20):
 
 
 class Terminal:
-    """A program at a terminal; what it shows is waited for, never for ever."""
+    """A process at a terminal. Waiting for its output has a timeout."""
 
     def __init__(self, *args):
         self.id, self.fd = pty.fork()
@@ -114,7 +114,7 @@ def pipe():
 
 
 def endless(*args, pattern):
-    """Modes that go on until somebody ends them."""
+    """The modes that run until they are interrupted."""
     session = Terminal("redis-cli", "-p", PORT, *args)
     session.expect(pattern)
     session.send("\x03")

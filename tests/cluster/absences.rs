@@ -4,7 +4,7 @@ use std::fs;
 
 use super::common::{Client, Nodes, wait_until};
 
-/// So many deletions of long keys are a fifth more than the limit of tombstones.
+/// Number of deletions of long keys that exceeds the tombstone limit by a fifth.
 const CHURN: usize = 340;
 
 fn client(nodes: &Nodes, node: usize, db: u8) -> Client {
@@ -64,7 +64,8 @@ fn deleted_keys_stay_deleted_and_writes_of_the_absent_member_are_handed_over_or_
     churn(&nodes, 1, (1, "quorum"));
     assert!(nodes.process(0).logged().contains("they are now removed without it"));
 
-    // One member that has the horizon is enough, also after its restart. Its log has that before a later write.
+    // One member that knows the horizon is enough, even after a restart. A later write makes sure that the horizon is
+    // in its log.
     assert_eq!(client(&nodes, 1, 1).ask("SET later new"), "OK");
     nodes.kill_all(&[0, 1]);
     nodes.restart_all(&[1, 2]);

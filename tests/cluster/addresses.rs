@@ -7,8 +7,8 @@ use super::{
     fleet::{Fleet, name, wait_for_members},
 };
 
-/// Stops a cluster, and starts the directory of each node at the port of the same place in `to`, one after
-/// the other. All name only the last one in `--join`.
+/// Stops a cluster, and restarts each node's directory on the corresponding port in `to`, one after the other. Every
+/// node names only the last one in `--join`.
 fn move_all(fleet: &mut Fleet, from: &[u16], to: &[u16]) {
     Client::connect(from[0]).wait_for("SET k v", "OK");
     from.iter().for_each(|port| fleet.kill(*port));

@@ -1,4 +1,4 @@
-//! Starts and users: an empty node, the password file, the way back after a lock-out, and readiness.
+//! Users at startup: an empty node, the password file, recovery from a lock-out, and readiness.
 
 use std::{fs, process::Command};
 

@@ -37,9 +37,9 @@ pub(super) fn path(nodes: &Nodes, name: &str) -> String {
     nodes.data.path().join(name).display().to_string()
 }
 
-/// All strings that clients see.
-pub(super) fn held(nodes: &Nodes) -> Strings {
-    let mut held = Strings::new();
+/// Returns all strings that clients can see.
+pub(super) fn visible_strings(nodes: &Nodes) -> Strings {
+    let mut visible_strings = Strings::new();
     for db in 0..16 {
         let client =
             redis::Client::open(format!("redis://{}/{db}", address(nodes))).expect("a URL");
@@ -51,10 +51,10 @@ pub(super) fn held(nodes: &Nodes) -> Strings {
             }
             let asked = redis::pipe().get(&key).cmd("PEXPIRETIME").arg(&key).query(connection);
             let (value, end): (Vec<u8>, i64) = asked.expect("a value");
-            held.insert((db, key), (value, end.try_into().ok()));
+            visible_strings.insert((db, key), (value, end.try_into().ok()));
         }
     }
-    held
+    visible_strings
 }
 
 /// The fixtures stay as they are, so that backups of released versions can always be restored.
@@ -76,35 +76,36 @@ fn each_format_is_restored_in_both_ways() {
         assert_eq!(json_of(&["restore", &file, "--data", &directory])["records"], all.len());
         assert_eq!(json_of(&["verify", &directory])["records"], all.len());
         nodes.start_all();
-        assert_eq!(held(&nodes), all);
+        assert_eq!(visible_strings(&nodes), all);
 
         assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
         let (bytes, cut, to) = (fs::read(&file).unwrap(), path(&nodes, "cut"), address(&nodes));
         fs::write(&cut, &bytes[..bytes.len() - 1]).unwrap();
         expect_refusal(&quorate(&["restore", &cut, "--to", &to]), 2, &["nothing was restored"]);
         expect_refusal(&quorate(&["verify", &cut]), 2, &["cut, byte "]);
-        assert_eq!(held(&nodes), Strings::new());
+        assert_eq!(visible_strings(&nodes), Strings::new());
         run_with_input(PROGRAM, &["restore", "-", "--to", &to], &bytes);
-        assert_eq!(held(&nodes), all);
+        assert_eq!(visible_strings(&nodes), all);
     }
 }
 
-/// Expects these keys on a node that starts from a backup, and on one that it is written to.
+/// Checks that both kinds of restore yield these keys: starting a node from the backup, and writing it to a running
+/// node.
 fn expect_restored(file: &str, all: &Strings) {
     let (mut new, running) = (Nodes::prepare(1, &[]), Nodes::start(1));
     run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
     new.start_all();
     assert_eq!(json_of(&["restore", file, "--to", &address(&running)])["written"], all.len());
-    assert!(held(&new) == *all && held(&running) == *all, "{file}");
+    assert!(visible_strings(&new) == *all && visible_strings(&running) == *all, "{file}");
 }
 
-/// Each kind of change follows a checkpoint.
+/// The log has each kind of change after a checkpoint.
 #[test]
 fn all_databases_are_copied_and_restored() {
     let nodes = Nodes::start(3);
     let commands = include_bytes!("all_changes.txt");
     run_with_input(PROGRAM, &["cli", &address(&nodes)], commands);
-    assert_eq!(held(&nodes), changed_strings());
+    assert_eq!(visible_strings(&nodes), changed_strings());
     let [cluster, one, part] = ["cluster", "one", "part"].map(|name| path(&nodes, name));
     run(&["backup", "--from", &address(&nodes), &cluster]);
     let told = json_of(&["verify", &cluster]);
@@ -126,10 +127,10 @@ fn all_databases_are_copied_and_restored() {
     run(&["backup", "--from", &address(&nodes), &part, "--db", "0"]);
     assert_eq!(json_of(&["verify", &part])["keys"], json!([7, 0, 0]));
     run(&["restore", &cluster, "--to", &address(&other), "--db", "0"]);
-    assert_eq!(held(&other), strong);
+    assert_eq!(visible_strings(&other), strong);
 }
 
-/// Before its node has started, after that, and after a checkpoint.
+/// The directory is backed up before its node has started, after the start, and after a checkpoint.
 #[test]
 fn a_restored_directory_is_copied() {
     for (format, key, mut all) in [(2, "plain", all_strings(2)), (3, "kept", changed_strings())] {
@@ -149,7 +150,7 @@ fn a_restored_directory_is_copied() {
         all.remove(&(0, key.into()));
         assert_eq!(client.ask(&format!("DEL {key}")), "1");
         run(&["backup", &directory, &started]);
-        // A node that has taken the keys of format 2 into its log writes a checkpoint by itself.
+        // A node that has imported the keys of format 2 into its log writes a checkpoint by itself.
         wait_until("a checkpoint", || client.ask("SAVE") == "OK");
         run(&["backup", &directory, &later]);
         assert!(version(&started) > version(&saved) && version(&later) == version(&started));
@@ -167,13 +168,14 @@ fn values_of_the_largest_size_are_copied_and_restored() {
         let size = client.ask(&format!("SETRANGE large {} x", VALUE_SIZE_MAX - 1));
         assert_eq!(size, VALUE_SIZE_MAX.to_string());
     }
-    let (cluster, one, all) = (path(&nodes, "cluster"), path(&nodes, "one"), held(&nodes));
+    let (cluster, one, all) =
+        (path(&nodes, "cluster"), path(&nodes, "one"), visible_strings(&nodes));
     run(&["backup", "--from", &address(&nodes), &cluster]);
     run(&["backup", &nodes.directory(0).display().to_string(), &one]);
     [&cluster, &one].iter().for_each(|file| expect_restored(file, &all));
 }
 
-/// The levels are then reached by their names, and may have keys of the same names.
+/// The quorum and eventual databases are then selected by name, and may have the same keys as databases 1 and 2.
 #[test]
 fn the_numbers_1_and_2_may_be_strong() {
     let flags = ["--strong-databases", "all"];
@@ -200,10 +202,10 @@ fn the_numbers_1_and_2_may_be_strong() {
     }
     let plain = Nodes::start(1);
     run(&["restore", &cluster, "--to", &address(&plain), "--db", "0"]);
-    assert_eq!(held(&plain), [((1, b"k".to_vec()), (b"1".to_vec(), None))].into());
+    assert_eq!(visible_strings(&plain), [((1, b"k".to_vec()), (b"1".to_vec(), None))].into());
 }
 
-/// The data takes several ranges of slots.
+/// The data spans several ranges of slots.
 #[test]
 fn a_backup_goes_through_a_pipe() {
     let (from, to) = (Nodes::start(1), Nodes::start(1));
@@ -211,7 +213,10 @@ fn a_backup_goes_through_a_pipe() {
     from.client(0).pipeline(&sets);
     let script = r#""$0" backup --from "$1" - | "$0" restore - --to "$2""#;
     let told = run_with_input("sh", &["-c", script, PROGRAM, &address(&from), &address(&to)], b"");
-    assert!(told.contains(" 100 records written") && held(&from) == held(&to), "{told}");
+    assert!(
+        told.contains(" 100 records written") && visible_strings(&from) == visible_strings(&to),
+        "{told}"
+    );
     let file = path(&from, "backup");
     let told = json_of(&["backup", "--from", &address(&from), &file]);
     assert_eq!(told["bytes"], fs::metadata(&file).unwrap().len());
@@ -225,7 +230,7 @@ fn a_flush_during_a_backup_covers_the_records_before_it() {
     fs::write(&file, write_backup([record(b"old", b"", 1), record(b"new", b"", 3), flush]))
         .unwrap();
     assert_eq!(json_of(&["restore", &file, "--to", &address(&nodes)])["deleted"], 1);
-    assert_eq!(held(&nodes).into_keys().collect::<Vec<_>>(), [(1, b"new".to_vec())]);
+    assert_eq!(visible_strings(&nodes).into_keys().collect::<Vec<_>>(), [(1, b"new".to_vec())]);
 }
 
 fn listen() -> (TcpListener, String) {
@@ -245,9 +250,9 @@ fn bulk(bytes: &[u8]) -> Vec<u8> {
     [format!("${}\r\n", bytes.len()).as_bytes(), bytes, b"\r\n"].concat()
 }
 
-/// Plays the first of these members for one backup, which connects three times. It gives these `replies` to SNAPSHOT
-/// and RECORDS, and then hangs up.
-fn play_node(listener: &TcpListener, members: &[&str], replies: Vec<Vec<u8>>) {
+/// Mocks the first of these members for one backup, which connects three times. The mock answers SNAPSHOT and RECORDS
+/// with `replies`, and then closes the connection.
+fn mock_node(listener: &TcpListener, members: &[&str], replies: Vec<Vec<u8>>) {
     let member = |name| format!("member n0 {name}: up, voting, leads 0 slots\n");
     let status: String = members.iter().map(member).collect();
     let status = format!("node n0 {}, voting\n{status}", members[0]);
@@ -268,17 +273,17 @@ fn play_node(listener: &TcpListener, members: &[&str], replies: Vec<Vec<u8>>) {
     }
 }
 
-/// A backup of the strong databases from a played node and these others.
-fn backup_beside(others: &[&str], replies: Vec<Vec<u8>>, file: &str) -> Outcome {
+/// Backs up the strong databases from a mock node and the `others`.
+fn backup_with_mock(others: &[&str], replies: Vec<Vec<u8>>, file: &str) -> Outcome {
     let (listener, from) = listen();
     thread::scope(|scope| {
-        scope.spawn(|| play_node(&listener, &[&[from.as_str()], others].concat(), replies));
+        scope.spawn(|| mock_node(&listener, &[&[from.as_str()], others].concat(), replies));
         quorate(&["backup", "--from", &from, file, "--db", "0"])
     })
 }
 
 #[test]
-fn the_image_of_a_node_that_fails_is_void() {
+fn the_snapshot_of_a_node_that_fails_is_discarded() {
     let (nodes, large) = (Nodes::start(1), vec![b'v'; 100_000]);
     assert_eq!(nodes.client(0).ask("SET real 1"), "OK");
     let parts = image([(0, &b"void"[..], &large[..]), (3, b"void", &large)]);
@@ -290,10 +295,10 @@ fn the_image_of_a_node_that_fails_is_void() {
         (Some(b"-NOREPLICAS no majority\r\n".to_vec()), "NOREPLICAS"),
     ] {
         let (file, replies) = (path(&nodes, why), [&begun[..], last.as_slice()].concat());
-        expect_refusal(&backup_beside(&[], replies.clone(), &file), 1, &["no backup", why]);
-        let outcome = backup_beside(&[&address(&nodes)], replies, &file);
+        expect_refusal(&backup_with_mock(&[], replies.clone(), &file), 1, &["no backup", why]);
+        let outcome = backup_with_mock(&[&address(&nodes)], replies, &file);
         assert!(outcome.stdout.contains(": 1 records"), "{}{}", outcome.stdout, outcome.stderr);
-        expect_restored(&file, &held(&nodes));
+        expect_restored(&file, &visible_strings(&nodes));
     }
 }
 
@@ -313,7 +318,7 @@ fn a_release_without_snapshot_is_copied_by_records() {
     Entry::Record(record).encode(&mut entries);
     let page = [b"*4\r\n".to_vec(), bulk(b"1"), bulk(b"0"), bulk(b"0"), bulk(&entries)].concat();
     let replies = vec![b"-ERR unknown command 'SNAPSHOT'\r\n".to_vec(), page];
-    let outcome = backup_beside(&[], replies, &file);
+    let outcome = backup_with_mock(&[], replies, &file);
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
     assert_eq!(records_of(&file), [((0, "k".to_owned()), Some("v".to_owned()))]);
     expect_restored(&file, &[((0, b"k".to_vec()), (b"v".to_vec(), None))].into());
@@ -330,8 +335,8 @@ fn a_killed_backup_leaves_no_file() {
     assert_eq!(files(folder.path(), "backup").len(), 0);
 }
 
-/// Passes one connection on to a node, and breaks it after `limit` bytes of requests.
-fn relay(listener: &TcpListener, nodes: &str, limit: u64) {
+/// Proxies one connection to a node, and breaks it after `limit` bytes of requests.
+fn proxy(listener: &TcpListener, nodes: &str, limit: u64) {
     let (client, node) = (accept(listener), TcpStream::connect(nodes).expect("a node"));
     node.set_read_timeout(Some(PATIENCE)).expect("a socket");
     thread::scope(|scope| {
@@ -350,7 +355,7 @@ fn an_interrupted_restore_is_resumed() {
     let restore = |nodes: &Nodes, limit, flags: &[&str]| {
         let node = address(nodes);
         thread::scope(|scope| {
-            scope.spawn(|| relay(&listener, &node, limit));
+            scope.spawn(|| proxy(&listener, &node, limit));
             quorate(&[&["restore", &file, "--to", &to, "--json"], flags].concat())
         })
     };
@@ -367,7 +372,7 @@ fn an_interrupted_restore_is_resumed() {
 }
 
 #[test]
-fn the_restore_of_an_image_is_resumed() {
+fn the_restore_of_a_snapshot_is_resumed() {
     let nodes = Nodes::start(1);
     let (file, to) = (path(&nodes, "backup"), address(&nodes));
     let keys =
@@ -379,7 +384,7 @@ fn the_restore_of_an_image_is_resumed() {
     let told = json_of(&["restore", &file, "--to", &to, "--resume"]);
     assert_eq!([&told["written_before"], &told["written"]], [2, 2]);
     let all = keys.map(|(db, key, value)| ((db.into(), key.into()), (value.into(), None)));
-    assert_eq!(held(&nodes), all.into());
+    assert_eq!(visible_strings(&nodes), all.into());
 }
 
 #[test]
@@ -391,7 +396,7 @@ fn a_resumed_restore_writes_what_was_refused() {
     let refused = quorate(&["restore", &file, "--to", &format!("redis://some:word@{to}")]);
     expect_refusal(&refused, 1, &["database 1, key b: NOPERM"]);
     assert_eq!(json_of(&["restore", &file, "--to", &to, "--resume"])["written_before"], 1);
-    assert_eq!(held(&nodes).len(), 3);
+    assert_eq!(visible_strings(&nodes).len(), 3);
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The program as its users see it: processes, their output and their exit codes. Other tests check
-//! what nodes do with requests.
+//! The binary as its users see it: processes, their output and their exit codes. Other tests check what nodes do with
+//! requests.
 //!
 //! No test waits for a fixed time: each waits for a condition, with a limit that only a stuck
 //! program reaches. Each process ends with its test.
@@ -15,7 +15,7 @@ use std::{
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
-/// Far longer than anything here takes.
+/// The timeout of every wait, far longer than anything here takes.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[test]
@@ -268,14 +268,14 @@ fn stderr(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
-/// The port in the first line of a node's output.
+/// Returns the port in the first line of a node's output.
 fn port_in(line: &str) -> u16 {
     let address = line.split_whitespace().nth(1).expect("an address follows the word");
     let (_, port) = address.rsplit_once(':').expect("an address has a port");
     port.parse().expect("a port is a number")
 }
 
-/// A node in its own folder. It ends with the test.
+/// A node in a folder of its own. Dropping it kills the process.
 struct Running {
     child: Child,
     _folder: TempDir,
@@ -287,7 +287,7 @@ impl Running {
         Self::start_with(arguments, None)
     }
 
-    /// The same, with a value for `QUORATE_LOG`.
+    /// Like `start`, with a value for `QUORATE_LOG`.
     fn start_with(arguments: &[&str], log: Option<&str>) -> Self {
         let folder = tempfile::tempdir().expect("a place for tests");
         let mut command = Command::new(PROGRAM);
@@ -299,7 +299,7 @@ impl Running {
         Self { child, _folder: folder, stdout: BufReader::new(stdout) }
     }
 
-    /// The next lines of output, or fewer if the program ends.
+    /// Returns the next lines of output, or fewer if the process ends.
     fn lines(&mut self, count: usize) -> Vec<String> {
         let lines = (&mut self.stdout).lines().take(count);
         lines.map(|line| line.expect("it prints text")).collect()
@@ -323,7 +323,7 @@ impl Running {
         }
     }
 
-    /// Everything that it has written to stderr, once it has ended.
+    /// Returns everything that the process has written to stderr, once it has ended.
     fn stderr(&mut self) -> String {
         let mut text = String::new();
         let mut stderr = self.child.stderr.take().expect("it is piped");
@@ -334,7 +334,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        // It may have ended already.
+        // The process may have ended already.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }

@@ -12,9 +12,9 @@ use super::common::{
 const TIMEOUT: Duration = Duration::from_secs(1);
 const KEYS: u32 = 20;
 /// A key whose slot stays at the first shard.
-const OF_THE_FIRST: &str = "b";
+const FIRST_SHARD_KEY: &str = "b";
 
-/// A cluster, and its cluster ports.
+/// Starts a cluster, and returns it with its cluster ports.
 fn start(count: u16, secret: &Secret) -> (Nodes, Vec<u16>) {
     let (mut nodes, ports) = (Nodes::prepare(count, &[]), free_ports(count));
     let secret_file = private_file(nodes.data.path(), "secret", &secret.text());
@@ -56,10 +56,10 @@ fn a_client_goes_on_when_slots_move_and_the_leader_is_killed() -> RedisResult<()
     });
     let is_master = |port: &u16| Client::connect(*port).ask("ROLE") == "master";
     nodes.kill(wait_for("a master", || ports.iter().position(is_master)));
-    // A blocking connection asks for the slots only after MOVED, so the application takes a new one.
+    // A blocking connection refreshes its slot map only after MOVED, so the application opens a new one.
     let mut connection = wait_for("a write at another node", || {
         let mut next = client.get_connection().ok()?;
-        next.set::<_, _, ()>(OF_THE_FIRST, 1).ok().map(|()| next)
+        next.set::<_, _, ()>(FIRST_SHARD_KEY, 1).ok().map(|()| next)
     });
     for key in 0..KEYS {
         assert_eq!(connection.get::<_, isize>(key)?, rounds);

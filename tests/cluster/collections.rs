@@ -21,8 +21,8 @@ use super::{
 /// The expiry and the content, by database and key.
 type Keys = BTreeMap<(u8, String), (i64, Vec<Vec<Value>>)>;
 
-/// What XINFO tells of a stream and its groups in all servers.
-const FACTS: [&str; 8] = [
+/// The fields of XINFO, for a stream and its groups, that all servers have.
+const XINFO_FIELDS: [&str; 8] = [
     "last-generated-id",
     "max-deleted-entry-id",
     "entries-added",
@@ -38,7 +38,7 @@ fn connect(port: u16) -> Connection {
     client.get_connection().expect("a server")
 }
 
-/// `<k>` stands for the key.
+/// Sends a request in which `<k>` stands for the key.
 fn ask<T: redis::FromRedisValue>(connection: &mut Connection, line: &str, key: &[u8]) -> T {
     let mut command = redis::Cmd::new();
     for word in line.split(' ') {
@@ -85,8 +85,9 @@ fn content(connection: &mut Connection, key: &[u8]) -> Vec<Vec<Value>> {
 
 fn stream(connection: &mut Connection, key: &[u8]) -> Vec<Vec<Value>> {
     type Facts = BTreeMap<String, Value>;
-    let facts =
-        |all: &Facts| Vec::from_iter(FACTS.iter().filter_map(|name| all.get(*name).cloned()));
+    let facts = |all: &Facts| {
+        Vec::from_iter(XINFO_FIELDS.iter().filter_map(|name| all.get(*name).cloned()))
+    };
     let mut all = vec![
         ask(connection, "XRANGE <k> - +", key),
         facts(&ask(connection, "XINFO STREAM <k>", key)),
@@ -110,7 +111,8 @@ fn text(value: &Value) -> &[u8] {
     if let Value::BulkString(bytes) = value { bytes } else { &[] }
 }
 
-/// It names the first key that differs, for the keys are too large to be shown.
+/// Compares a node's keys with `wanted`. A failure names only the first key that differs, because the values are too
+/// large to print.
 fn expect_keys(port: u16, wanted: &Keys) {
     let held = keys_at(port);
     assert_eq!(Vec::from_iter(held.keys()), Vec::from_iter(wanted.keys()));
@@ -125,7 +127,7 @@ fn fill(port: u16) {
     );
 }
 
-/// Adds a collection of each type that takes several requests.
+/// Adds a collection of each type that is too large for one request.
 fn fill_huge(port: u16) {
     let (connection, mut pipe) = (&mut connect(port), redis::pipe());
     for number in 1..=1500 {
@@ -144,7 +146,8 @@ fn fill_huge(port: u16) {
     more.split(';').for_each(|line| ask::<()>(connection, line, b""));
 }
 
-/// Expects these keys on a node that starts from a backup, and on one that it is written to twice.
+/// Checks that both kinds of restore yield these keys: starting a node from the backup, and writing it twice to a
+/// running node.
 fn expect_restored(file: &str, all: &Keys) {
     let (mut new, running) = (Nodes::prepare(1, &[]), Nodes::start(1));
     run(&["restore", file, "--data", &new.directory(0).display().to_string()]);
@@ -166,7 +169,7 @@ fn format_4_is_restored_in_both_ways() {
     expect_restored(&file, &keys_at(nodes.ports[0]));
 }
 
-/// This one stays too. It has collections in a checkpoint, and edits of them in the log.
+/// This fixture must not change either. It has collections in a checkpoint, and edits of them in the log.
 #[test]
 fn a_directory_of_format_5_opens() {
     let (filled, mut opened) = (Nodes::start(1), Nodes::prepare(1, &[]));
@@ -200,7 +203,7 @@ fn all_types_are_copied_from_a_cluster_and_from_a_directory() {
     assert!(page.unwrap_err().to_string().contains("only strings"));
 }
 
-/// It is larger than the memory of `backup DIR`, and than a record.
+/// The element is larger than a record, and than the memory that `backup DIR` uses.
 #[test]
 fn the_largest_element_is_copied_after_a_rename() {
     let nodes = Nodes::start(1);
@@ -242,7 +245,7 @@ fn all_types_are_imported_from_servers_and_their_files() {
         ask::<()>(&mut connect(port), "SAVE", b"");
         let all = keys_at(port);
         for source in [format!("redis://127.0.0.1:{port}"), path(&nodes, "dump.rdb")] {
-            // What an interrupted run leaves, and a key that is replaced.
+            // Create the leftovers of an interrupted run, and a key that will be replaced.
             let before =
                 "FLUSHALL;RPUSH huge:list:quorate-incomplete old;RPUSH huge:list old;SET hash old";
             before.split(';').for_each(|line| ask::<()>(&mut connect(nodes.ports[0]), line, b""));

@@ -1,5 +1,5 @@
-//! Shared parts of the tests: processes that end with their guard, free ports, a client that reads
-//! lines, and waiting.
+//! Helpers for all tests: processes that are killed when dropped, free ports, a client that reads lines, and waiting
+//! for conditions.
 
 use std::{
     collections::BTreeSet,
@@ -21,10 +21,10 @@ use tempfile::TempDir;
 
 /// The longest wait for a condition, far above what a busy machine needs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
-/// How often a condition is checked.
-const LOOK: Duration = Duration::from_millis(5);
+/// The interval at which a condition is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Waits until `condition` returns something.
+/// Waits until `condition` returns a value, and returns that.
 pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
@@ -32,7 +32,7 @@ pub(crate) fn wait_for<T>(what: &str, mut condition: impl FnMut() -> Option<T>) 
             return value;
         }
         assert!(start.elapsed() < PATIENCE, "waited in vain for {what}");
-        thread::sleep(LOOK);
+        thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -40,8 +40,8 @@ pub(crate) fn wait_until(what: &str, mut condition: impl FnMut() -> bool) {
     wait_for(what, || condition().then_some(()));
 }
 
-/// Unused consecutive ports, below those that the system uses for outgoing connections. Each is
-/// returned once in this process.
+/// Returns unused consecutive ports, below those that the system uses for outgoing connections. No port is returned
+/// twice in one process.
 pub(crate) fn free_ports(count: u16) -> Vec<u16> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let base = 12_000 + (std::process::id() % 180) as u16 * 100;
@@ -94,27 +94,26 @@ impl Process {
         Self::spawn(command)
     }
 
-    /// Starts a command that becomes the binary by exec.
+    /// Starts a command that replaces itself with the binary by `exec`.
     pub(crate) fn spawn(mut command: Command) -> Self {
         command.env("QUORATE_LOG", "debug");
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("the binary starts");
-        let stdout = gather(child.stdout.take().expect("it is piped"));
-        let stderr = gather(child.stderr.take().expect("it is piped"));
+        let stdout = read_in_background(child.stdout.take().expect("it is piped"));
+        let stderr = read_in_background(child.stderr.take().expect("it is piped"));
         Self { child, stdout, stderr }
     }
 
-    /// The process id.
     pub(crate) fn id(&self) -> u32 {
         self.child.id()
     }
 
-    /// Its output so far.
+    /// Returns the process's stdout so far.
     pub(crate) fn printed(&self) -> String {
         self.stdout.lock().expect("nobody panics with it").clone()
     }
 
-    /// Its log so far.
+    /// Returns the process's log so far.
     pub(crate) fn logged(&self) -> String {
         self.stderr.lock().expect("nobody panics with it").clone()
     }
@@ -126,7 +125,7 @@ impl Process {
         assert!(status.success(), "{kill}");
     }
 
-    /// Waits for its end.
+    /// Waits until the process has ended.
     pub(crate) fn wait(&mut self) -> ExitStatus {
         wait_for("the end of a process", || self.child.try_wait().expect("it is our child"))
     }
@@ -136,22 +135,22 @@ impl Process {
     }
 
     pub(crate) fn kill(&mut self) {
-        self.strike();
+        self.send_kill();
         let _ = self.child.wait();
     }
 
-    /// Kills it without waiting for the end.
-    fn strike(&mut self) {
-        // It fails only if the process has ended.
+    /// Kills the process without waiting for it to end.
+    fn send_kill(&mut self) {
+        // This fails only if the process has already ended.
         let _ = self.child.kill();
     }
 
-    /// Its highest resident memory so far, in bytes.
+    /// Returns the peak resident memory of the process, in bytes.
     pub(crate) fn memory_peak(&self) -> u64 {
         self.memory_figure("VmHWM:")
     }
 
-    /// Its resident memory now, in bytes.
+    /// Returns the current resident memory of the process, in bytes.
     pub(crate) fn memory(&self) -> u64 {
         self.memory_figure("VmRSS:")
     }
@@ -163,7 +162,7 @@ impl Process {
         kib.parse::<u64>().expect("a number") * 1024
     }
 
-    /// Its CPU time so far, in ticks of 10 ms.
+    /// Returns the CPU time of the process so far, in ticks of 10 ms.
     pub(crate) fn cpu_ticks(&self) -> u64 {
         let stat = self.proc_file("stat");
         // The fields after the name in parentheses. User and system time are fields 14 and 15.
@@ -187,7 +186,7 @@ impl Drop for Process {
 }
 
 /// Reads everything in a thread of its own, so that the writer never blocks.
-fn gather(from: impl Read + Send + 'static) -> Arc<Mutex<String>> {
+fn read_in_background(from: impl Read + Send + 'static) -> Arc<Mutex<String>> {
     let text = Arc::new(Mutex::new(String::new()));
     let into = Arc::clone(&text);
     thread::spawn(move || {
@@ -205,11 +204,11 @@ fn gather(from: impl Read + Send + 'static) -> Arc<Mutex<String>> {
 /// The nodes of a cluster.
 pub(crate) struct Nodes {
     pub(crate) ports: Vec<u16>,
-    /// The parent of their data directories.
+    /// The parent of the nodes' data directories.
     pub(crate) data: TempDir,
-    /// The database of [`Nodes::client`].
+    /// The database that [`Nodes::client`] selects.
     pub(crate) db: u8,
-    /// Further arguments of each node.
+    /// Additional arguments for each node.
     flags: Vec<String>,
     processes: Vec<Option<Process>>,
 }
@@ -220,21 +219,21 @@ impl Nodes {
         Self::start_with(count, &[])
     }
 
-    /// The same, with further arguments for each node.
+    /// Like `start`, with additional arguments for each node.
     pub(crate) fn start_with(count: u16, flags: &[&str]) -> Self {
         let mut nodes = Self::prepare(count, flags);
         nodes.start_all();
         nodes
     }
 
-    /// The same, for tests of the eventual database.
+    /// Like `start`, but clients select the eventual database.
     pub(crate) fn start_eventual(count: u16) -> Self {
         let mut nodes = Self::start(count);
         nodes.db = 2;
         nodes
     }
 
-    /// A cluster whose nodes are not started yet.
+    /// Returns a cluster whose nodes are not started yet.
     pub(crate) fn prepare(count: u16, flags: &[&str]) -> Self {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let ports = free_ports(count);
@@ -256,7 +255,7 @@ impl Nodes {
         self.wait_for_node(node);
     }
 
-    /// The same for several nodes at once.
+    /// Like `restart`, for several nodes at once.
     pub(crate) fn restart_all(&mut self, nodes: &[usize]) {
         nodes.iter().for_each(|node| self.spawn(*node));
         nodes.iter().for_each(|node| self.wait_for_node(*node));
@@ -284,7 +283,7 @@ impl Nodes {
         self.data.path().join(self.ports[node].to_string())
     }
 
-    /// Lets a process take the place of a node that is down, and waits until it answers.
+    /// Uses `process` as the process of a node that is down, and waits until it answers.
     pub(crate) fn adopt(&mut self, node: usize, process: Process) {
         assert!(self.processes[node].is_none(), "node {node} is up");
         self.processes[node] = Some(process);
@@ -300,7 +299,7 @@ impl Nodes {
     }
 
     pub(crate) fn kill_all(&mut self, nodes: &[usize]) {
-        nodes.iter().for_each(|node| self.process(*node).strike());
+        nodes.iter().for_each(|node| self.process(*node).send_kill());
         nodes.iter().for_each(|node| self.processes[*node] = None);
     }
 
@@ -368,12 +367,12 @@ pub(crate) fn serve_args(port: u16, peers: &[u16], data: &Path) -> Vec<String> {
     args
 }
 
-/// Waits until a node serves the strong databases. It uses reads, which leave no trace.
+/// Waits until a node serves the strong databases. This only reads, so it leaves no trace.
 pub(crate) fn wait_for_strong(port: u16) {
     let keys: Vec<String> = (0..50).map(|n| format!("nothing{n}")).collect();
     let mut client = Client::connect(port);
     wait_until("a node that serves", || {
-        // Again at once, because a new leader may be challenged once more.
+        // Check twice in a row, because another election may follow the first.
         (0..2).all(|_| client.table(&keys).iter().all(|reply| reply == "Not Found"))
     });
 }
@@ -396,7 +395,7 @@ impl Client {
         Self::new(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("the node listens"))
     }
 
-    /// None if nobody listens.
+    /// Returns `None` if nothing listens on the port.
     pub(crate) fn try_connect(port: u16) -> Option<Self> {
         TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok().map(Self::new)
     }
@@ -416,7 +415,7 @@ impl Client {
         self.stream().write_all(bytes).expect("the node reads");
     }
 
-    /// A line without its end. None at the end of the stream.
+    /// Returns the next line without its line end, or `None` at the end of the stream.
     pub(crate) fn line(&mut self) -> io::Result<Option<String>> {
         let mut line = Vec::new();
         self.reader.read_until(b'\n', &mut line)?;
@@ -443,14 +442,14 @@ impl Client {
         wait_until(&format!("{request} -> {wanted}"), || self.ask(request) == wanted);
     }
 
-    /// The values of all keys, in one pipeline.
+    /// Returns the values of all keys, read in one pipeline.
     pub(crate) fn table<'a>(&mut self, keys: impl IntoIterator<Item = &'a String>) -> Vec<String> {
         let requests: Vec<String> = keys.into_iter().map(|key| format!("GET {key}\n")).collect();
         self.pipeline(&requests)
     }
 
-    /// The replies to requests with one line of reply each. They are sent in batches that fit into
-    /// the system's buffers.
+    /// Sends requests whose replies have one line each, and returns the replies. The requests go in batches that fit
+    /// into the socket buffers.
     pub(crate) fn pipeline(&mut self, requests: &[String]) -> Vec<String> {
         let mut replies = Vec::new();
         for batch in requests.chunks(200) {
@@ -462,7 +461,7 @@ impl Client {
         replies
     }
 
-    /// One section of INFO.
+    /// Returns one section of INFO.
     pub(crate) fn info(&mut self, section: &str) -> String {
         self.send(format!("INFO {section}\r\nPING\r\n").as_bytes());
         let mut info = String::new();
@@ -482,7 +481,7 @@ impl Client {
     }
 }
 
-/// Whether a program is installed. Prints a line if not.
+/// Whether a program is installed. If not, this prints that the test is skipped.
 pub(crate) fn installed(program: &str) -> bool {
     let found = Command::new("sh").args(["-c", &format!("command -v {program}")]).output();
     let found = found.is_ok_and(|output| output.status.success());

@@ -1,5 +1,5 @@
-//! What a node meets in a container: it is process 1, its secrets are mounted, its memory is limited, and the folders
-//! above its data are not its own. Each test makes namespaces of its own with `unshare`.
+//! A node in a container: it is process 1, its secrets are mounted, its memory is limited, and it does not own the
+//! folders above its data. Each test creates its own namespaces with `unshare`.
 
 use std::{
     fs::{self, File, Permissions},
@@ -15,8 +15,8 @@ use rustix::fs::{CWD, Mode, OFlags, mkfifoat};
 
 use super::common::{Client, Nodes, Process, private_file, wait_for, wait_until};
 
-/// Runs `setup` in new namespaces, then the program. None if the system allows no namespaces.
-fn contained(namespaces: &[&str], setup: &str, args: &[String]) -> Option<Process> {
+/// Runs `setup` and then the binary in new namespaces. Returns `None` if the system does not allow namespaces.
+fn run_in_container(namespaces: &[&str], setup: &str, args: &[String]) -> Option<Process> {
     let unshare = || {
         let mut command = Command::new("unshare");
         command.args(namespaces);
@@ -45,14 +45,14 @@ fn wait_for_start(node: &Process) {
     wait_until("a node that serves", || node.printed().contains("\ntry "));
 }
 
-/// Makes a FIFO, at which a program that reads it waits.
+/// Creates a FIFO, which blocks a process that reads it.
 fn fifo(folder: &Path) -> String {
     let path = folder.join("fifo");
     mkfifoat(CWD, &path, Mode::RUSR | Mode::WUSR).expect("a place for tests");
     path.display().to_string()
 }
 
-/// Waits until a program has opened a FIFO. That goes on when the returned file is closed.
+/// Waits until a process has opened a FIFO. The process continues when the returned file is closed.
 fn wait_for_reader(fifo: &str) -> File {
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     wait_for("a reader", || File::options().write(true).custom_flags(flags).open(fifo).ok())
@@ -71,18 +71,18 @@ fn signal_process_1(unshare: &Process, name: &str) {
 }
 
 #[test]
-fn process_1_ends_on_a_signal_before_it_serves_and_stops_in_order_afterwards() {
+fn process_1_ends_on_a_signal_before_it_serves_and_stops_gracefully_afterwards() {
     let nodes = Nodes::prepare(1, &[]);
     let fifo = fifo(nodes.data.path());
     let node = [nodes.args(0), vec![format!("--password-file={fifo}")]].concat();
     let tool = vec!["ca".to_owned(), format!("--secret-file={fifo}")];
     for (args, signal, code) in [(&node, "TERM", 143), (&node, "INT", 130), (&tool, "TERM", 143)] {
-        let Some(mut process) = contained(PROCESSES, "", args) else { return };
+        let Some(mut process) = run_in_container(PROCESSES, "", args) else { return };
         let _keeps_it_waiting = wait_for_reader(&fifo);
         signal_process_1(&process, signal);
         assert_eq!(process.wait().code(), Some(code));
     }
-    let Some(mut process) = contained(PROCESSES, "", &nodes.args(0)) else { return };
+    let Some(mut process) = run_in_container(PROCESSES, "", &nodes.args(0)) else { return };
     wait_for_start(&process);
     signal_process_1(&process, "TERM");
     assert_eq!(process.wait().code(), Some(0));
@@ -127,7 +127,7 @@ fn secrets_that_all_may_read_are_taken_from_a_read_only_mount() {
             (0o444, "", Some("or, in a container, mount it read-only")),
         ] {
             fs::set_permissions(file, Permissions::from_mode(mode)).expect("it is ours");
-            let Some(mut node) = contained(MOUNTS, setup, &args) else { return };
+            let Some(mut node) = run_in_container(MOUNTS, setup, &args) else { return };
             match refusal {
                 Some(_) => assert_eq!(node.wait().code(), Some(2)),
                 None => wait_for_start(&node),
@@ -143,7 +143,7 @@ fn the_memory_limit_of_cgroup_version_1_is_read() {
     let nodes = Nodes::prepare(1, &[]);
     let setup = "mount -t tmpfs none /sys/fs/cgroup; mkdir /sys/fs/cgroup/memory
                  echo 536870912 >/sys/fs/cgroup/memory/memory.limit_in_bytes";
-    let Some(node) = contained(MOUNTS, setup, &nodes.args(0)) else { return };
+    let Some(node) = run_in_container(MOUNTS, setup, &nodes.args(0)) else { return };
     wait_for_start(&node);
     let info = nodes.client(0).info("memory");
     assert!(info.contains("\nmaxmemory:536870912\r"), "{info}");
@@ -154,7 +154,7 @@ fn nothing_in_shared_memory_hangs_a_start() {
     let nodes = Nodes::prepare(1, &[]);
     let setup = "mount -t tmpfs none /dev/shm; cd /dev/shm
                  mkfifo quorate-x fifo; ln -s fifo quorate-link; mkdir quorate-folder";
-    let Some(node) = contained(MOUNTS, setup, &nodes.args(0)) else { return };
+    let Some(node) = run_in_container(MOUNTS, setup, &nodes.args(0)) else { return };
     wait_for_start(&node);
     nodes.client(0).wait_for("SET a 1", "OK");
 }
@@ -163,11 +163,11 @@ fn nothing_in_shared_memory_hangs_a_start() {
 fn the_parent_of_the_data_need_not_be_readable() {
     let nodes = Nodes::prepare(1, &[]);
     let set_mode = |mode| fs::set_permissions(nodes.data.path(), Permissions::from_mode(mode));
-    // The node creates its directory, and then finds it there.
+    // The first start creates the data directory, and the second finds it.
     for (mode, request, reply) in [(0o300, "SET a 1", "OK"), (0o100, "GET a", "1")] {
         set_mode(mode).expect("it is ours");
-        // In a user namespace of its own, root too is bound by modes.
-        let Some(mut node) = contained(&["--user"], "", &nodes.args(0)) else { break };
+        // In a new user namespace, file modes apply to root too.
+        let Some(mut node) = run_in_container(&["--user"], "", &nodes.args(0)) else { break };
         wait_until("a start", || node.printed().contains("\ntry ") || !node.is_running());
         assert!(node.is_running(), "{}", node.logged());
         nodes.client(0).wait_for(request, reply);

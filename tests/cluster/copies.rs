@@ -16,7 +16,7 @@ use super::{
     formats::records_of,
 };
 
-/// The keys of a client that writes during a backup.
+/// Number of keys that a client writes during a backup.
 const KEYS: u64 = 500;
 
 pub(super) fn run(args: &[&str]) -> Outcome {
@@ -25,7 +25,7 @@ pub(super) fn run(args: &[&str]) -> Outcome {
     outcome
 }
 
-/// The numbers in a backup by key. Each key occurs once.
+/// Returns the numbers in a backup by key, and checks that each key occurs once.
 fn numbers(file: &str) -> BTreeMap<u64, u64> {
     let number = |text: &str| -> u64 { text.trim_start_matches('k').parse().expect("a number") };
     let mut numbers = BTreeMap::new();
@@ -77,7 +77,7 @@ fn a_backup_of_a_running_node_is_consistent() {
     });
 }
 
-/// The values in a backup by database and key. Tombstones have none.
+/// Returns the values in a backup by database and key. A tombstone has no value.
 fn values(file: &str) -> BTreeMap<(u8, String), Option<String>> {
     records_of(file).into_iter().collect()
 }
@@ -89,7 +89,7 @@ fn write_groups(nodes: &Nodes, stop: &AtomicBool, acknowledged: &AtomicU64) {
     for first in (0..).step_by(20).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let mut steps = redis::pipe();
         for n in first..first + 20 {
-            // Long enough for an image of many parts.
+            // The values are long enough for a snapshot of many parts.
             let (group, value) = (n % KEYS, format!("{n:02000}"));
             let [a, b] = ["a", "b"].map(|name| format!("{name}{group}"));
             if group % 2 == 0 {
@@ -104,7 +104,7 @@ fn write_groups(nodes: &Nodes, stop: &AtomicBool, acknowledged: &AtomicU64) {
     }
 }
 
-/// Each backup has exactly the steps up to some point, whichever node it is of.
+/// Each backup has exactly the steps up to some point, whichever node it was taken from.
 #[test]
 fn a_backup_has_no_half_transaction() {
     let nodes = Nodes::start(3);
@@ -185,14 +185,14 @@ fn a_cluster_backup_has_writes_that_a_lagging_node_lacks() {
         values.into_iter().filter_map(|(key, value)| Some((key, value?))).collect()
     };
     assert_eq!(visible(values(&whole)), visible(expected));
-    // It is a backup like any other.
+    // The result can be restored like any other backup.
     let fresh = Nodes::start(1);
     run(&["restore", &whole, "--to", &format!("localhost:{}", fresh.ports[0])]);
     expect_all(fresh.ports[0], &[0, 1, 2]);
 }
 
-/// Keys are written and deleted meanwhile. Each has a state from after the backup began, or the
-/// last one before.
+/// Keys are written and deleted during the backup. Each key must have the state that it had when the backup began, or a
+/// later one.
 #[test]
 fn a_cluster_backup_has_all_writes_acknowledged_before() {
     let nodes = Nodes::start(3);
@@ -236,7 +236,7 @@ fn a_cluster_backup_has_all_writes_acknowledged_before() {
     });
 }
 
-/// A node with keys in all databases, one of them deleted, and its backup.
+/// Returns a node with keys in all databases, one of them deleted, and its backup.
 fn backed_up() -> (Nodes, String) {
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
@@ -252,7 +252,7 @@ fn backed_up() -> (Nodes, String) {
         let info = client.info("replication");
         ["quorum", "eventual"].iter().all(|name| info.contains(&format!("tombstones_{name}:0")))
     });
-    // The removals are on disk once a later write is.
+    // The removals are on disk once a later write is on disk.
     assert_eq!(client.ask("SET k0 2.0"), "OK");
     let file = nodes.data.path().join("one.backup").display().to_string();
     let made = run(&["backup", &nodes.directory(0).display().to_string(), &file]);
@@ -327,7 +327,7 @@ fn one_restored_directory_is_enough() {
     }
 }
 
-/// A merge would bring back the key that was deleted between the two.
+/// Merging the backups would bring back the key that was deleted between them.
 #[test]
 fn the_newest_of_two_backups_wins_whole() {
     let from = Nodes::start(1);
@@ -349,7 +349,7 @@ fn the_newest_of_two_backups_wins_whole() {
     }
 }
 
-/// Its own copy too: a backup of its directory shows that.
+/// The node's own copy is replaced too, as a backup of its directory shows.
 #[test]
 fn a_restored_node_that_replaces_a_lost_disk_takes_the_data_of_the_cluster() {
     let mut nodes = Nodes::start(3);
@@ -418,7 +418,7 @@ fn a_backup_can_be_restored_into_a_running_cluster() {
     nodes.ports.iter().for_each(|port| expect_all(*port, &[0, 1, 2]));
 }
 
-/// Values of a MiB, and more requests than fit into a window.
+/// The values have 1 MiB, and there are more requests than fit into the restore's window.
 #[test]
 fn a_large_backup_can_be_restored_into_a_running_cluster() {
     let from = Nodes::start(1);
@@ -441,9 +441,9 @@ fn a_large_backup_can_be_restored_into_a_running_cluster() {
     assert!(client.table(&keys).iter().all(|held| *held == value));
 }
 
-/// A server that accepts one connection, answers the first bytes with these, and closes when the
-/// client has finished or pauses.
-fn answering(replies: &'static [u8]) -> (u16, thread::JoinHandle<()>) {
+/// Starts a server that accepts one connection, answers the first bytes with `replies`, and closes when the client has
+/// finished or pauses.
+fn mock_server(replies: &'static [u8]) -> (u16, thread::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
     let port = listener.local_addr().expect("it is bound").port();
     let answer = thread::spawn(move || {
@@ -481,7 +481,7 @@ fn a_restore_reports_failed_writes() {
             ["closed the connection", "2 more records may", ""],
         ),
     ] {
-        let (port, answer) = answering(replies);
+        let (port, answer) = mock_server(replies);
         let outcome = quorate(&["restore", &file, "--to", &format!("localhost:{port}")]);
         expect_refusal(&outcome, 1, &parts);
         assert!(outcome.stdout.contains(printed), "{}", outcome.stdout);

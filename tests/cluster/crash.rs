@@ -1,4 +1,4 @@
-//! kill -9 loses no acknowledged write and makes none up.
+//! kill -9 loses no acknowledged write, and no value appears that was never written.
 //!
 //! Writers record their writes in [`super::ledger`] while nodes are killed and restarted. Each
 //! writer uses one node, so its later writes win over earlier ones. The times of the kills come
@@ -20,26 +20,26 @@ use base::rng::Rng;
 
 use super::{
     common::{Client, Nodes, PATIENCE, quorate, wait_for, wait_until},
-    ledger::{History, Place},
+    ledger::{History, Position},
 };
 
 /// The default duration of each test.
 const SECONDS: u64 = 3;
-/// Keys of a writer: few, so that each is written often.
+/// Number of keys of each writer. There are few, so that each is written often.
 const KEYS: usize = 40;
 /// The longest pipeline.
 const PIPELINE_MAX: u64 = 32;
 /// The longest time between two kills of a node.
-const LIFE_MAX_MS: u64 = 250;
+const KILL_INTERVAL_MAX_MS: u64 = 250;
 
-/// A request without its reply.
-struct Asked {
+/// A request that has no reply yet.
+struct PendingRequest {
     key: usize,
-    place: Place,
+    position: Position,
     deletes: bool,
 }
 
-/// One connection at a time to one node, in one database, with its ledger.
+/// A client that writes to one database at one node, and records its writes in a ledger.
 struct Writer {
     name: String,
     node: usize,
@@ -68,7 +68,7 @@ impl Writer {
         format!("{}.{key}", self.name)
     }
 
-    /// A value has the key, the number of its write, and a length that depends on both.
+    /// Returns a value that contains the key and the number of its write. Its length depends on both.
     fn value(&self, key: usize, number: u64) -> String {
         let size = if number.is_multiple_of(97) { 20_000 } else { number % 300 };
         format!("{}={number}:{}", self.key(key), "x".repeat(size as usize))
@@ -76,16 +76,16 @@ impl Writer {
 
     /// Writes until told to stop or the node is gone.
     fn run(&mut self, port: u16, stop: &AtomicBool) {
-        let mut asked = VecDeque::new();
+        let mut pending = VecDeque::new();
         // The connection breaks when the node is killed. The ledger already has the writes.
-        let _ = self.write(port, stop, &mut asked);
+        let _ = self.write(port, stop, &mut pending);
     }
 
     fn write(
         &mut self,
         port: u16,
         stop: &AtomicBool,
-        asked: &mut VecDeque<Asked>,
+        pending: &mut VecDeque<PendingRequest>,
     ) -> io::Result<()> {
         let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_read_timeout(Some(PATIENCE))?;
@@ -95,22 +95,22 @@ impl Writer {
         assert_eq!(line(&mut replies)?, "OK");
         while !stop.load(Ordering::Relaxed) {
             let depth = if self.rng.below(2) == 0 { 1 } else { self.rng.below(PIPELINE_MAX) };
-            let batch: String = (0..depth).map(|_| self.request(asked)).collect();
+            let batch: String = (0..depth).map(|_| self.request(pending)).collect();
             stream.write_all(batch.as_bytes())?;
-            while let Some(Asked { key, place, deletes }) = asked.pop_front() {
+            while let Some(PendingRequest { key, position, deletes }) = pending.pop_front() {
                 let reply = line(&mut replies)?;
                 let history = &mut self.histories[key];
                 match reply.as_str() {
-                    "OK" if !deletes => history.acknowledge(place),
-                    "1" if deletes => history.acknowledge(place),
+                    "OK" if !deletes => history.acknowledge(position),
+                    "1" if deletes => history.acknowledge(position),
                     "0" if deletes => {
-                        let found = history.found_nothing(place);
+                        let found = history.found_nothing(position);
                         found.unwrap_or_else(|violation| panic!("{}: {violation}", self.key(key)));
                     }
-                    // Another node that this one needs is being killed.
+                    // This node needs another one, which is being killed.
                     doubt if self.db == 0 && doubt.starts_with("INDOUBT ") => continue,
                     refusal if self.db == 0 && refusal.starts_with("NOREPLICAS ") => {
-                        history.refuse(place);
+                        history.refuse(position);
                         continue;
                     }
                     other => panic!("{}: {other}", self.key(key)),
@@ -121,20 +121,20 @@ impl Writer {
         Ok(())
     }
 
-    fn request(&mut self, asked: &mut VecDeque<Asked>) -> String {
+    fn request(&mut self, pending: &mut VecDeque<PendingRequest>) -> String {
         let key = self.rng.below(KEYS as u64) as usize;
         let deletes = self.rng.below(6) == 0;
         self.last += 1;
         let value = if deletes { None } else { Some(self.last) };
-        let place = self.histories[key].send(value);
-        asked.push_back(Asked { key, place, deletes });
+        let position = self.histories[key].send(value);
+        pending.push_back(PendingRequest { key, position, deletes });
         match value {
             Some(value) => format!("SET {} {}\n", self.key(key), self.value(key, value)),
             None => format!("DEL {}\n", self.key(key)),
         }
     }
 
-    /// The values of all keys on a node.
+    /// Returns the values of all keys on a node.
     fn table(&self, port: u16) -> Vec<String> {
         let mut client = Client::connect(port);
         assert_eq!(client.ask(&format!("SELECT {}", self.db)), "OK");
@@ -173,17 +173,17 @@ fn line(from: &mut impl io::BufRead) -> io::Result<String> {
 }
 
 /// The faults of a test.
-struct Plan {
+struct Faults {
     nodes: u16,
     writers: usize,
     flags: &'static [&'static str],
-    /// All nodes are killed at once, or one of them.
+    /// Whether all nodes are killed at once, and not only one of them.
     all: bool,
-    /// Checkpoints are taken all the time.
+    /// Whether checkpoints are written continuously.
     saves: bool,
 }
 
-fn run(plan: &Plan) {
+fn run(plan: &Faults) {
     let number = |name: &str| env::var(name).ok().map(|text| text.parse().expect("a number"));
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970");
     let seed = number("QUORATE_CRASH_SEED").unwrap_or(since.as_nanos() as u64);
@@ -199,7 +199,13 @@ fn run(plan: &Plan) {
     while Instant::now() < end || kills < 3 {
         let victims =
             if plan.all { (0..count).collect() } else { vec![rng.below(count as u64) as usize] };
-        live_and_die(&mut nodes, &mut writers, &victims, plan.saves, rng.below(LIFE_MAX_MS));
+        write_until_killed(
+            &mut nodes,
+            &mut writers,
+            &victims,
+            plan.saves,
+            rng.below(KILL_INTERVAL_MAX_MS),
+        );
         kills += victims.len();
         for node in &victims {
             // A torn end of the log is not damage.
@@ -221,7 +227,7 @@ fn run(plan: &Plan) {
 }
 
 /// Writes on all nodes until some are killed, and until the writers of the others have noticed.
-fn live_and_die(
+fn write_until_killed(
     nodes: &mut Nodes,
     writers: &mut [Writer],
     victims: &[usize],
@@ -256,7 +262,7 @@ fn save(port: u16, stop: &AtomicBool) {
     while !stop.load(Ordering::Relaxed) && one().is_ok() {}
 }
 
-/// All nodes must have the same keys, which the ledger allows.
+/// Checks that all nodes have the same values, and that the ledger allows them.
 fn check_all(nodes: &Nodes, writers: &mut [Writer]) {
     for writer in &*writers {
         wait_until("nodes that agree", || {
@@ -278,27 +284,27 @@ fn check_all(nodes: &Nodes, writers: &mut [Writer]) {
 
 #[test]
 fn a_single_node_is_killed_repeatedly() {
-    run(&Plan { nodes: 1, writers: 6, flags: &[], all: false, saves: false });
+    run(&Faults { nodes: 1, writers: 6, flags: &[], all: false, saves: false });
 }
 
 #[test]
 fn one_of_three_nodes_is_killed_repeatedly() {
-    run(&Plan { nodes: 3, writers: 9, flags: &[], all: false, saves: false });
+    run(&Faults { nodes: 3, writers: 9, flags: &[], all: false, saves: false });
 }
 
 #[test]
 fn all_three_nodes_are_killed_repeatedly() {
-    run(&Plan { nodes: 3, writers: 9, flags: &[], all: true, saves: false });
+    run(&Faults { nodes: 3, writers: 9, flags: &[], all: true, saves: false });
 }
 
 #[test]
 fn nodes_are_killed_during_checkpoints() {
-    run(&Plan { nodes: 1, writers: 6, flags: &[], all: false, saves: true });
+    run(&Faults { nodes: 1, writers: 6, flags: &[], all: false, saves: true });
 }
 
-/// A write that the system has taken survives the process; only a power failure can lose it.
+/// A write in the page cache survives the process. Only a power failure can lose it.
 #[test]
 fn nodes_with_everysec_are_killed() {
     let flags = &["--fsync", "everysec"];
-    run(&Plan { nodes: 1, writers: 6, flags, all: false, saves: true });
+    run(&Faults { nodes: 1, writers: 6, flags, all: false, saves: true });
 }

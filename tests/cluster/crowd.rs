@@ -8,7 +8,7 @@ const CLIENTS: usize = 1000;
 
 #[test]
 fn a_thousand_clients_at_once() {
-    // This process needs a file descriptor for each. Many systems allow 1,024 by default.
+    // This process needs a file descriptor for each client. Many systems allow 1,024 by default.
     let limit = rlimit::increase_nofile_limit(4096).expect("the limit can be read");
     assert!(limit > CLIENTS as u64 + 100, "only {limit} files may be open");
     let nodes = Nodes::start(1);
@@ -26,7 +26,7 @@ fn a_thousand_clients_at_once() {
             assert_eq!(client.line().expect("a reply"), Some(round.to_string()));
         }
     }
-    // The idle ones are still served.
+    // The idle clients are still served.
     for client in &clients {
         client.send(b"PING\n");
     }
@@ -117,7 +117,7 @@ fn a_serving_node_takes_no_huge_pages_unless_it_is_told_to() {
     }
 }
 
-/// The allocator's own delay is an hour here, so only the node's thread for that can return the memory.
+/// The allocator's own delay is set to an hour, so only the node's purge thread can return the memory.
 #[test]
 #[cfg(target_os = "linux")]
 fn freed_memory_returns_to_the_system_before_the_allocator_would_return_it() {
@@ -135,7 +135,7 @@ fn freed_memory_returns_to_the_system_before_the_allocator_would_return_it() {
     wait_until("the memory is returned", || nodes.process(0).memory() < full - 48_000_000);
 }
 
-/// Not a benchmark: it only tells an idle node from one that spins.
+/// This is not a benchmark: it only distinguishes an idle node from one that spins.
 #[test]
 fn an_idle_node_does_nothing() {
     let mut single = Nodes::start(1);

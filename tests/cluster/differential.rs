@@ -21,9 +21,9 @@ use base::rng::Rng;
 
 use super::common::{Nodes, Process, free_ports, installed, wait_until};
 
-/// The number of commands. `QUORATE_DIFFERENTIAL` sets another one.
+/// The default number of commands. `QUORATE_DIFFERENTIAL` overrides it.
 const COMMANDS: usize = 20_000;
-/// Commands that are sent at once.
+/// Number of commands in each pipeline.
 const PIPELINE: usize = 50;
 
 const KEYS: [&str; 6] = ["a", "b", "c", "{a}x", "", "key with spaces"];
@@ -62,15 +62,15 @@ const NUMBERS: [&str; 15] = [
 ];
 const FRACTIONS: [&str; 9] =
     ["0.1", "-0.1", "-3", "5.0e0", "1.25", "abc", "", "nan", "0.00000000001"];
-/// Expiries in seconds and milliseconds: already over, or too late to happen during a test, because
-/// two servers would not notice them at the same time.
-const SPANS: [&str; 9] =
+/// Expiries in seconds and milliseconds. Each is either in the past or long after the test, because two servers would
+/// not expire a key at the same moment.
+const TTLS: [&str; 9] =
     ["90000", "100000", "0", "-1", "x", "9223372036854775807", "9223372036854775", "", "5000000"];
-const MOMENTS: [&str; 6] = ["4102444800", "4102444800000", "1", "0", "-7", "y"];
+const EXPIRE_TIMES: [&str; 6] = ["4102444800", "4102444800000", "1", "0", "-7", "y"];
 
-pub(super) struct Drawing(pub(super) Rng);
+pub(super) struct Generator(pub(super) Rng);
 
-impl Drawing {
+impl Generator {
     pub(super) fn of<'a, T: ?Sized>(&mut self, choices: &[&'a T]) -> &'a T {
         choices[self.0.below(choices.len() as u64) as usize]
     }
@@ -95,11 +95,11 @@ impl Drawing {
         self.0.below(100) < percent
     }
 
-    /// An expiry option with its operand.
+    /// Draws an expiry option with its operand.
     fn time(&mut self) -> Vec<Vec<u8>> {
         let option = self.of(&["EX", "px", "EXAT", "PXAT"]);
         let absolute = option.ends_with("AT");
-        let time = if absolute { self.of(&MOMENTS) } else { self.of(&SPANS) };
+        let time = if absolute { self.of(&EXPIRE_TIMES) } else { self.of(&TTLS) };
         vec![option.as_bytes().to_vec(), time.as_bytes().to_vec()]
     }
 
@@ -120,7 +120,7 @@ impl Drawing {
 
     fn expire(&mut self) -> Vec<Vec<u8>> {
         let name = self.of(&["EXPIRE", "PEXPIRE", "EXPIREAT", "PEXPIREAT"]);
-        let time = if name.ends_with("AT") { self.of(&MOMENTS) } else { self.of(&SPANS) };
+        let time = if name.ends_with("AT") { self.of(&EXPIRE_TIMES) } else { self.of(&TTLS) };
         let mut words = vec![name.into(), self.key(), time.into()];
         while self.chance(30) {
             words.push(self.of(&["NX", "XX", "GT", "lt", "maybe"]).into());
@@ -177,12 +177,9 @@ impl Drawing {
                 let unit = self.of(&["BIT", "byte", "bits"]);
                 vec![b"BITCOUNT".to_vec(), key, self.small(), self.small(), unit.into()]
             }
-            14 => vec![
-                self.of(&["SETEX", "PSETEX"]).into(),
-                key,
-                self.of(&SPANS).into(),
-                self.value(),
-            ],
+            14 => {
+                vec![self.of(&["SETEX", "PSETEX"]).into(), key, self.of(&TTLS).into(), self.value()]
+            }
             15 => {
                 let time = if self.chance(30) { vec![b"PERSIST".to_vec()] } else { self.time() };
                 [vec![b"GETEX".to_vec(), key], time].concat()
@@ -193,7 +190,7 @@ impl Drawing {
         }
     }
 
-    /// A command, sometimes with one argument too many or too few.
+    /// Draws a command, sometimes with one argument too many or too few.
     fn words(&mut self) -> Vec<Vec<u8>> {
         let mut words = self.command();
         if self.chance(2) {
@@ -215,7 +212,7 @@ impl Server {
         Self::try_connect(port).expect("a server")
     }
 
-    /// None if the server has closed the connection.
+    /// Fails if the server does not accept the connection.
     pub(super) fn try_connect(port: u16) -> io::Result<Self> {
         let stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port))?;
         stream.set_read_timeout(Some(super::common::PATIENCE))?;
@@ -226,17 +223,17 @@ impl Server {
         self.try_send(bytes).expect("an open connection");
     }
 
-    /// None if the server has closed the connection.
+    /// Fails if the server has closed the connection.
     pub(super) fn try_send(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.stream.get_mut().write_all(bytes)
     }
 
-    /// The bytes of the next reply.
+    /// Returns the bytes of the next reply.
     pub(super) fn reply(&mut self) -> Vec<u8> {
         self.try_reply().expect("a reply")
     }
 
-    /// None if the server has closed the connection.
+    /// Like `reply`, but fails if the server has closed the connection.
     pub(super) fn try_reply(&mut self) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         let mut missing = 1;
@@ -273,10 +270,10 @@ pub(super) fn request(words: &[Vec<u8>]) -> Vec<u8> {
     bytes
 }
 
-/// Errors that quote the client.
-const QUOTES: [&[u8]; 2] = [b"-ERR unknown command", b"-ERR Unsupported option"];
+/// The errors that repeat a part of the request.
+const QUOTING_ERRORS: [&[u8]; 2] = [b"-ERR unknown command", b"-ERR Unsupported option"];
 
-/// Why a reply may differ from that of Redis, if it may.
+/// Returns the reason why this reply may differ from that of Redis, if there is one.
 fn documented(words: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> Option<&'static str> {
     let name = words.first().map(|name| name.to_ascii_lowercase()).unwrap_or_default();
     let refused = ours.starts_with(b"-ERR");
@@ -293,7 +290,7 @@ fn documented(words: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> Option<&'static 
             Some("arguments are checked even if there is no such key, as in Redis since 7.2")
         }
         b"nonsense" | b"expire" | b"expireat" | b"pexpire" | b"pexpireat"
-            if refused && QUOTES.iter().any(|start| theirs.starts_with(start)) =>
+            if refused && QUOTING_ERRORS.iter().any(|start| theirs.starts_with(start)) =>
         {
             Some("Redis shows words that are not text as they are, up to a zero")
         }
@@ -303,7 +300,7 @@ fn documented(words: &[Vec<u8>], ours: &[u8], theirs: &[u8]) -> Option<&'static 
 
 /// Requests about the server with fixed replies. `''` is an empty argument.
 const ABOUT_SERVER: &str = include_str!("about_server.txt");
-/// The same about users. Each has the same effect in Redis.
+/// Requests about users with fixed replies. Each has the same effect in Redis.
 const ABOUT_USERS: &str = include_str!("about_users.txt");
 
 #[test]
@@ -312,13 +309,13 @@ fn server_commands_are_answered_like_in_redis() {
 }
 
 #[test]
-fn users_are_changed_and_held_to_their_rules_like_in_redis() {
+fn users_are_changed_and_their_rules_enforced_like_in_redis() {
     answered_like_in_redis(ABOUT_USERS);
 }
 
-/// A reply without words about denials that each version of Redis puts differently.
-/// Redis repeats a refused password or hash; quorate hides it.
-fn told(reply: &[u8]) -> &[u8] {
+/// Removes the parts of a reply that may differ: the wording of denials, which changes between versions of Redis, and a
+/// refused password or hash, which Redis repeats and quorate hides.
+fn without_varying_parts(reply: &[u8]) -> &[u8] {
     let after = |words: &[u8]| reply.windows(words.len()).position(|window| window == words);
     match after(b"has no permissions").or_else(|| after(b"': The password")) {
         _ if reply.starts_with(b"-NO") => reply.split(|byte| *byte == b' ').next().unwrap_or(reply),
@@ -331,7 +328,7 @@ fn answered_like_in_redis(requests: &str) {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     for version in ["2", "3"] {
         let mut servers = [Server::connect(nodes.ports[0]), Server::connect(port)];
         for server in &mut servers {
@@ -360,7 +357,10 @@ fn answered_like_in_redis(requests: &str) {
             let [ours, theirs] = servers.each_mut().map(Server::reply);
             // Redis 7.0 lists the rules about single commands in an order that changes with each start.
             let sorted = |reply: &[u8]| {
-                told(reply).escape_ascii().to_string().replace("+select|0 -get", "-get +select|0")
+                without_varying_parts(reply)
+                    .escape_ascii()
+                    .to_string()
+                    .replace("+select|0 -get", "-get +select|0")
             };
             if sorted(&ours) != sorted(&theirs) {
                 let (ours, theirs) = (ours.escape_ascii(), theirs.escape_ascii());
@@ -376,7 +376,7 @@ fn client_list_has_the_fields_in_the_order_of_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let [ours, theirs] = [nodes.ports[0], port].map(|port| {
         let mut server = Server::connect(port);
         server.send(&request(&["CLIENT".into(), "INFO".into()]));
@@ -395,8 +395,8 @@ fn client_list_has_the_fields_in_the_order_of_redis() {
     }
 }
 
-/// A node and a Redis server without data.
-pub(super) fn both() -> (Nodes, u16, Process) {
+/// Starts a node and a Redis server, both without data.
+pub(super) fn node_and_redis() -> (Nodes, u16, Process) {
     let nodes = Nodes::start(1);
     let port = free_ports(1)[0];
     let mut redis = Command::new("redis-server");
@@ -415,7 +415,7 @@ fn random_commands_are_answered_like_in_redis() {
     }
     let count = std::env::var("QUORATE_DIFFERENTIAL").ok();
     let count = count.map_or(COMMANDS, |text| text.parse().expect("a number of commands"));
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let (mut differ, mut asked, mut explained) = (Vec::new(), 0, 0);
     for (seed, version) in [(1, "2"), (2, "3")] {
         let mut servers = [Server::connect(nodes.ports[0]), Server::connect(port)];
@@ -423,9 +423,9 @@ fn random_commands_are_answered_like_in_redis() {
             server.send(&request(&[b"HELLO".to_vec(), version.into()]));
             server.reply();
         }
-        let mut drawing = Drawing(Rng::new(seed));
+        let mut generator = Generator(Rng::new(seed));
         for _ in 0..count / 2 / PIPELINE {
-            let commands: Vec<_> = (0..PIPELINE).map(|_| drawing.words()).collect();
+            let commands: Vec<_> = (0..PIPELINE).map(|_| generator.words()).collect();
             let bytes = commands.iter().flat_map(|words| request(words)).collect::<Vec<u8>>();
             servers.iter_mut().for_each(|server| server.send(&bytes));
             for words in &commands {

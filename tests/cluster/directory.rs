@@ -10,7 +10,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::common::{Client, Nodes, Outcome, free_ports, quorate, serve_args, wait_until};
 
-/// The files of a directory whose names begin with `prefix`, in order.
+/// Returns the files of a directory whose names begin with `prefix`, sorted.
 pub(crate) fn files(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).expect("a directory");
     let paths = entries.map(|entry| entry.expect("an entry").path());
@@ -23,12 +23,11 @@ pub(crate) fn files(directory: &Path, prefix: &str) -> Vec<PathBuf> {
     files
 }
 
-/// The file name of a path.
 pub(crate) fn name(path: &Path) -> String {
     path.file_name().expect("a file has a name").to_string_lossy().into_owned()
 }
 
-/// A node with some keys that was killed.
+/// Returns a node that was killed after some keys were written.
 pub(crate) fn killed_node(keys: usize) -> Nodes {
     let mut nodes = Nodes::start(1);
     let mut client = nodes.client(0);
@@ -149,7 +148,7 @@ fn a_restart_reads_the_checkpoint_that_replaced_segments() {
 }
 
 #[test]
-fn a_start_after_an_orderly_stop_is_clean() {
+fn a_start_after_a_graceful_stop_is_clean() {
     let mut nodes = Nodes::start(1);
     assert_eq!(nodes.client(0).ask("SET a 1"), "OK");
     let mut process = nodes.take(0);

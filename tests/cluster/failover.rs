@@ -1,5 +1,5 @@
-//! A failover is a pause: the leader of three nodes is killed, frozen or stopped, and the clients of
-//! the two others see no error. Each of their requests takes effect once, pipelines included.
+//! A failover is only a pause: the leader of three nodes is killed, frozen or stopped, and the clients of the other two
+//! see no error. Each of their requests takes effect once, pipelines included.
 //!
 //! The result is the longest time between two answers to one client. To measure it:
 //! `QUORATE_FAILOVER_ROUNDS=20 cargo test --release --test cluster failover -- --nocapture`
@@ -16,14 +16,14 @@ use harness::cluster::{Cluster, Setup};
 
 use super::common::{Client, Nodes, PATIENCE, quorate};
 
-/// Clients of each remaining node.
+/// Number of clients at each remaining node.
 const CLIENTS: usize = 2;
-/// The requests that every other client sends at once.
+/// Number of requests in the pipelines of every second client.
 const PIPELINE: usize = 16;
 
-/// Counts a new key up until told to stop. Returns the longest time between two answers.
+/// Increments a new key until told to stop. Returns the longest time between two replies.
 fn count(mut client: Client, key: &str, depth: usize, stop: &AtomicBool) -> Duration {
-    // A node holds its first answer to a line of text for 50 ms.
+    // A node delays its first reply to a line of text by 50 ms.
     assert_eq!(client.ask("PING"), "PONG");
     let (mut last, mut longest, mut count) = (Instant::now(), Duration::ZERO, 0);
     let request = |at: usize| format!("{} {key}\n", if at % 3 == 2 { "GET" } else { "INCR" });
@@ -39,8 +39,8 @@ fn count(mut client: Client, key: &str, depth: usize, stop: &AtomicBool) -> Dura
     longest
 }
 
-/// One fault under load. Returns the longest time between two answers to any client.
-fn round(nodes: &mut Nodes, victim: usize, strike: fn(&mut Nodes, usize), number: u32) -> Duration {
+/// Injects one fault under load. Returns the longest time between two replies to any client.
+fn round(nodes: &mut Nodes, victim: usize, inject: fn(&mut Nodes, usize), number: u32) -> Duration {
     let stop = AtomicBool::new(false);
     thread::scope(|scope| {
         let clients: Vec<_> = (0..2 * CLIENTS)
@@ -51,7 +51,7 @@ fn round(nodes: &mut Nodes, victim: usize, strike: fn(&mut Nodes, usize), number
             })
             .collect();
         thread::sleep(Duration::from_millis(200));
-        strike(nodes, victim);
+        inject(nodes, victim);
         thread::sleep(Duration::from_millis(2500));
         stop.store(true, Ordering::Relaxed);
         let gaps = clients.into_iter().map(|client| client.join().expect("a client"));
@@ -59,15 +59,15 @@ fn round(nodes: &mut Nodes, victim: usize, strike: fn(&mut Nodes, usize), number
     })
 }
 
-fn measure(what: &str, strike: fn(&mut Nodes, usize), mend: fn(&mut Nodes, usize)) {
+fn measure(what: &str, inject: fn(&mut Nodes, usize), undo: fn(&mut Nodes, usize)) {
     let rounds = env::var("QUORATE_FAILOVER_ROUNDS").map_or(2, |n| n.parse().expect("a number"));
     let mut nodes = Nodes::start(3);
     let mut gaps = Vec::new();
     for number in 0..rounds {
         (0..3).for_each(|node| nodes.client(node).wait_for("SET settled 1", "OK"));
         let leader = nodes.leader();
-        gaps.push(round(&mut nodes, leader, strike, number).as_millis());
-        mend(&mut nodes, leader);
+        gaps.push(round(&mut nodes, leader, inject, number).as_millis());
+        undo(&mut nodes, leader);
     }
     eprintln!("{what}: longest time of a client without an answer in each round, ms: {gaps:?}");
     gaps.sort_unstable();
@@ -96,7 +96,7 @@ fn the_leader_is_stopped() {
     });
 }
 
-/// In simulated time.
+/// This test runs in simulated time.
 #[test]
 fn nobody_waits_for_a_dead_leader_that_has_just_won() {
     let mut cluster = Cluster::new(Setup::default());

@@ -1,4 +1,4 @@
-//! Who may read what the program writes, and which directories count as empty.
+//! Who may read the files that quorate writes, and which directories count as empty.
 
 use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Command};
 
@@ -10,14 +10,14 @@ use super::{
     formats::fixture,
 };
 
-/// The program with these arguments, and with a umask that hides nothing.
-fn unmasked(arguments: &str) -> Command {
+/// Returns a command that runs the binary with these arguments and with a umask of 0.
+fn without_umask(arguments: &str) -> Command {
     let mut command = Command::new("sh");
     command.args(["-c", &format!("umask 0; exec '{PROGRAM}' {arguments}")]);
     command
 }
 
-/// Returns how many files and folders it has looked at.
+/// Checks that only the owner has access to anything below `path`. Returns the number of files and folders checked.
 fn assert_private(path: &Path) -> usize {
     let mode = path.metadata().expect("it exists").permissions().mode();
     assert_eq!(mode & 0o077, 0, "{} has mode {mode:o}", path.display());
@@ -28,7 +28,7 @@ fn assert_private(path: &Path) -> usize {
 #[test]
 fn only_the_owner_reads_data() {
     let mut nodes = Nodes::prepare(1, &[]);
-    nodes.adopt(0, Process::spawn(unmasked(&nodes.args(0).join(" "))));
+    nodes.adopt(0, Process::spawn(without_umask(&nodes.args(0).join(" "))));
     nodes.client(0).wait_for("SET name john", "OK");
     assert_eq!(nodes.client(0).ask("SAVE"), "OK");
     let (from, rdb) = (address(&nodes), fixture("rdb/redis-8.8"));
@@ -38,7 +38,7 @@ fn only_the_owner_reads_data() {
         "restore named --data restored".to_owned(),
         format!("import {rdb} --dry-run --left-out list"),
     ] {
-        let done = unmasked(&arguments).current_dir(nodes.data.path()).output().unwrap();
+        let done = without_umask(&arguments).current_dir(nodes.data.path()).output().unwrap();
         assert!(done.status.success(), "{arguments}: {done:?}");
     }
     let entries = fs::read_dir(nodes.data.path()).unwrap();

@@ -1,4 +1,4 @@
-//! A cluster whose members change. Nodes are known by their ports.
+//! A cluster whose members change. Nodes are identified by their ports.
 
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
@@ -11,11 +11,11 @@ use super::common::{
 };
 
 pub(crate) struct Fleet {
-    /// The founders, and more to come.
+    /// The ports of the initial members, followed by those for nodes that join later.
     pub(crate) ports: Vec<u16>,
     pub(crate) running: BTreeMap<u16, Process>,
     flags: Vec<String>,
-    /// With which each node was last started.
+    /// The arguments with which each node was last started.
     args: BTreeMap<u16, Vec<String>>,
     data: TempDir,
 }
@@ -33,7 +33,7 @@ pub(crate) fn members(at: u16, words: &str) -> Outcome {
     quorate(&format!("members {words} --at {}", name(at)).split_whitespace().collect::<Vec<_>>())
 }
 
-/// What a node says about the members, if it answers.
+/// Returns a node's list of the members, or `None` if it does not answer.
 pub(crate) fn list(at: u16) -> Option<Value> {
     serde_json::from_str(&Client::try_connect(at)?.try_ask("MEMBERS JSON").ok()?).ok()
 }
@@ -44,12 +44,12 @@ pub(crate) fn id_of(port: u16, at: u16) -> u64 {
     })
 }
 
-/// Repeats a command until it is taken, as an operator would.
+/// Repeats a `members` command until it is accepted, as an operator would.
 pub(crate) fn change(at: u16, words: &str) {
     wait_until(words, || members(at, words).code == Some(0));
 }
 
-/// Waits until these are the members, and each has all as voters.
+/// Waits until exactly these nodes are members, and each of them knows all as voters.
 pub(crate) fn wait_for_members(ports: &[u16]) {
     let is_as_wanted = |list: Value| {
         let all = list["members"].as_array().expect("a list");
@@ -96,7 +96,7 @@ impl Fleet {
         self.start(port, &["--join", &names(at)]);
     }
 
-    /// Starts the directory of one port at another one.
+    /// Starts a node on port `to` with the directory of port `from`.
     pub(crate) fn relocate(&mut self, from: u16, to: u16, flags: &[&str]) {
         self.kill(from);
         fs::rename(self.directory(from), self.directory(to)).expect("it is ours");
@@ -104,7 +104,7 @@ impl Fleet {
         wait_until("a node that answers", || answers(to));
     }
 
-    /// After a kill -9, if it runs.
+    /// Starts a node again. If it is still running, it is killed first.
     pub(crate) fn restart(&mut self, port: u16) {
         self.kill(port);
         self.running.insert(port, Process::start(&self.args[&port]));
@@ -122,7 +122,7 @@ impl Fleet {
     }
 
     /// Waits until a node ends by itself, and returns its exit code.
-    pub(crate) fn end_of(&mut self, port: u16) -> Option<i32> {
+    pub(crate) fn wait_for_exit(&mut self, port: u16) -> Option<i32> {
         self.running.remove(&port).expect("it was started").wait().code()
     }
 }

@@ -29,13 +29,13 @@ use node::backup::{BackupReader, BackupWriter, Piece};
 use serde_json::json;
 
 use super::{
-    backups::{address, held, json_of, path},
+    backups::{address, json_of, path, visible_strings},
     common::{Nodes, quorate},
     copies::run,
     directory::expect_refusal,
 };
 
-/// With the number of their keys that are no strings.
+/// The RDB fixtures, each with its number of keys that are not strings.
 const RDB_FILES: [(&str, usize); 5] = [
     ("redis-6.2", 11),
     ("redis-7.0", 11),
@@ -51,7 +51,7 @@ pub(super) fn fixture(name: &str) -> String {
     format!("{}/fuzz/seeds/{name}", env!("CARGO_MANIFEST_DIR"))
 }
 
-/// The strings of `all_types.txt`, with Redis' database 5 as `fifth`.
+/// Returns the strings of `all_types.txt`, with those of Redis' database 5 in database `fifth`.
 pub(super) fn all_strings(fifth: u64) -> Strings {
     let lasting: [(&[u8], &[u8]); 10] = [
         (b"plain", b"hello"),
@@ -72,7 +72,7 @@ pub(super) fn all_strings(fifth: u64) -> Strings {
     all
 }
 
-/// The strings after `all_changes.txt`.
+/// Returns the strings that exist after `all_changes.txt`.
 pub(super) fn changed_strings() -> Strings {
     let end = Some(4_102_444_800_123);
     let all: [(u64, &str, &str, Option<u64>); 9] = [
@@ -89,7 +89,7 @@ pub(super) fn changed_strings() -> Strings {
     all.map(|(db, key, value, end)| ((db, key.into()), (value.into(), end))).into()
 }
 
-/// The strings, and the types of the other keys with the start of their names.
+/// Returns the strings of an RDB file, and for each other key its type and the start of its name.
 fn read_rdb(file: &[u8]) -> io::Result<(Strings, Vec<(String, String)>)> {
     let (mut reader, mut strings, mut others) =
         (rdb::Reader::new(file)?, Strings::new(), Vec::new());
@@ -118,7 +118,7 @@ fn read_backup(file: &[u8], mut visit: impl FnMut(Entry<'_>)) -> io::Result<()> 
     Ok(())
 }
 
-/// The value of each record in a backup, by the number of its database and its key. A tombstone has none.
+/// Returns the value of each record in a backup, by database number and key. A tombstone has no value.
 pub(super) fn records_of(file: &str) -> Vec<((u8, String), Option<String>)> {
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     let told = |db: u8, record: Record<'_>| ((db, text(record.key)), record.value.map(text));
@@ -137,7 +137,7 @@ pub(super) fn records_of(file: &str) -> Vec<((u8, String), Option<String>)> {
     all
 }
 
-/// The parts of an image with these databases, keys and values.
+/// Returns the parts of a snapshot with these databases, keys and values.
 pub(super) fn image<'a>(keys: impl IntoIterator<Item = (u8, &'a [u8], &'a [u8])>) -> Vec<Vec<u8>> {
     let (mut parts, version) = (Vec::new(), Version::from_bits(1 << 64));
     let mut write = |part: &[u8]| {
@@ -183,7 +183,7 @@ pub(super) fn record<'a>(key: &'a [u8], value: &'a [u8], hlc: u64) -> Entry<'a> 
     })
 }
 
-/// The file cut off, or with a byte changed, added or removed.
+/// Returns the file truncated, or with a byte changed, added or removed.
 fn damaged(file: &[u8], rng: &mut Rng) -> Vec<u8> {
     let (mut file, at) = (file.to_vec(), rng.below(file.len() as u64) as usize);
     match rng.below(6) {
@@ -217,7 +217,7 @@ fn strings_of_an_rdb_file_may_be_larger_than_those_of_databases_1_and_2() {
     let text =
         |byte, size: usize| [&[0x80][..], &(size as u32).to_be_bytes(), &vec![byte; size]].concat();
     let key = |name, key_size, size| [vec![0], text(name, key_size), text(0, size)].concat();
-    // A compressed string that says that it is longer than the limit is not unpacked to its end.
+    // A compressed string whose declared size is above the limit is not decompressed completely.
     let over = (STRONG_VALUE_SIZE_MAX as u32 + 1).to_be_bytes();
     let keys = [
         key(b'a', KEY_SIZE_MAX + 1, 1),
@@ -330,8 +330,8 @@ fn malformed_images_are_refused() {
     expect_refusal(&quorate(&["backup", &data, &path(&nodes, "copy")]), 2, &["is damaged"]);
 }
 
-/// Copies a folder of this test's directory to that of the first node, and returns the folder's path.
-fn lay_directory(nodes: &Nodes, name: &str) -> String {
+/// Copies a fixture folder to the data directory of the first node, and returns the folder's path.
+fn install_fixture(nodes: &Nodes, name: &str) -> String {
     let data = nodes.directory(0);
     fs::create_dir(&data).expect("a directory");
     let fixture = format!("{}/tests/cluster/{name}", env!("CARGO_MANIFEST_DIR"));
@@ -345,7 +345,7 @@ fn lay_directory(nodes: &Nodes, name: &str) -> String {
 #[test]
 fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
     let mut nodes = Nodes::prepare(1, &[]);
-    let (fixture, file) = (lay_directory(&nodes, "raft-directory"), path(&nodes, "backup"));
+    let (fixture, file) = (install_fixture(&nodes, "raft-directory"), path(&nodes, "backup"));
     let told = json_of(&["verify", &fixture]);
     let figures =
         ["records", "tombstones", "flushes", "term", "commit_index"].map(|name| &told[name]);
@@ -354,18 +354,18 @@ fn a_directory_with_a_raft_log_is_verified_copied_and_opened() {
     assert_eq!(json_of(&["backup", &fixture, &file])["records"], 9);
     let other = Nodes::start(1);
     run(&["restore", &file, "--to", &address(&other)]);
-    assert_eq!(held(&other), changed_strings());
+    assert_eq!(visible_strings(&other), changed_strings());
     // The directory was written at another port.
     nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
     nodes.start_all();
-    assert_eq!(held(&nodes), changed_strings());
+    assert_eq!(visible_strings(&nodes), changed_strings());
 }
 
-/// This fixture stays as it is too.
+/// This fixture must not change either.
 #[test]
 fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
     let mut nodes = Nodes::prepare(1, &[]);
-    let told = json_of(&["verify", &lay_directory(&nodes, "shard-directory")]);
+    let told = json_of(&["verify", &install_fixture(&nodes, "shard-directory")]);
     assert_eq!(json!([told["records"], told["commit_index"]]), json!([8, 115]));
     nodes.add_flag(&format!("--advertise=localhost:{}", nodes.ports[0]));
     nodes.start_all();
@@ -378,13 +378,13 @@ fn a_directory_whose_slots_left_and_came_back_is_verified_and_opened() {
         (2, "d", "two"),
     ];
     let all = all.map(|(db, key, value)| ((db, key.into()), (value.into(), None)));
-    assert_eq!(held(&nodes), Strings::from(all));
+    assert_eq!(visible_strings(&nodes), Strings::from(all));
     assert_eq!(nodes.client(0).ask("LINDEX list 2"), "z");
     let told = json_of(&["shards", &address(&nodes)]);
     assert_eq!(json!([told["next_id"], told["shards"][0]["slots"]]), json!([2, 16384]));
 }
 
-/// This fixture stays as it is too. It is packed, because its files are mostly zeros.
+/// This fixture must not change either. It is compressed, because its files are mostly zeros.
 #[test]
 fn a_directory_and_backups_with_pieces_are_verified_and_opened() {
     let requests = [

@@ -1,10 +1,10 @@
-//! The subcommands at a node that accepts connections and answers nothing, and with lists of nodes.
+//! How subcommands handle a node that accepts connections but never answers, and lists of nodes.
 
 use std::{fs, net::TcpListener};
 
 use super::common::{Nodes, Outcome, Process, free_ports, private_file, quorate, wait_until};
 
-/// Each subcommand that talks to nodes, with `NODES` in the place of their list.
+/// Each subcommand that talks to nodes. `NODES` stands for the list of nodes.
 const COMMANDS: [&str; 9] = [
     "status NODES",
     "cli NODES SET a 1",
@@ -42,7 +42,7 @@ fn write_inputs(nodes: &Nodes) {
 fn every_subcommand_gives_up_on_a_frozen_node_and_takes_the_next_of_a_list() {
     let mut nodes = Nodes::start(1);
     write_inputs(&nodes);
-    // The system accepts connections for it, as it does for a stopped process.
+    // The kernel accepts connections for this listener, as it does for a stopped process.
     let frozen = TcpListener::bind("127.0.0.1:0").expect("some port is free");
     let frozen = frozen.local_addr().expect("it is bound");
     let list = format!("{frozen},localhost:{},localhost:{}", free_ports(1)[0], nodes.ports[0]);
@@ -80,7 +80,7 @@ fn cli_waits_for_a_silent_node_only_while_it_is_alive() {
     let mut nodes = Nodes::start(1);
     let port = nodes.ports[0].to_string();
     let mut monitor = Process::start(&["cli", &port, "-t", "1", "MONITOR"].map(String::from));
-    // By default a command may take longer than the 5 seconds of silence that a connection may.
+    // By default a command may take longer than the 5 seconds after which a silent node is given up.
     let waited = quorate(&["cli", &port, "DEBUG", "SLEEP", "5.5"]);
     assert_eq!((waited.code, waited.stdout.as_str()), (Some(0), "OK\n"), "{}", waited.stderr);
     let waited = quorate(&["cli", &port, "-t", "1", "DEBUG", "SLEEP", "2"]);
@@ -134,7 +134,7 @@ fn no_subcommand_shows_a_part_of_a_password() {
         "X!X,ZZ@localhost:1",
         "redis://localhost:1?password=QQ",
     ] {
-        // Without a scheme it is the name of a file.
+        // Without a scheme, the argument is a file name.
         let is_address = |command: &&str| {
             list.contains("://")
                 || !command.starts_with("verify") && !command.starts_with("bench --")

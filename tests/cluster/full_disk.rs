@@ -1,4 +1,4 @@
-//! Disks without room, on small file systems of their own.
+//! Full disks, tested on small file systems that the tests mount.
 
 use std::{
     fs,
@@ -11,7 +11,7 @@ use super::common::{Client, Nodes, Process, wait_until};
 
 const VALUE_SIZE: usize = 10_000;
 
-/// Writes until that fails. Returns how many writes were acknowledged, and the reply to the next.
+/// Writes until a write fails. Returns the number of acknowledged writes, and the reply to the failed one.
 fn fill(client: &mut Client) -> (usize, String) {
     for key in 0..10_000 {
         let sent = client.stream().write_all(set(key).as_bytes());
@@ -45,8 +45,8 @@ impl Mounted {
         mounted.then(|| Self(path))
     }
 
-    /// Another program takes all that is free.
-    fn crowd(&self) {
+    /// Fills all free space, as another program might.
+    fn fill_up(&self) {
         fs::write(self.0.join("other"), vec![1; 8 << 20]).expect_err("there is less room");
     }
 
@@ -67,7 +67,7 @@ fn mount(args: &[&str], path: &Path) -> bool {
     output.is_ok_and(|output| output.status.success())
 }
 
-/// A node whose files can't exceed 800 KiB.
+/// Starts a node whose files can't exceed 800 KiB.
 fn with_small_files() -> Nodes {
     let mut nodes = Nodes::prepare(1, &[]);
     let mut limited = Command::new("bash");
@@ -117,7 +117,7 @@ fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
     let mut client = nodes.client(0);
     let (mut acknowledged, refusal) = fill(&mut client);
     assert!(acknowledged > 300 && refusal.starts_with("MISCONF "), "{acknowledged}: {refusal}");
-    // Between two looks at the disk its free space is an estimate, so the next look may find a little more room.
+    // Between two measurements the free space is an estimate, so the next measurement may find a little more room.
     for warning in ["disk_full", "of 8.0 MiB are left"] {
         wait_until(warning, || {
             while client.ask(set(acknowledged).trim_end()) == "OK" {
@@ -133,7 +133,7 @@ fn a_node_that_fills_its_disk_warns_refuses_and_goes_on() {
     let mut client = nodes.client(0);
     assert!(has_all(&mut client, acknowledged));
     assert_eq!(client.ask(&format!("GET k{acknowledged}")), "Not Found");
-    // A checkpoint of what is left replaces the log.
+    // A checkpoint of the remaining keys replaces the log.
     assert_eq!(client.ask("FLUSHDB"), "OK");
     client.wait_for("SET more 1", "OK");
 }
@@ -145,7 +145,7 @@ fn a_disk_that_is_full_of_data_takes_writes_again_when_some_keys_are_deleted() {
     nodes.start_all();
     let mut client = nodes.client(0);
     let (acknowledged, _) = fill(&mut client);
-    // Each time the space must really come back: together they write more than the disk holds.
+    // The space must really be freed in each round, because together the rounds write more than the disk holds.
     let some = acknowledged / 4;
     for _ in 0..12 {
         (0..some).for_each(|key| _ = client.ask(&format!("DEL k{key}")));
@@ -164,7 +164,7 @@ fn a_disk_that_another_program_fills_loses_nothing() {
         nodes.start_all();
         let (mut own, mut other, mut count) = (nodes.client(0), nodes.client(1), 0);
         assert_eq!(own.ask("SET before 1"), "OK");
-        disk.crowd();
+        disk.fill_up();
         wait_until("a refusal", || own.ask("SET refused 1").starts_with("MISCONF "));
         assert_eq!(own.ask("GET before"), "1");
         wait_until("the node to disconnect", || {

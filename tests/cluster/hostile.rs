@@ -108,7 +108,7 @@ fn nonsense_does_no_harm() {
     nodes.wait_for_value("k", "1");
     assert!(nodes.process(0).is_running());
     wait_until("a line about the false hello", || {
-        // While many connections are undecided, further ones are closed.
+        // While many connections have not identified themselves, further ones are closed.
         send_and_leave(port, &hello(7, 1, b"evil:1\nevil:2\x1b[31m"));
         nodes.process(0).logged().lines().any(|line| {
             line.contains("refused a node") && line.contains("0000000000000007 (evil:1, evil:2")
@@ -136,7 +136,7 @@ fn resets_during_requests_do_no_harm() {
     nodes.client(0).wait_for("PING", "PONG");
 }
 
-/// The most that a node may buffer for all clients.
+/// Maximum bytes that a node may buffer for all clients together.
 const BUFFERS_MAX: u64 = 512 << 20;
 
 /// Ten clients request terabytes and read nothing.
@@ -169,7 +169,7 @@ fn clients_that_do_not_read_stay_within_the_memory_limit() {
     assert!(nodes.process(0).is_running());
 }
 
-/// Sends until the node reads no more.
+/// Sends until the node stops reading.
 fn fill(client: &Client, bytes: &[u8]) {
     let mut stream = client.stream();
     stream.set_write_timeout(Some(Duration::from_millis(300))).expect("a timeout");
@@ -189,7 +189,7 @@ fn a_pipeline_may_be_sent_before_any_reply_is_read() {
     const COUNT: usize = 50_000;
     let nodes = Nodes::start(1);
     let mut client = nodes.client(0);
-    // More than the system's buffers hold in both directions.
+    // The pipeline is larger than the socket buffers in both directions.
     let (key, value) = ("k".repeat(400), "v".repeat(600));
     assert_eq!(client.ask(&format!("SET {key} {value}")), "OK");
     client.send(format!("GET {key}\n").repeat(COUNT).as_bytes());
@@ -216,7 +216,7 @@ fn urgent_data_does_not_stop_requests() {
     }
 }
 
-/// A reset would destroy the error message on its way.
+/// A TCP reset would discard the error message before the client reads it.
 #[test]
 fn a_client_that_is_still_sending_can_read_the_error() {
     let mut nodes = Nodes::prepare(1, &["--client-query-buffer-limit", "8mb"]);

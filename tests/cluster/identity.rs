@@ -1,4 +1,4 @@
-//! Nodes with a directory that is not what it seems: of another cluster, set back, or a copy.
+//! Nodes that start with the wrong directory: one of another cluster, an older copy, or a clone.
 
 use std::{fs, path::Path, process::Command};
 
@@ -14,7 +14,7 @@ fn copy(from: &Path, to: &Path) {
 
 fn stop(fleet: &mut Fleet, port: u16) {
     fleet.running[&port].signal("TERM");
-    assert_eq!(fleet.end_of(port), Some(0));
+    assert_eq!(fleet.wait_for_exit(port), Some(0));
 }
 
 fn client(port: u16, db: u8) -> Client {
@@ -30,8 +30,8 @@ fn info(port: u16, field: &str) -> Option<String> {
     value.map(|value| value.trim().to_owned())
 }
 
-/// Waits until a node says that it is displaced. It then serves no database, and is not ready.
-fn wait_until_displaced(fleet: &Fleet, port: u16, words: &[&str]) {
+/// Waits until a node reports that it is fenced (`displaced`). It then serves no database, and is not ready.
+fn wait_until_fenced(fleet: &Fleet, port: u16, words: &[&str]) {
     let said = wait_for("a displaced node", || {
         let log = fleet.running[&port].logged();
         log.lines().find(|line| line.contains("this node serves no data")).map(str::to_owned)
@@ -72,7 +72,7 @@ fn mix_in_an_earlier_cluster(grows: bool) {
     fleet.wipe(c);
     fs::rename(fleet.directory(0), fleet.directory(c)).expect("it is ours");
     fleet.restart(c);
-    wait_until_displaced(&fleet, c, &[&earlier, &running, "--join"]);
+    wait_until_fenced(&fleet, c, &[&earlier, &running, "--join"]);
     wait_until("a refusal", || {
         fleet.running[&a].logged().contains(&format!("data of cluster {earlier}"))
     });
@@ -107,14 +107,14 @@ fn a_founder_that_lost_its_disk_is_no_second_cluster() {
     fleet.kill(c);
     fleet.wipe(a);
     fleet.restart(a);
-    wait_until_displaced(&fleet, a, &[&format!("--join {}", name(b))]);
+    wait_until_fenced(&fleet, a, &[&format!("--join {}", name(b))]);
     fleet.restart(c);
     fleet.join(a, &[b]);
     client(a, 0).wait_for("GET lock", "first");
 }
 
 #[test]
-fn a_member_that_lost_its_disk_forms_no_cluster_with_the_list_of_today() {
+fn a_member_that_lost_its_disk_forms_no_cluster_with_the_current_member_list() {
     let mut fleet = Fleet::found(3, &[]);
     let [a, b, c, d, ..] = fleet.ports[..] else { unreachable!() };
     fleet.join(d, &[a]);
@@ -124,18 +124,18 @@ fn a_member_that_lost_its_disk_forms_no_cluster_with_the_list_of_today() {
     wait_for_members(&[a, b, c, d]);
     client(c, 0).wait_for("SET k v", "OK");
 
-    // Nobody answers at its start, so it finds out when its directory is that of a new cluster.
+    // No peer answers when the node starts, so it only finds out later, when its directory belongs to a new cluster.
     [a, b, d].into_iter().for_each(|port| fleet.kill(port));
     fleet.wipe(c);
     fleet.restart(c);
     wait_until("a node that answers", || answers(c));
     [a, b, d].into_iter().for_each(|port| fleet.restart(port));
-    wait_until_displaced(&fleet, c, &["started to form a new cluster", "--join"]);
+    wait_until_fenced(&fleet, c, &["started to form a new cluster", "--join"]);
     client(a, 0).wait_for("GET k", "v");
 }
 
 #[test]
-fn a_disk_that_is_set_back_brings_no_key_back_though_all_nodes_were_stopped() {
+fn a_disk_that_is_rolled_back_brings_no_key_back_though_all_nodes_were_stopped() {
     let mut fleet = Fleet::found(3, &[]);
     let [a, b, c, ..] = fleet.ports[..] else { unreachable!() };
     for db in 0..3 {
@@ -163,7 +163,7 @@ fn a_disk_that_is_set_back_brings_no_key_back_though_all_nodes_were_stopped() {
 }
 
 #[test]
-fn a_clone_that_meets_its_original_stands_aside() {
+fn a_clone_that_meets_its_original_is_fenced() {
     for names_its_own_address in [true, false] {
         let mut fleet = Fleet::found(3, &[]);
         let [a, b, c, clone, ..] = fleet.ports[..] else { unreachable!() };
@@ -173,7 +173,7 @@ fn a_clone_that_meets_its_original_stands_aside() {
         wait_for_members(&[a, b, c]);
         let address = name(if names_its_own_address { clone } else { c });
         fleet.start(clone, &["--peers", &names(&[a, b]), "--advertise", &address]);
-        wait_until_displaced(&fleet, clone, &["a copy of that of member 2", "members replace 2"]);
+        wait_until_fenced(&fleet, clone, &["a copy of that of member 2", "members replace 2"]);
         stop(&mut fleet, c);
         client(a, 0).wait_for("SET k v", "OK");
         fleet.restart(c);
@@ -193,7 +193,7 @@ fn a_clone_does_not_take_the_place_of_an_original_that_is_down() {
     client(c, 0).wait_for("SET k v", "OK");
     stop(&mut fleet, c);
     fleet.start(clone, &["--peers", &names(&[a, b]), "--advertise", &name(clone)]);
-    wait_until_displaced(
+    wait_until_fenced(
         &fleet,
         clone,
         &["a start of this member that its directory has no trace of"],
@@ -201,7 +201,7 @@ fn a_clone_does_not_take_the_place_of_an_original_that_is_down() {
     fleet.restart(c);
     wait_for_members(&[a, b, c]);
 
-    // What the message advises if the original is gone.
+    // Follow the message's advice for the case that the original is gone.
     fleet.kill(c);
     fleet.kill(clone);
     change(a, &format!("replace 2 --with {} --dead", name(clone)));

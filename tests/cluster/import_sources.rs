@@ -58,7 +58,7 @@ fn the_base_of_an_append_only_folder_is_refused() {
         redis.ask("SET balance new");
         run(&["import", &dump, "--dry-run"]).stderr.contains("may lack writes")
     });
-    // One is known by its content, the others by their names.
+    // One file is recognized by its content, and the others by their names.
     let [renamed, received, upgraded] =
         ["copy", "x.base.rdb", "y.aof"].map(|name| path(&nodes, name));
     for (from, to) in [(&base, &renamed), (&dump, &received), (&dump, &upgraded)] {
@@ -158,7 +158,7 @@ fn a_user_imports_what_it_may_read() {
     }
 }
 
-/// Two primaries with half of the slots each.
+/// Starts a Redis Cluster of two primaries, with half of the slots each.
 fn redis_cluster(folder: &Path) -> [Redis; 2] {
     let buses = free_ports(2);
     let all = [0, 1].map(|at| {
@@ -187,7 +187,7 @@ fn all_primaries_of_a_redis_cluster_are_imported_into_several_shards() {
     }
     let shards: [Nodes; 2] = sharded(&[]);
     let (all, to) = (redis_cluster(shards[0].data.path()), address(&shards[1]));
-    // Each takes the keys of its slots.
+    // Each primary accepts only the keys of its slots.
     let writes: String =
         (0..100).map(|at| format!("SET k{at} {at}\nHSET h{at} f {at}\n")).collect();
     let users = "ACL SETUSER reader on >sesame ~* +@read\nDBSIZE";
@@ -231,7 +231,7 @@ fn a_second_import_warns_of_old_keys_or_deletes_them() {
             assert!(warning.contains(part), "{warning}");
         }
     }
-    // A source that can't be read, and a rehearsal, delete nothing.
+    // Neither an unreadable source nor a dry run deletes anything.
     let cut = path(&nodes, "cut.rdb");
     fs::write(&cut, &fs::read(&dump).unwrap()[..30]).unwrap();
     expect_refusal(

@@ -5,10 +5,10 @@ use std::fs;
 use serde_json::json;
 
 use super::{
-    backups::{PROGRAM, address, held, json_of, path},
+    backups::{PROGRAM, address, json_of, path, visible_strings},
     common::{Nodes, installed, private_file, quorate, run_with_input},
     copies::run,
-    differential::both,
+    differential::node_and_redis,
     directory::expect_refusal,
     formats::{Strings, all_strings, fixture},
 };
@@ -48,16 +48,16 @@ fn a_file_is_checked_and_then_imported() {
     {
         assert!(told.contains(part), "no {part} in {told}");
     }
-    assert_eq!(held(&nodes), Strings::new());
+    assert_eq!(visible_strings(&nodes), Strings::new());
     run_with_input(PROGRAM, &["import", "-", "--to", &to, "--db", "0,5=2"], &good);
-    assert_eq!(held(&nodes), all_strings(2));
+    assert_eq!(visible_strings(&nodes), all_strings(2));
     for (flag, why) in [("5=16", "from 0 to 15"), ("0=1,5=quorum", "twice")] {
         expect_refusal(&quorate(&["import", &file, "--to", &to, "--db", flag]), 2, &[why]);
     }
     for fifth in [5, 15] {
         assert_eq!(nodes.client(0).ask("FLUSHALL"), "OK");
         run(&["import", &file, "--to", &to, "--db", &format!("0,5={fifth}")]);
-        assert_eq!(held(&nodes), all_strings(fifth));
+        assert_eq!(visible_strings(&nodes), all_strings(fifth));
     }
 }
 
@@ -66,7 +66,7 @@ fn a_running_redis_is_imported() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let more = "SETRANGE huge 16777216 x\nSELECT 7\nDEBUG POPULATE 2500\n\
                 ACL SETUSER old on >sesame ~* +@all -pexpiretime\nCONFIG SET requirepass sesame\n";
     let commands = [include_str!("all_types.txt"), more].concat();
@@ -78,7 +78,7 @@ fn a_running_redis_is_imported() {
         assert!(!refused.stderr.contains("guessed"), "{}", refused.stderr);
     }
     let told = json_of(&["import", &url("redis://:sesame@"), "--to", &to, "--db", "0,5=quorum"]);
-    assert_eq!(held(&nodes), all_strings(1));
+    assert_eq!(visible_strings(&nodes), all_strings(1));
     assert_eq!(told["left_out"]["too large"], json!({ "keys": 1, "examples": ["huge"] }));
     assert_eq!(nodes.client(0).ask("SCARD set:large"), "3");
     assert_eq!(told["left_out"]["database 7 not in --db"]["keys"], 2500);
@@ -101,6 +101,6 @@ fn a_running_redis_is_imported() {
         ]);
     }
     assert_eq!(client.ask("DBSIZE"), "2522");
-    // By PTTL, so only as exact as the request is fast.
+    // The expiry is read with PTTL, so it is off by the duration of that request.
     assert!(client.ask("PEXPIRETIME expiring").starts_with("4102444"));
 }

@@ -8,7 +8,7 @@ use super::common::{Client, Nodes, wait_until};
 const SNAPSHOT: &str = "loads the leader's snapshot";
 const VALUE_SIZE: u64 = 60_000;
 
-/// What a node's own copy has of the keys that [`write_while_down`] changes.
+/// Returns the values in a node's own copy of the keys that [`write_while_down`] changes.
 fn copy(nodes: &Nodes, node: usize) -> Vec<String> {
     let requests = "READONLY,GET kept,GET deleted,GET count,VERSION count,STRLEN large0,\
                     DBSIZE,SELECT 9,GET moved";
@@ -22,8 +22,8 @@ fn ask_all(client: &mut Client, requests: &[(&str, &str)]) {
     }
 }
 
-/// Writes so many large values while a follower is down, and lets it catch up. Returns that follower. The leader's last
-/// checkpoint is the one before the values, unless it `saves` after them.
+/// Writes `values` large values while a follower is down, lets it catch up, and returns it. If `saves` is set, the
+/// leader writes a checkpoint after the values; otherwise its last one is from before them.
 fn write_while_down(nodes: &mut Nodes, values: u64, saves: bool) -> usize {
     let leader = nodes.leader();
     let (follower, mut client) = ((leader + 1) % 3, nodes.client(leader));

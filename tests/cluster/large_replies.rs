@@ -1,5 +1,5 @@
-//! Replies near the limit of all clients' buffers. A buffer that doubled while it grew counted for 512 MiB from 256 MiB
-//! on, and its client was disconnected.
+//! Replies near the limit on all clients' buffers. A reply buffer must not double as it grows: from 256 MiB on it would
+//! count as 512 MiB, and its client would be disconnected.
 
 use std::io::{self, BufRead as _, BufReader, Read as _};
 
@@ -22,7 +22,7 @@ fn a_large_reply_arrives_whole_and_one_beyond_the_limit_is_an_error() {
     };
     client.send(b"*1\r\n$4\r\nPING\r\n");
     assert_eq!(line(0), "+PONG\r\n");
-    // Answered at once, in several turns, and by a majority.
+    // One reply is built at once, one over several turns, and one from the answers of a majority.
     for (db, count, size) in [(0, 20, 16 * MIB), (2, 320, MIB), (1, 40, 8 * MIB)] {
         let value = "v".repeat(size as usize);
         let set = format!("SELECT {db}\r\n*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${size}\r\n{value}\r\n");

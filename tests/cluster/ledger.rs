@@ -6,7 +6,7 @@
 //! that was read counts as acknowledged.
 //!
 //! ```text
-//!   place   0        1       2       3       4
+//!   index   0        1       2       3       4
 //!           absent   SET 1   SET 2   DEL     SET 3
 //!                            ok      -       -        a reader may find 2, nothing, or 3
 //! ```
@@ -16,9 +16,9 @@ use std::fmt;
 /// The writes of one key, in order of sending.
 #[derive(Debug)]
 pub(crate) struct History {
-    /// The value after each write. Place 0 is before the first one.
+    /// The value after each write. Position 0 is the state before the first write.
     values: Vec<Option<u64>>,
-    /// The first place that may still be read.
+    /// The first position whose value may still be read.
     watermark: usize,
     /// Refused writes, which must never be read.
     refused: Vec<usize>,
@@ -26,7 +26,7 @@ pub(crate) struct History {
 
 /// A write in [`History`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place(usize);
+pub(crate) struct Position(usize);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Violation {
@@ -48,45 +48,48 @@ impl fmt::Display for Violation {
 }
 
 impl History {
-    /// A key that was never written.
+    /// Returns the history of a key that was never written.
     pub(crate) fn new() -> Self {
         Self { values: vec![None], watermark: 0, refused: Vec::new() }
     }
 
-    /// A write is sent: a value, or None for DEL.
-    pub(crate) fn send(&mut self, value: Option<u64>) -> Place {
+    /// Records that a write is sent: a value, or `None` for DEL.
+    pub(crate) fn send(&mut self, value: Option<u64>) -> Position {
         self.values.push(value);
-        Place(self.values.len() - 1)
+        Position(self.values.len() - 1)
     }
 
-    /// The write was acknowledged.
-    pub(crate) fn acknowledge(&mut self, place: Place) {
-        self.watermark = self.watermark.max(place.0);
+    /// Records that the write was acknowledged.
+    pub(crate) fn acknowledge(&mut self, position: Position) {
+        self.watermark = self.watermark.max(position.0);
     }
 
-    /// The write was refused and has no effect.
-    pub(crate) fn refuse(&mut self, place: Place) {
-        self.refused.push(place.0);
+    /// Records that the write was refused and has no effect.
+    pub(crate) fn refuse(&mut self, position: Position) {
+        self.refused.push(position.0);
     }
 
-    /// A DEL found no key. It wrote nothing, and tells as much as a read.
-    pub(crate) fn found_nothing(&mut self, place: Place) -> Result<(), Violation> {
-        self.settle(None, place.0)
+    /// Records that a DEL found no key. It wrote nothing, so it counts as a read.
+    pub(crate) fn found_nothing(&mut self, position: Position) -> Result<(), Violation> {
+        self.settle(None, position.0)
     }
 
-    /// A reader got this value while no write was in progress.
+    /// Checks a value that a reader got while no write was in progress.
     pub(crate) fn read(&mut self, read: Option<u64>) -> Result<(), Violation> {
         self.settle(read, self.values.len())
     }
 
     fn settle(&mut self, read: Option<u64>, end: usize) -> Result<(), Violation> {
-        let shows = |place: &usize| self.values[*place] == read && !self.refused.contains(place);
-        if let Some(place) = (self.watermark..end).find(shows) {
-            self.watermark = place;
+        let shows =
+            |position: &usize| self.values[*position] == read && !self.refused.contains(position);
+        if let Some(position) = (self.watermark..end).find(shows) {
+            self.watermark = position;
             return Ok(());
         }
         match read {
-            Some(read) if !(0..end).any(|place| shows(&place)) => Err(Violation::Invented { read }),
+            Some(read) if !(0..end).any(|position| shows(&position)) => {
+                Err(Violation::Invented { read })
+            }
             read => Err(Violation::Lost { settled: self.values[self.watermark], read }),
         }
     }
@@ -95,12 +98,12 @@ impl History {
 mod tests {
     use super::{History, Violation};
 
-    /// Two acknowledged writes.
+    /// Returns a history of two acknowledged writes.
     fn twice() -> History {
         let mut history = History::new();
         for value in [1, 2] {
-            let place = history.send(Some(value));
-            history.acknowledge(place);
+            let position = history.send(Some(value));
+            history.acknowledge(position);
         }
         history
     }
@@ -132,32 +135,32 @@ mod tests {
         history.send(Some(3));
         assert_eq!(history.read(Some(2)), Ok(()));
         assert_eq!(history.read(Some(3)), Ok(()), "a peer may have had it");
-        let place = history.send(Some(4));
-        history.acknowledge(place);
+        let position = history.send(Some(4));
+        history.acknowledge(position);
         assert!(history.read(Some(3)).is_err(), "it was superseded");
     }
 
     #[test]
     fn a_refused_write_is_never_read() {
         let mut history = twice();
-        let place = history.send(Some(3));
-        history.refuse(place);
+        let position = history.send(Some(3));
+        history.refuse(position);
         assert_eq!(history.read(Some(3)), Err(Violation::Invented { read: 3 }));
         assert_eq!(history.read(Some(2)), Ok(()));
-        let place = history.send(None);
-        history.refuse(place);
+        let position = history.send(None);
+        history.refuse(position);
         assert!(history.read(None).is_err());
     }
 
     #[test]
     fn a_del_that_finds_nothing_shows_a_lost_write() {
         let mut history = twice();
-        let place = history.send(None);
-        assert!(history.found_nothing(place).is_err());
+        let position = history.send(None);
+        assert!(history.found_nothing(position).is_err());
         let mut history = History::new();
         history.send(Some(1));
-        let place = history.send(None);
-        assert_eq!(history.found_nothing(place), Ok(()), "1 was in doubt");
+        let position = history.send(None);
+        assert_eq!(history.found_nothing(position), Ok(()), "1 was in doubt");
         assert_eq!(history.read(Some(1)), Ok(()), "and still is");
     }
 }

@@ -10,10 +10,10 @@ use base::rng::Rng;
 
 use super::{
     common::installed,
-    differential::{Drawing, Server, both},
+    differential::{Generator, Server, node_and_redis},
 };
 
-/// Lines per run, and how many are sent at once.
+/// Number of lines in a run, and in each pipeline.
 const LINES: usize = 12_000;
 const PIPELINE: usize = 40;
 
@@ -23,34 +23,35 @@ const DOUBLE: [&str; 12] =
     ["a", "b", " ", "\\n", "\\r", "\\t", "\\a", "\\\"", "\\\\", "\\x41\\xfF", "\\xg1", "'"];
 const SINGLE: [&str; 7] = ["a", "b", " ", "\\'", "\\n", "\"", "\\x41"];
 
-/// A word, as a line may write it.
-fn word(drawing: &mut Drawing) -> String {
-    let (quote, parts): (&str, &[&str]) = match drawing.0.below(4) {
+/// Draws a word in one of the spellings that a line allows.
+fn word(generator: &mut Generator) -> String {
+    let (quote, parts): (&str, &[&str]) = match generator.0.below(4) {
         0 => ("\"", &DOUBLE),
         1 => ("'", &SINGLE),
         _ => ("", &BARE),
     };
     let least = u64::from(quote.is_empty());
-    let count = least + drawing.0.below(3);
-    let inside: String = (0..count).map(|_| drawing.of(parts)).collect();
+    let count = least + generator.0.below(3);
+    let inside: String = (0..count).map(|_| generator.of(parts)).collect();
     // Quotes may begin within a word.
-    let front = if drawing.chance(15) { drawing.of(&BARE) } else { "" };
+    let front = if generator.chance(15) { generator.of(&BARE) } else { "" };
     format!("{front}{quote}{inside}{quote}")
 }
 
-fn line(drawing: &mut Drawing) -> String {
-    let name = drawing.of(&["ECHO", "set", "GET", "Append", "STRLEN", "DEL", "EXISTS", "NONSENSE"]);
+fn line(generator: &mut Generator) -> String {
+    let name =
+        generator.of(&["ECHO", "set", "GET", "Append", "STRLEN", "DEL", "EXISTS", "NONSENSE"]);
     let count = match name {
         "set" | "Append" => 2,
         _ => 1,
     };
-    let count = if drawing.chance(5) { drawing.0.below(4) } else { count };
-    let mut line = drawing.of(&["", " ", "\t"]).to_owned() + name;
+    let count = if generator.chance(5) { generator.0.below(4) } else { count };
+    let mut line = generator.of(&["", " ", "\t"]).to_owned() + name;
     for _ in 0..count {
-        line += drawing.of(&[" ", "  ", "\t", " \t "]);
-        line += &word(drawing);
+        line += generator.of(&[" ", "  ", "\t", " \t "]);
+        line += &word(generator);
     }
-    line + drawing.of(&["", " "])
+    line + generator.of(&["", " "])
 }
 
 #[test]
@@ -58,12 +59,12 @@ fn lines_are_parsed_and_answered_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let mut servers = [Server::connect(nodes.ports[0]), Server::connect(port)];
-    let mut drawing = Drawing(Rng::new(17));
+    let mut generator = Generator(Rng::new(17));
     let (mut differ, mut values) = (Vec::new(), 0);
     for _ in 0..LINES / PIPELINE {
-        let lines: Vec<String> = (0..PIPELINE).map(|_| line(&mut drawing)).collect();
+        let lines: Vec<String> = (0..PIPELINE).map(|_| line(&mut generator)).collect();
         // Empty lines have no reply.
         let text: String = lines.iter().map(|line| format!("{line}\r\n\r\n")).collect();
         servers.iter_mut().for_each(|server| server.send(text.as_bytes()));
@@ -89,7 +90,7 @@ fn invalid_requests_close_the_connection_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let broken = [
         "*3\r\n$3\r\nSET\r\n$1\r\nx\r\nfooz\r\n",
         "*1\r\nfoo\r\n",

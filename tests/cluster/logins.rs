@@ -1,4 +1,4 @@
-//! The subcommands that are clients, with nodes that ask for a password.
+//! The client subcommands, against nodes that require a password.
 
 use std::{fs, process::Command};
 
@@ -9,8 +9,8 @@ use super::common::{Client, Nodes, Outcome, PATIENCE, private_file, quorate, wai
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PASSWORD: &str = "open sesame";
 
-/// Three nodes on which the default user has the password.
-fn locked(flags: &[&str]) -> Nodes {
+/// Starts three nodes whose default user has the password.
+fn start_with_password(flags: &[&str]) -> Nodes {
     let nodes = Nodes::start_with(3, flags);
     assert_eq!(nodes.client(0).ask(&format!("CONFIG SET requirepass '{PASSWORD}'")), "OK");
     let is_locked = |port: &u16| Client::connect(*port).ask("PING").starts_with("NOAUTH");
@@ -24,7 +24,7 @@ fn every_command_logs_in_at_all_nodes_also_by_tls() {
     let write = |name, text: &str| private_file(folder.path(), name, text);
     let secret = Secret::random().expect("the system has randomness");
     let ca = write("ca", &authorities(std::slice::from_ref(&secret)).expect("it signs"));
-    let nodes = locked(&["--secret-file", &write("secret", &secret.text())]);
+    let nodes = start_with_password(&["--secret-file", &write("secret", &secret.text())]);
     let password = ["--password-file", &write("password", &format!("{PASSWORD}\n"))];
     let secure = [&password[..], &["--cacert", &ca]].concat();
     let addresses = nodes.ports.iter().map(|port| format!("localhost:{port}"));
@@ -66,7 +66,7 @@ fn every_command_logs_in_at_all_nodes_also_by_tls() {
 
 #[test]
 fn logins_can_be_given_in_several_ways() {
-    let nodes = locked(&[]);
+    let nodes = start_with_password(&[]);
     let port = nodes.ports[0].to_string();
     let mut client = nodes.client(0);
     assert_eq!(client.ask(&format!("AUTH '{PASSWORD}'")), "OK");
@@ -89,7 +89,7 @@ fn logins_can_be_given_in_several_ways() {
     let denied = quorate(&["status", &url]);
     assert_eq!(denied.code, Some(1));
     assert!(denied.stderr.contains("permissions to run the 'status'"), "{}", denied.stderr);
-    // With a user and no password, it asks; without a terminal it can't.
+    // Given a user but no password, the command prompts for one, which fails without a terminal.
     let mut command = Command::new("setsid");
     command.args([PROGRAM, "cli", "-p", &port, "--user", "ann", "PING"]);
     let output = command.output().expect("setsid is installed");
@@ -99,7 +99,7 @@ fn logins_can_be_given_in_several_ways() {
 
 #[test]
 fn a_session_asks_for_the_password_and_logs_in_again() {
-    let nodes = locked(&[]);
+    let nodes = start_with_password(&[]);
     let port = nodes.ports[0];
     let start = |flags: &[&str]| {
         let mut command = Command::new(PROGRAM);
@@ -116,7 +116,7 @@ fn a_session_asks_for_the_password_and_logs_in_again() {
     session.send_line("exit").expect("it reads");
     session.exp_eof().expect("it ends");
 
-    // A login by hand counts for the next connection too.
+    // A login that was typed in the session is repeated on the next connection.
     let mut session = start(&["-n", "1"]);
     session.exp_string("asks for a password").expect("a hint");
     session.exp_string("[1]> ").expect("a prompt");

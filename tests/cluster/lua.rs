@@ -1,8 +1,8 @@
-//! Scripts on real nodes: the replies of Redis, and the limit of time, which simulations don't have.
+//! Scripts on real nodes: their replies are those of Redis, and the time limit works, which simulations don't test.
 
 use super::{
     common::{Nodes, installed, wait_for_strong},
-    differential::{Server, both, request},
+    differential::{Server, node_and_redis, request},
 };
 
 #[test]
@@ -10,9 +10,9 @@ fn scripts_are_answered_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let ((alone, redis, _redis), cluster) = (both(), Nodes::start(3));
+    let ((alone, redis, _redis), cluster) = (node_and_redis(), Nodes::start(3));
     let mut differ = Vec::new();
-    // Two nodes of the three forward.
+    // Two of the three nodes forward the scripts to the leader.
     for port in alone.ports.iter().chain(&cluster.ports).copied() {
         wait_for_strong(port);
         for version in ["2", "3"] {

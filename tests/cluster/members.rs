@@ -15,8 +15,8 @@ use super::{
     traffic::Traffic,
 };
 
-/// On a busy machine a node that seems dead would be another fault.
-const PATIENT: [&str; 2] = ["--suspect-timeout", "3000"];
+/// A long failure timeout. On a busy machine, a node that is wrongly suspected would be an additional fault.
+const LONG_SUSPECT_TIMEOUT: [&str; 2] = ["--suspect-timeout", "3000"];
 
 fn assert_says(outcome: &Outcome, code: i32, text: &str) {
     let said = format!("{}{}", outcome.stdout, outcome.stderr);
@@ -31,7 +31,7 @@ fn six(fleet: &Fleet) -> [u16; 6] {
 fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
     let folder = tempfile::tempdir().unwrap();
     let secret = private_file(folder.path(), "secret", &Secret::random().unwrap().text());
-    let mut fleet = Fleet::found(1, &[PATIENT, ["--secret-file", &secret]].concat());
+    let mut fleet = Fleet::found(1, &[LONG_SUSPECT_TIMEOUT, ["--secret-file", &secret]].concat());
     let all = six(&fleet);
     let script = Client::connect(all[0]).ask("SCRIPT LOAD return(7)");
     let traffic = Traffic::start(&all[..5]);
@@ -40,7 +40,7 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
         wait_for_members(&all[..count]);
     }
     for gone in [2, 4] {
-        traffic.aim_at(&all[gone..5]);
+        traffic.set_targets(&all[gone..5]);
         let [first, second] = [all[gone - 2], all[gone - 1]];
         assert_says(&members(all[4], &format!("remove {}", id_of(first, first))), 0, "leaving");
         assert_says(
@@ -48,7 +48,7 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
             0,
             "\"change\":null",
         );
-        assert_eq!([fleet.end_of(first), fleet.end_of(second)], [Some(0); 2]);
+        assert_eq!([fleet.wait_for_exit(first), fleet.wait_for_exit(second)], [Some(0); 2]);
         wait_for_members(&all[gone..5]);
     }
     assert_eq!(Client::connect(all[4]).ask(&format!("EVALSHA {script} 0")), "7");
@@ -60,7 +60,7 @@ fn no_operation_fails_from_one_node_to_five_and_back_to_another_one() {
 }
 
 /// Kills one of these nodes or the coordinator within a second or so, and starts it again.
-fn strike(fleet: &mut Fleet, rng: &mut Rng, ports: &[u16], at: u16) {
+fn kill_one(fleet: &mut Fleet, rng: &mut Rng, ports: &[u16], at: u16) {
     thread::sleep(Duration::from_millis(rng.below(900)));
     let coordinator = list(at).and_then(|list| {
         let member = list["members"]
@@ -86,24 +86,24 @@ fn nothing_is_lost_when_nodes_are_killed_at_random_during_changes() {
     let traffic = Traffic::start(&all).checked(&all);
     for _ in 0..rounds {
         let [a, b, c, d, e, f] = all;
-        traffic.aim_at(&all);
+        traffic.set_targets(&all);
         [d, e].into_iter().for_each(|port| fleet.join(port, &[a, b, c]));
-        (0..2).for_each(|_| strike(&mut fleet, &mut rng, &[d, e], c));
+        (0..2).for_each(|_| kill_one(&mut fleet, &mut rng, &[d, e], c));
         wait_for_members(&[a, b, c, d, e]);
 
         [a, b].into_iter().for_each(|port| change(d, &format!("remove {}", id_of(port, d))));
-        strike(&mut fleet, &mut rng, &[a, b], d);
+        kill_one(&mut fleet, &mut rng, &[a, b], d);
         wait_for_members(&[c, d, e]);
-        assert!([a, b].into_iter().all(|port| matches!(fleet.end_of(port), Some(0 | 2))));
+        assert!([a, b].into_iter().all(|port| matches!(fleet.wait_for_exit(port), Some(0 | 2))));
 
         // Database 2 promises nothing for writes that only a dead machine has.
-        traffic.aim_at(&[d, e, f]);
+        traffic.set_targets(&[d, e, f]);
         let last = ["SELECT 2\n", "SET last 1\n", "WAIT 2 0\n"].map(str::to_owned);
         assert_eq!(Client::connect(c).pipeline(&last)[2], "2");
         fleet.wipe(c);
         change(e, &format!("replace {} --with {} --dead", id_of(c, e), name(f)));
         fleet.join(f, &[d, e]);
-        (0..2).for_each(|_| strike(&mut fleet, &mut rng, &[f], d));
+        (0..2).for_each(|_| kill_one(&mut fleet, &mut rng, &[f], d));
         wait_for_members(&[d, e, f]);
         all.rotate_left(3);
     }
@@ -121,7 +121,7 @@ fn everywhere(port: u16, request: &str, reply: &str) {
 }
 
 #[test]
-fn a_removed_member_holds_up_no_tombstone_and_brings_nothing_back() {
+fn a_removed_member_delays_no_tombstone_removal_and_brings_no_key_back() {
     let mut fleet = Fleet::found(3, &[]);
     let [a, b, c, ..] = six(&fleet);
     everywhere(c, "SET gone 1", "OK");
@@ -144,7 +144,7 @@ fn a_removed_member_holds_up_no_tombstone_and_brings_nothing_back() {
         wait_until("no tombstone", || replicas().matches("absent").count() == 2);
     }
     fleet.restart(c);
-    assert_eq!(fleet.end_of(c), Some(0));
+    assert_eq!(fleet.wait_for_exit(c), Some(0));
     everywhere(b, "GET gone", "Not Found");
 }
 
@@ -163,7 +163,7 @@ fn a_member_that_was_away_finds_the_others_at_new_addresses() {
     wait_for_members(&[a, d, e, f]);
     everywhere(f, "GET name", "john");
 
-    // Disks are lost, and the nodes started as they were first.
+    // The disks are lost, and the nodes are started with their original arguments.
     for port in [a, e] {
         fleet.wipe(port);
         fleet.restart(port);
@@ -205,7 +205,7 @@ fn a_minority_is_rescued_only_after_a_warning() {
     everywhere(f, "GET name", "john");
     fleet.restart(a);
     wait_until("advice", || fleet.running[&a].logged().contains("`quorate backup DIR FILE`"));
-    assert_eq!(fleet.end_of(a), Some(0));
+    assert_eq!(fleet.wait_for_exit(a), Some(0));
 }
 
 #[test]
@@ -227,7 +227,7 @@ fn data_of_another_cluster_are_kept_out() {
     wait_for_members(&[a, b]);
     everywhere(b, "SET name john", "OK");
 
-    // Without its data and without --join, the founder founds a cluster again.
+    // Without its data and without --join, the initial member bootstraps a new cluster.
     fleet.wipe(a);
     fleet.restart(a);
     wait_until("a refusal", || fleet.running[&a].logged().contains("at the same addresses; stop"));
@@ -238,7 +238,7 @@ fn data_of_another_cluster_are_kept_out() {
 
 /// `tests/golden/joined` is the directory of a node that has replaced the only founder, with identity format 3.
 #[test]
-fn a_stored_directory_with_a_map_opens() {
+fn a_stored_directory_with_a_configuration_opens() {
     let mut fleet = Fleet::found(0, &[]);
     let [a, b, ..] = six(&fleet);
     fs::create_dir(fleet.directory(a)).unwrap();

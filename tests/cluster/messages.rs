@@ -1,4 +1,4 @@
-//! What subscribers and tracking clients of a follower get must be what those of Redis get, byte for byte.
+//! Subscribers and tracking clients of a follower must receive the same bytes as those of Redis.
 //!
 //! `QUORATE_REDIS_SERVER` names a `redis-server` of version 8. Without one these tests are skipped.
 
@@ -14,7 +14,7 @@ use super::{
     common::{Nodes, Process, installed, quorate, wait_for_strong, wait_until},
 };
 
-/// A line is a connection, `a` or `b`, and requests with `;` between them. `$a` is the ID of `a`.
+/// Each line has a connection, `a` or `b`, and requests separated by `;`. `$a` is the ID of `a`.
 const DIALOGUES: [(&str, &str); 3] = [
     ("messages", include_str!("messages.txt")),
     ("events", include_str!("events.txt")),
@@ -22,7 +22,7 @@ const DIALOGUES: [(&str, &str); 3] = [
 ];
 const MARK: &str = "end-of-line";
 
-/// All that a connection gets until it has answered a PING behind these requests.
+/// Sends the requests and a PING, and returns everything that arrives before the reply to the PING.
 fn exchange(stream: &mut TcpStream, requests: &str) -> String {
     let mut bytes = String::new();
     for request in requests.split_terminator(';').chain([&*format!("PING {MARK}")]) {
@@ -41,7 +41,7 @@ fn exchange(stream: &mut TcpStream, requests: &str) -> String {
     got.strip_suffix("*2\r\n$4\r\npong\r\n").unwrap_or(&got).replace("\r\n", " ")
 }
 
-/// For each line, what the connection that sends it gets, and what the other one gets.
+/// Returns, for each line, what the sending connection receives and what the other one receives.
 fn transcript(port: u16, version: u8, dialogue: &str) -> Vec<String> {
     let mut streams = [(); 2].map(|()| TcpStream::connect(("127.0.0.1", port)).expect("connected"));
     for stream in &mut streams {

@@ -2,7 +2,7 @@
 
 use std::{fs, path::Path, process::Command};
 
-/// Runs the program in `folder`, with `folder/home` as the home directory. Returns the exit code and all output.
+/// Runs the binary in `folder`, with `folder/home` as the home directory. Returns the exit code and all output.
 fn run(folder: &Path, args: &str, variable: Option<(&str, &str)>) -> (Option<i32>, String) {
     let mut command = Command::new("timeout");
     command.args(["30", env!("CARGO_BIN_EXE_quorate")]).args(args.split(' ')).current_dir(folder);

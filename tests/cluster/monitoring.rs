@@ -8,13 +8,13 @@ use std::{
 
 use super::common::{Nodes, wait_until};
 
-/// The fields of a node, or None if it does not answer.
+/// The INFO fields of a node, or `None` if it does not answer.
 type Scrape = Option<BTreeMap<String, String>>;
 
 fn scrape(nodes: &Nodes, node: usize) -> BTreeMap<String, String> {
     let text = nodes.client(node).info("everything");
     let mut fields = BTreeMap::new();
-    // Without the lengths of the bulk strings.
+    // Skip the length headers of the bulk strings.
     let lines = text.lines().filter(|line| !line.is_empty() && !line.starts_with(['#', '$', '+']));
     for line in lines {
         let (name, value) = line.split_once(':').expect("a name and a value");
@@ -29,7 +29,7 @@ fn number(fields: &BTreeMap<String, String>, name: &str) -> f64 {
     value.parse().unwrap_or_else(|_| panic!("{name}:{value} is no number"))
 }
 
-/// The alerts that fire for the fields `before` and `now` of all nodes.
+/// Returns the alerts that fire for two successive scrapes of all nodes.
 fn alerts(before: &[Scrape], now: &[Scrape]) -> Vec<&'static str> {
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock").as_secs_f64();
     let up = || now.iter().flatten();

@@ -10,7 +10,7 @@ fn run_job(root: &Path, settings: &str) -> (Option<i32>, String) {
     fs::write(root.join("etc/quorate/quorate.toml"), settings).expect("a place for tests");
     let job = include_str!("../../src/deploy/backup-nightly");
     let job = job.replace("/etc/", "$PWD/etc/").replace("/var/", "$PWD/var/");
-    // The default port may be somebody else's.
+    // Another process may be listening on the default port.
     let job = job.replace("localhost:9000", "localhost:0");
     let programs = Path::new(env!("CARGO_BIN_EXE_quorate")).with_file_name("");
     let mut command = Command::new("sh");
@@ -33,7 +33,7 @@ fn it_needs_no_password_file_and_saves_all_databases_while_a_node_is_down() {
     );
     let root = nodes.data.path().join("all up");
     assert_eq!(run_job(&root, &settings), (Some(0), String::new()));
-    // Its own node, the hardest one to miss.
+    // Kill the job's own node, which is the worst case for it.
     nodes.kill(0);
     let root = nodes.data.path().join("one down");
     let (code, said) = run_job(&root, &settings);

@@ -1,4 +1,4 @@
-//! HTTP: who gets which page, and that metrics say what has happened.
+//! The HTTP pages: who may see which page, and whether the metrics reflect what has happened.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use rcgen::{CertificateParams, KeyPair, date_time_ymd};
@@ -13,7 +13,7 @@ fn exchange(port: u16, request: &[u8]) -> String {
     String::from_utf8(client.finish()).expect("text")
 }
 
-/// The status and the body.
+/// Returns the status and the body of a page.
 fn get(port: u16, path: &str, login: &str) -> (u16, String) {
     let header = format!("authorization: basic {}\r\n", STANDARD.encode(login));
     let header = if login.is_empty() { "" } else { &header };
@@ -160,7 +160,7 @@ fn status(port: u16) -> serde_json::Value {
     serde_json::from_str(&get(port, "/status.json", "").1).expect("JSON")
 }
 
-/// The node that leads, once all agree on it.
+/// Returns the leader, once all nodes agree on it.
 pub(crate) fn leader(nodes: &Nodes) -> usize {
     wait_for("one leader", || {
         let told: Vec<_> = nodes.ports.iter().map(|port| status(*port)["leader"].clone()).collect();

@@ -1,5 +1,4 @@
-//! The subcommands that are clients: `cli` at a terminal, with one command and with scripts; `top`
-//! and `bench`.
+//! The client subcommands: `top`, `bench`, and `cli` at a terminal, with one command, and with scripts.
 
 use std::{
     fs,
@@ -92,7 +91,7 @@ fn scripts_are_answered_in_order_and_errors_are_counted() {
     assert_eq!(stdout, "OK\n\nx\n");
 }
 
-/// The exit code, stdout and stderr of `cli` with a file as input.
+/// Returns the exit code, stdout and stderr of `cli` with a file as input.
 fn from_file(port: u16, input: &[u8]) -> (Option<i32>, String, String) {
     let mut file = tempfile::tempfile().expect("a place for tests");
     file.write_all(input).expect("it can be written");
@@ -121,7 +120,7 @@ fn files_may_have_windows_line_ends_and_a_byte_order_mark() {
     // With an invalid line nothing is executed, not even the valid lines before it.
     let lines = 200_000;
     let long = format!("SET a 1\n{}SET a \u{201c}b\u{201d}\nGET \"a\n", "\n".repeat(lines));
-    for (file, told) in [
+    for (file, report) in [
         (
             long.as_bytes(),
             &["line 200002: SET a \u{201c}b\u{201d}: ", "line 200003: GET \"a: "][..],
@@ -134,7 +133,7 @@ fn files_may_have_windows_line_ends_and_a_byte_order_mark() {
         let (code, stdout, stderr) = from_file(port, file);
         assert_eq!((code, stdout.as_str()), (Some(2), ""), "{stderr}");
         assert!(stderr.starts_with("quorate: line ") && stderr.ends_with("\nnothing was sent\n"));
-        assert!(told.iter().all(|part| stderr.contains(part)), "{stderr}");
+        assert!(report.iter().all(|part| stderr.contains(part)), "{stderr}");
     }
     assert_eq!(cli(port, &["EXISTS", "a"]).stdout, "0\n");
 }
@@ -180,12 +179,12 @@ fn both_nodes_report_different_lists_of_members() {
     let [a, b, c] = [ports[0], ports[1], ports[2]];
     let nodes = [(a, vec![b]), (b, vec![a, c])]
         .map(|(port, peers)| Process::start(&super::common::serve_args(port, &peers, data.path())));
-    let told =
+    let report =
         format!("(localhost:{a}, localhost:{b}; 16384 slots), and localhost:{b} for cluster");
     for (node, log) in nodes.iter().zip(["a peer refused this node: ", "refused a node: "]) {
         let begin = format!("{log}localhost:{a} was started for cluster ");
         wait_until("a line that names both", || {
-            node.logged().lines().any(|line| line.contains(&begin) && line.contains(&told))
+            node.logged().lines().any(|line| line.contains(&begin) && line.contains(&report))
         });
     }
 }
@@ -196,21 +195,21 @@ fn a_lost_majority_is_a_warning() {
     nodes.kill_all(&[1, 2]);
     wait_until("the warning", || {
         let logged = nodes.process(0).logged();
-        let told = "majority lost: 1 of 3 nodes";
-        logged.lines().any(|line| line.contains("WARN") && line.contains(told))
+        let report = "majority lost: 1 of 3 nodes";
+        logged.lines().any(|line| line.contains("WARN") && line.contains(report))
     });
     nodes.restart(1);
     wait_until("the end of it", || nodes.process(0).logged().contains("majority reached again"));
 }
 
 /// A user at a terminal.
-struct Person {
+struct Terminal {
     session: rexpect::session::PtySession,
     prompt: String,
 }
 
-impl Person {
-    fn sit_down(port: u16, history: &Path, colours: bool) -> Self {
+impl Terminal {
+    fn open(port: u16, history: &Path, colours: bool) -> Self {
         let mut command = Command::new(PROGRAM);
         command.args(["cli", "-p", &port.to_string()]).env("QUORATE_HISTORY", history);
         command.env("TERM", "xterm").env_remove("NO_COLOR");
@@ -219,9 +218,9 @@ impl Person {
         }
         let patience = Some(PATIENCE.as_millis() as u64);
         let session = rexpect::session::spawn_command(command, patience).expect("a terminal");
-        let mut person = Self { session, prompt: format!("localhost:{port}> ") };
-        person.see(&person.prompt.clone());
-        person
+        let mut terminal = Self { session, prompt: format!("localhost:{port}> ") };
+        terminal.expect_output(&terminal.prompt.clone());
+        terminal
     }
 
     fn press(&mut self, keys: &str) {
@@ -229,18 +228,18 @@ impl Person {
         self.session.flush().expect("it reads");
     }
 
-    fn see(&mut self, text: &str) {
+    fn expect_output(&mut self, text: &str) {
         self.session.exp_string(text).unwrap_or_else(|error| panic!("{text:?}: {error}"));
     }
 
     /// Types a line, and waits for the reply and the next prompt.
-    fn say(&mut self, keys: &str, answer: &str) {
+    fn enter(&mut self, keys: &str, answer: &str) {
         self.press(keys);
-        self.see(answer);
-        self.see(&self.prompt.clone());
+        self.expect_output(answer);
+        self.expect_output(&self.prompt.clone());
     }
 
-    fn leave(&mut self, keys: &str) {
+    fn quit(&mut self, keys: &str) {
         self.press(keys);
         self.session.exp_eof().expect("it ends");
     }
@@ -250,15 +249,18 @@ impl Person {
 fn a_session_runs_all_pasted_lines() {
     let nodes = Nodes::start(1);
     let (history, mut client) = (nodes.data.path().join("history"), nodes.client(0));
-    let mut person = Person::sit_down(nodes.ports[0], &history, false);
+    let mut terminal = Terminal::open(nodes.ports[0], &history, false);
     // The lines are more than the editor reads at a time.
     let lines = "INCR counter\r".repeat(100);
-    person.say(&lines, "(integer) 100\r\n");
-    person
-        .say(&format!("\x1b[200~{lines}AUTH secret\rINCR counter\x1b[201~\r"), "(integer) 201\r\n");
-    person.say("\x1b[200~DEL counter\rGET \"a\x1b[201~\r", "error in pasted line 2: unbalanced");
+    terminal.enter(&lines, "(integer) 100\r\n");
+    terminal.enter(
+        &format!("\x1b[200~{lines}AUTH secret\rINCR counter\x1b[201~\r"),
+        "(integer) 201\r\n",
+    );
+    terminal
+        .enter("\x1b[200~DEL counter\rGET \"a\x1b[201~\r", "error in pasted line 2: unbalanced");
     assert_eq!(client.ask("GET counter"), "201");
-    person.leave("\x04");
+    terminal.quit("\x04");
     let kept = fs::read_to_string(&history).expect("the history is kept");
     assert!(kept.contains("INCR counter\n") && !kept.contains("secret"), "{kept}");
 }
@@ -269,31 +271,31 @@ fn a_session_has_completion_and_a_history() {
     let port = nodes.ports[0];
     let folder = tempfile::tempdir().expect("a place for tests");
     let history = folder.path().join("history");
-    let mut person = Person::sit_down(port, &history, false);
-    person.say("set name 'john doe'\r", "OK\r\n");
-    person.say("get name\r", "\"john doe\"\r\n");
-    person.say("GET nobody\r", "(nil)\r\n");
+    let mut terminal = Terminal::open(port, &history, false);
+    terminal.enter("set name 'john doe'\r", "OK\r\n");
+    terminal.enter("get name\r", "\"john doe\"\r\n");
+    terminal.enter("GET nobody\r", "(nil)\r\n");
     // Tab completes command names and the arguments in the command table.
-    person.say("strl\t name\r", "(integer) 8\r\n");
-    person.press("SELECT quo\t\r");
-    person.see("OK\r\n");
-    person.see("[quorum]> ");
-    person.press("INCR n\r");
-    person.see("(error) ERR INCR reads");
-    person.see("[quorum]> ");
-    person.say("SELECT 0\r", "OK\r\n");
-    person.say("help strlen\r", "Return the length of the value in bytes\r\n");
-    person.say("GET \"a\r", "unbalanced quotes");
-    person.say("AUTH secret\r", "(error)");
-    // The previous line; secrets are not saved.
-    person.say("\x1b[A\x1b[A\r", "Return the length of the value in bytes\r\n");
-    person.leave("\x04");
+    terminal.enter("strl\t name\r", "(integer) 8\r\n");
+    terminal.press("SELECT quo\t\r");
+    terminal.expect_output("OK\r\n");
+    terminal.expect_output("[quorum]> ");
+    terminal.press("INCR n\r");
+    terminal.expect_output("(error) ERR INCR reads");
+    terminal.expect_output("[quorum]> ");
+    terminal.enter("SELECT 0\r", "OK\r\n");
+    terminal.enter("help strlen\r", "Return the length of the value in bytes\r\n");
+    terminal.enter("GET \"a\r", "unbalanced quotes");
+    terminal.enter("AUTH secret\r", "(error)");
+    // Recall the previous line. Lines with secrets are not saved.
+    terminal.enter("\x1b[A\x1b[A\r", "Return the length of the value in bytes\r\n");
+    terminal.quit("\x04");
     let kept = fs::read_to_string(&history).expect("the history is kept");
     assert!(kept.contains("get name\n") && !kept.contains("secret"), "{kept}");
     // The next session has the history.
-    let mut person = Person::sit_down(port, &history, false);
-    person.say("\x1b[A\x1b[A\r", "unbalanced quotes");
-    person.leave("exit\r");
+    let mut terminal = Terminal::open(port, &history, false);
+    terminal.enter("\x1b[A\x1b[A\r", "unbalanced quotes");
+    terminal.quit("exit\r");
 }
 
 #[test]
@@ -301,19 +303,19 @@ fn a_session_has_hints_and_colours_and_reconnects() {
     let mut nodes = Nodes::start(1);
     let folder = tempfile::tempdir().expect("a place for tests");
     let history = folder.path().join("history");
-    let mut person = Person::sit_down(nodes.ports[0], &history, true);
-    person.press("GET");
-    person.see("\x1b[2m key\x1b[0m");
+    let mut terminal = Terminal::open(nodes.ports[0], &history, true);
+    terminal.press("GET");
+    terminal.expect_output("\x1b[2m key\x1b[0m");
     // Ctrl-U deletes the line.
-    person.say("\x15nonsense\r", "\x1b[31m(error) ERR unknown command");
-    person.say("SET name john\r", "OK\r\n");
+    terminal.enter("\x15nonsense\r", "\x1b[31m(error) ERR unknown command");
+    terminal.enter("SET name john\r", "OK\r\n");
     nodes.kill(0);
-    person.press("GET name\r");
-    person.see("no answer: ");
-    person.see("not connected> ");
+    terminal.press("GET name\r");
+    terminal.expect_output("no answer: ");
+    terminal.expect_output("not connected> ");
     nodes.restart(0);
-    person.say("GET name\r", "john");
-    person.leave("exit\r");
+    terminal.enter("GET name\r", "john");
+    terminal.quit("exit\r");
 }
 
 #[test]
@@ -345,8 +347,8 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
         serde_json::from_str::<serde_json::Value>(&outcome.stdout).expect("JSON")
     };
     wait_until("load to show", || {
-        let told = look();
-        let node = &told["nodes"][0];
+        let report = look();
+        let node = &report["nodes"][0];
         node["node"] == asked.as_str()
             && node["ops_per_second"]["quorum"].as_f64().is_some_and(|rate| rate > 10.0)
             && node["ops_per_second"]["strong"] == 0.0
@@ -359,9 +361,9 @@ fn top_finds_all_nodes_and_shows_which_are_down() {
     nodes.kill(2);
     let gone = format!("localhost:{}", nodes.ports[2]);
     wait_until("the node that is gone to show", || {
-        // The other nodes know it, but it does not answer.
-        let told = look();
-        let node = &told["nodes"][2];
+        // The other nodes still list the node, but it does not answer.
+        let report = look();
+        let node = &report["nodes"][2];
         node["node"] == gone.as_str() && node["error"].is_string() && node["suspected_by"] == 2
     });
     // A node without passwords rejects a password, unless it comes with a user.
@@ -408,20 +410,19 @@ fn bench_measures_levels_and_counts_errors() {
     let base = ["bench", &all, "--json", "-c", "6", "--keys", "100"];
     let run = |args: &[&str]| {
         let outcome = quorate(&[&base[..], args].concat());
-        let told = serde_json::from_str(&outcome.stdout).unwrap_or(serde_json::Value::Null);
-        (outcome, told)
+        let report = serde_json::from_str(&outcome.stdout).unwrap_or(serde_json::Value::Null);
+        (outcome, report)
     };
     let args = ["--level", "strong,eventual", "--against", first, "--against-db", "1"];
-    let (outcome, told) =
+    let (outcome, report) =
         run(&[&args[..], &["-N", "600", "--rounds", "2", "--reads", "25"]].concat());
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
     assert!(outcome.stderr.is_empty(), "no line of progress into a pipe: {}", outcome.stderr);
     for (index, name) in ["strong", "eventual", first].into_iter().enumerate() {
-        let one = &told[index];
+        let one = &report[index];
         assert_eq!(one["name"], name);
         let count = |kind: &str| one[kind]["count"].as_u64().expect("a count");
-        // If the machine stands still, the cluster may lose a leader. Then operations fail, and
-        // `bench` says so.
+        // If the machine stalls, the cluster may lose its leader. Operations then fail, and `bench` reports that.
         let errors = one["errors"].as_object().expect("errors by kind");
         let honest =
             |kind: &String| kind.starts_with("INDOUBT ") || kind.starts_with("NOREPLICAS ");
@@ -429,21 +430,21 @@ fn bench_measures_levels_and_counts_errors() {
         let failed: u64 = errors.values().filter_map(serde_json::Value::as_u64).sum();
         assert_eq!(count("reads") + count("writes") + failed, 1200, "{one}");
         assert!(failed < 120, "{one}");
-        if failed == 0 && told[0]["errors"] == one["errors"] {
-            assert_eq!(count("reads"), told[0]["reads"]["count"], "the same is asked of all");
+        if failed == 0 && report[0]["errors"] == one["errors"] {
+            assert_eq!(count("reads"), report[0]["reads"]["count"], "the same is asked of all");
         }
         assert!(one["writes"]["p99_ms"].as_f64().is_some_and(|took| took > 0.0), "{one}");
     }
-    assert!(told[0]["ratio"]["ops"]["median"].as_f64().is_some_and(|ratio| ratio > 0.0));
-    assert_eq!(told[0]["ratio"]["to"], first);
+    assert!(report[0]["ratio"]["ops"]["median"].as_f64().is_some_and(|ratio| ratio > 0.0));
+    assert_eq!(report[0]["ratio"]["to"], first);
     // Errors are counted by message. Without a single success the command fails.
     let incr = ["--level", "quorum", "--write", "incr", "-N", "60", "--reads"];
-    let (outcome, told) = run(&[&incr[..], &["50"]].concat());
+    let (outcome, report) = run(&[&incr[..], &["50"]].concat());
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    let errors = told[0]["errors"].as_object().expect("errors by kind");
+    let errors = report[0]["errors"].as_object().expect("errors by kind");
     let (kind, times) = errors.iter().next().expect("one kind");
     assert!(kind.starts_with("ERR INCR reads before it writes"), "{kind}");
-    assert_eq!(times.as_u64(), told[0]["reads"]["count"].as_u64().map(|reads| 60 - reads));
+    assert_eq!(times.as_u64(), report[0]["reads"]["count"].as_u64().map(|reads| 60 - reads));
     let (outcome, _) = run(&[&incr[..], &["0"]].concat());
     assert_eq!(outcome.code, Some(1));
     assert!(
@@ -456,9 +457,9 @@ fn bench_measures_levels_and_counts_errors() {
     let (outcome, _) = run(&[&few[..], &["--no-fill", "--against", first]].concat());
     assert_eq!(outcome.code, Some(1));
     assert!(outcome.stderr.contains("the password was refused: ERR AUTH"), "{}", outcome.stderr);
-    let (outcome, told) = run(&[&few[..], &["--user", "default", "--against", first]].concat());
+    let (outcome, report) = run(&[&few[..], &["--user", "default", "--against", first]].concat());
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    assert_eq!(told[1]["errors"], serde_json::json!({}), "{told}");
+    assert_eq!(report[1]["errors"], serde_json::json!({}), "{report}");
     let (outcome, _) =
         run(&["--level", "eventual", "-N", "60", "--against", first, "--against-password", "x"]);
     let failure = format!("can't talk to {first}: the password was refused: ERR AUTH");
@@ -475,16 +476,16 @@ fn bench_keeps_a_rate_and_reports_missed_requests() {
     let bench = |args: &[&str]| {
         let base = ["bench", &node, "--json", "-c", "4", "--keys", "20", "--level", "eventual"];
         let outcome = quorate(&[&base[..], args].concat());
-        let told = serde_json::from_str(&outcome.stdout).unwrap_or(serde_json::Value::Null);
-        (outcome, told)
+        let report = serde_json::from_str(&outcome.stdout).unwrap_or(serde_json::Value::Null);
+        (outcome, report)
     };
-    let (outcome, told) = bench(&["--rate", "200", "--seconds", "1", "--zipf", "-d", "10-20"]);
+    let (outcome, report) = bench(&["--rate", "200", "--seconds", "1", "--zipf", "-d", "10-20"]);
     assert_eq!(outcome.code, Some(0), "{}", outcome.stderr);
-    let told: &serde_json::Value = &told[0];
-    let count = |kind: &str| told[kind]["count"].as_u64().expect("a count");
-    let (done, unsent) = (count("reads") + count("writes"), &told["not_sent"]);
-    assert_eq!(unsent.as_u64().map(|unsent| unsent + done), Some(200), "{told}");
-    // A paused node: requests keep falling due, and are late or missing.
+    let report: &serde_json::Value = &report[0];
+    let count = |kind: &str| report[kind]["count"].as_u64().expect("a count");
+    let (done, unsent) = (count("reads") + count("writes"), &report["not_sent"]);
+    assert_eq!(unsent.as_u64().map(|unsent| unsent + done), Some(200), "{report}");
+    // While the node is paused, requests keep becoming due, and are late or missed.
     let mut process = nodes.take(0);
     let mut command = Command::new(PROGRAM);
     command.args(["bench", &node, "--json", "-c", "2", "--keys", "20", "--no-fill"]);
@@ -503,13 +504,13 @@ fn bench_keeps_a_rate_and_reports_missed_requests() {
     std::thread::sleep(Duration::from_millis(500));
     process.signal("CONT");
     let output = child.wait_with_output().expect("it ends");
-    let told: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    let told = &told[0];
-    assert!(told["longest_pause_ms"].as_u64().is_some_and(|pause| pause >= 400), "{told}");
+    let report: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
+    let report = &report[0];
+    assert!(report["longest_pause_ms"].as_u64().is_some_and(|pause| pause >= 400), "{report}");
     // A quarter of all requests was due during the pause, and waited for half of it on average.
     let late = ["reads", "writes"]
         .iter()
-        .any(|kind| told[kind]["p90_ms"].as_f64().is_some_and(|took| took > 100.0));
-    assert!(late, "the pause shows in the percentiles: {told}");
+        .any(|kind| report[kind]["p90_ms"].as_f64().is_some_and(|took| took > 100.0));
+    assert!(late, "the pause shows in the percentiles: {report}");
     assert!(process.is_running());
 }

@@ -84,7 +84,7 @@ fn pipelines_scans_and_levels() -> RedisResult<()> {
         assert!(error.to_string().contains("needs the strong database"), "{error}");
         let told: String = redis::cmd("INFO").arg("server").query(&mut client)?;
         assert!(told.contains("redis_version:7"), "{told}");
-        // Asked first, because the crate can't continue after an error in reply to MULTI.
+        // Probe for MULTI first, because the crate can't continue after an error in reply to it.
         let multi = redis::cmd("MULTI").exec(&mut client);
         if unless_unknown("MULTI", multi).is_some() {
             redis::cmd("DISCARD").exec(&mut client)?;

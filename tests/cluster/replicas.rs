@@ -165,7 +165,7 @@ fn wait_counts_the_members_that_have_the_entry_for_certain() {
     nodes.process(slow).signal("CONT");
     assert_eq!(at_leader.line().expect("a reply").as_deref(), Some("2"));
 
-    // The log says nothing of this write.
+    // This write is not in the Raft log.
     assert_eq!(
         ["SELECT 1", "SET a 1", "WAIT 2 0"].map(|line| at_leader.ask(line)),
         ["OK", "OK", "1"]

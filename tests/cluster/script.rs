@@ -1,6 +1,5 @@
-//! The test script of the program that came before this one and failed seven of its own checks: two
-//! nodes, keys that are set on either and read on the other, an overwrite, thirty keys at once, and
-//! a missing key. It runs with netcat and without it.
+//! The acceptance script of quorate's predecessor: two nodes, keys that are set on either and read on the other, an
+//! overwrite, thirty keys at once, and a missing key. It runs with and without netcat.
 
 use super::common::{Client, Nodes, installed, run_with_input, wait_until};
 

@@ -14,7 +14,7 @@ use super::common::{
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Three nodes that ask for a password, and a client that knows only their sentinel ports.
+/// Starts three nodes that require a password, and a client that knows only their sentinel ports.
 fn start() -> (Nodes, SentinelClient) {
     let (mut nodes, ports) = (Nodes::prepare(3, &[]), free_ports(3));
     let secret = Secret::random().expect("the system has randomness");

@@ -8,7 +8,7 @@ use std::{
 
 use super::common::{Client, Nodes, wait_until};
 
-/// The most unread output of a MONITOR client, and what the system's buffers hold besides.
+/// The limit on the unread output of a MONITOR client, and what the socket buffers hold in addition.
 const UNREAD: usize = 1 << 20;
 const SYSTEM_BUFFERS: usize = 16 << 20;
 
@@ -130,9 +130,9 @@ fn shutdown_stops_a_node_like_sigterm() {
     nodes.client(0).wait_for("GET k", "v");
 }
 
-/// The longest time that a client with small requests waits while another one lists all keys,
-/// deletes thousands at once and so on. The limit is generous: executed in one turn, each of these
-/// would take hundreds of milliseconds in a test build.
+/// Checks the longest time that a client with small requests waits while another one lists all keys, deletes thousands
+/// at once and so on. The limit is generous: executed in one turn, each of these would take hundreds of milliseconds in
+/// a test build.
 #[test]
 fn one_greedy_client_does_not_stop_the_others() {
     const KEYS: usize = 100_000;

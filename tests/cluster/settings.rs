@@ -20,7 +20,7 @@ fn parameter(client: &mut Client, name: &str) -> String {
     value
 }
 
-/// A node that has nothing but its file, once it serves.
+/// Starts a node with only a configuration file, and waits until it serves.
 fn start(file: &str, notify: &Path) -> Process {
     let mut command = Command::new("env");
     command.args(["-u", "QUORATE_LOG", "sh", "-c", "WATCHDOG_PID=$$ exec \"$0\" --config \"$1\""]);
@@ -165,7 +165,7 @@ fn sighup_reloads_what_it_can_and_names_the_rest() {
 }
 
 #[test]
-fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_told() {
+fn config_rewrite_keeps_comments_and_lasts_and_systemd_is_notified() {
     let (folder, port) = (tempfile::tempdir().expect("a place for tests"), free_ports(1)[0]);
     let text = format!(
         "port = {port}\ndata = 'd'\n\n# Half of the machine.\nmax-memory = '1gb'  # for now\n"

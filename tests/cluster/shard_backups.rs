@@ -23,12 +23,12 @@ use super::{
 
 type Table = BTreeMap<String, String>;
 
-/// What a node says about the shards.
+/// Returns a node's report about the shards.
 fn shards(at: &Nodes) -> Json {
     serde_json::from_str(&at.client(0).ask("SHARDS JSON")).expect("only JSON")
 }
 
-/// Waits until there are so many shards, and each has its slots.
+/// Waits until there are `count` shards, and each has its slots.
 fn wait_for_shards(at: &Nodes, count: usize) {
     wait_until(&format!("{count} shards at rest"), || {
         let told = shards(at);
@@ -39,7 +39,7 @@ fn wait_for_shards(at: &Nodes, count: usize) {
     });
 }
 
-/// Waits until the directory of a shard knows that it has so many slots, of all databases.
+/// Waits until the directory of a shard records that it owns `slots` slots, in all databases.
 fn wait_for_part(shard: &Nodes, slots: u32) {
     wait_until("a log that is up to date", || {
         let part = &json_of(&["verify", &shard.directory(0).display().to_string()])["shard"];
@@ -47,14 +47,14 @@ fn wait_for_part(shard: &Nodes, slots: u32) {
     });
 }
 
-/// Adds the shard that makes them so many.
+/// Adds a shard, and waits until there are `count` shards.
 fn add(first: &Nodes, shard: &Nodes, count: usize) {
     let added = first.client(0).ask(&format!("SHARDS ADD localhost:{}", shard.ports[0]));
     assert!(added.parse::<u16>().is_ok(), "{added}");
     wait_for_shards(first, count);
 }
 
-/// Shards of one node each.
+/// Starts `N` shards of one node each.
 pub(super) fn sharded<const N: usize>(flags: &[&str]) -> [Nodes; N] {
     let all = [(); N].map(|()| Nodes::start_with(1, flags));
     (1..N).for_each(|shard| add(&all[0], &all[shard], shard + 1));
@@ -67,7 +67,7 @@ fn client_of(at: &Nodes, db: u8) -> Client {
     client
 }
 
-/// Writes so many keys of 1 KiB that can't be compressed.
+/// Writes `count` keys with incompressible values of 1 KiB.
 fn fill(at: &Nodes, count: usize) -> Table {
     fill_with(at, 0, "k", count)
 }
@@ -81,7 +81,7 @@ fn fill_with(at: &Nodes, db: u8, prefix: &str, count: usize) -> Table {
     table
 }
 
-/// The keys of a backup, of which none may be there twice.
+/// Returns the keys of a backup, and checks that none occurs twice.
 fn table_of(file: &str) -> Table {
     let mut table = Table::new();
     for ((_, key), value) in records_of(file) {
@@ -102,7 +102,7 @@ fn expect_served(at: &Nodes, table: &Table) {
     expect_same(&table.keys().cloned().zip(at.client(0).table(table.keys())).collect(), table);
 }
 
-/// A backup of the strong databases, which stands still within the first shard's keys while something happens.
+/// Backs up the strong databases. The backup is paused within the first shard's keys while `meanwhile` runs.
 fn backup_around(from: &Nodes, name: &str, meanwhile: impl FnOnce()) -> Table {
     backup_of_around("0", from, name, meanwhile)
 }
@@ -126,9 +126,9 @@ fn backup_of_around(db: &str, from: &Nodes, name: &str, meanwhile: impl FnOnce()
 fn a_backup_has_each_slot_once_wherever_it_goes_meanwhile() {
     let ([first, second], third) = (sharded(&[]), Nodes::start(1));
     let table = fill(&first, 3000);
-    // Slots that are copied and slots that are not go to a shard that the backup has not heard of.
+    // Both copied and uncopied slots move to a shard that the backup does not know.
     expect_same(&backup_around(&second, "grown", || add(&first, &third, 3)), &table);
-    // Slots go to the shard whose image has begun.
+    // Slots move to the shard whose snapshot has begun.
     let shrunk = backup_around(&first, "shrunk", || {
         assert_eq!(first.client(0).ask("SHARDS REMOVE 1"), "OK");
         wait_for_shards(&first, 2);
@@ -141,7 +141,7 @@ fn a_backup_has_each_key_of_database_2_once_although_it_leaves_the_shard_that_is
     let ([first, second], third) = (sharded(&[]), Nodes::start(1));
     let (mut rng, mut client) = (Rng::new(1), second.client(0));
     let mut value = || (0..1024).map(|_| format!("{:016x}", rng.bits())).collect::<String>();
-    // The first shard has more than a backup reads at once.
+    // The first shard has more data than a backup reads at once.
     let table: Table = (0..900).map(|number| (format!("k{number}"), value())).collect();
     assert_eq!(client.ask("SELECT 2"), "OK");
     let requests = Vec::from_iter(table.iter().map(|(key, value)| format!("SET {key} {value}\n")));
@@ -185,7 +185,7 @@ fn a_backup_of_two_shards_is_restored_into_one_and_into_three() {
     let told = run(&["backup", &file, "--from", &address(&second)]).stdout;
     assert!(told.contains("of 2 shards, each slot as of its own moment"), "{told}");
     assert_eq!(json_of(&["verify", &file])["keys"], json!([3004, 20, 20]));
-    // The program of an earlier release asks like this.
+    // The binary of an earlier release sends these requests.
     let mut old = redis::Client::open(format!("redis://{}", address(&second))).unwrap();
     let refused = redis::cmd("SNAPSHOT").exec(&mut old).unwrap_err().to_string();
     assert!(refused.contains("only one of several shards"), "{refused}");
@@ -206,7 +206,7 @@ fn a_backup_of_two_shards_is_restored_into_one_and_into_three() {
         );
     }
 
-    // None of them could hold all keys.
+    // No single shard could hold all keys.
     let three: [Nodes; 3] = sharded(&["--max-memory", "3mb"]);
     assert!(fs::metadata(&file).unwrap().len() > 2_900_000);
     assert_eq!(json_of(&["restore", &file, "--to", &address(&three[2])])["written"], 3044);
@@ -268,7 +268,7 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
             .contains("part        shard 1, which owns 8192 of 16384 slots")
     );
 
-    // Nobody can tell this node whether the lost frame has moved slots.
+    // No peer can tell this node whether the lost frame has moved slots.
     second.kill(0);
     let log = files(&second.directory(0), "log-").remove(0);
     let mut bytes = fs::read(&log).unwrap();
@@ -289,7 +289,7 @@ fn the_directory_of_a_shard_is_a_part_without_the_keys_that_are_on_their_way() {
     assert!((1000..=2000).contains(&kept), "{kept}");
 }
 
-/// It has forgotten that it is a shard, and then lacks its slots.
+/// The node first does not know that it is a shard, and then lacks its slots.
 #[test]
 fn a_shard_with_an_empty_directory_is_recovered_without_its_keys() {
     let (first, mut second) = (Nodes::start(1), Nodes::start(1));

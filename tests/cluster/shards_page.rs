@@ -7,7 +7,7 @@ use super::common::{Client, Nodes, Process, free_ports, quorate, wait_until};
 const PAGE: &str = include_str!("../../docs/shards.md");
 const KEYS: usize = 300;
 
-/// Whether a line is as it is shown. `…` stands for anything, and columns may have any width.
+/// Whether a line matches what the page shows. `…` matches anything, and columns may have any width.
 fn is_shown(line: &str, shown: &str) -> bool {
     fn fits(line: &str, shown: &str) -> bool {
         let Some((head, tail)) = shown.split_once('…') else { return line == shown };
@@ -19,7 +19,8 @@ fn is_shown(line: &str, shown: &str) -> bool {
     fits(&narrow(line), &narrow(shown))
 }
 
-/// Returns the number of commands. Those of `quorate shards` run twice, for each can be repeated.
+/// Runs the commands of a section, and returns their number. Those of `quorate shards` run twice, because each must be
+/// safe to repeat.
 fn replay(section: &str) -> usize {
     let blocks = section.split("```console").skip(1).filter_map(|rest| rest.split("```").next());
     let commands = Vec::from_iter(blocks.flat_map(|block| block.split("\n$ quorate ").skip(1)));

@@ -7,7 +7,7 @@ use std::{env, fs, time::Instant};
 
 use super::common::{Client, Nodes, Process, wait_for, wait_until};
 
-/// So many keys that every node leads some of them.
+/// Number of keys that the tests write.
 const KEYS: usize = 50;
 
 fn write_all(client: &mut Client) {
@@ -64,7 +64,7 @@ fn after_a_majority_lost_its_data_only_an_operator_starts_the_cluster() {
     let mut left = nodes.client(0);
     assert_eq!(left.ask("READONLY"), "OK");
     for key in 0..KEYS {
-        // Its own copy, not the reply of the leader.
+        // Read the node's own copy, not the leader's.
         left.wait_for(&format!("GET k{key}"), &key.to_string());
     }
     nodes.kill_all(&[0, 1, 2]);

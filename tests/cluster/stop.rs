@@ -1,4 +1,4 @@
-//! Orderly stops: acknowledged writes reach the peers, and replies are complete.
+//! Graceful shutdown: acknowledged writes reach the peers, and replies are complete.
 
 use std::{
     io,
@@ -9,7 +9,7 @@ use std::{
 
 use super::common::{Client, Nodes, PATIENCE, wait_until};
 
-/// Requests in flight at a time.
+/// Number of requests in flight at a time.
 const WINDOW: usize = 64;
 
 /// Sends SETs of new keys until the node ends. Returns how many were acknowledged.
@@ -65,7 +65,12 @@ fn sigterm_under_load_loses_no_acknowledged_write() {
 }
 
 /// Sends SETs of the strong database until told to stop. Each must succeed.
-fn insist(client: &mut Client, name: &str, acknowledged: &AtomicUsize, ends: &AtomicBool) {
+fn write_without_errors(
+    client: &mut Client,
+    name: &str,
+    acknowledged: &AtomicUsize,
+    ends: &AtomicBool,
+) {
     let mut sent = 0;
     let started = Instant::now();
     while !ends.load(Ordering::Relaxed) && started.elapsed() < PATIENCE {
@@ -88,7 +93,7 @@ fn sigterm_fails_no_request_to_another_node() {
         for n in 0..4 {
             let mut client = nodes.client(1 + n % 2);
             let (total, ends) = (&total, &ends);
-            scope.spawn(move || insist(&mut client, &format!("c{n}"), total, ends));
+            scope.spawn(move || write_without_errors(&mut client, &format!("c{n}"), total, ends));
         }
         wait_until("a running load", || total.load(Ordering::Relaxed) > 3000);
         nodes.process(0).signal("TERM");

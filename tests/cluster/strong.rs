@@ -18,8 +18,8 @@ use super::common::{Nodes, Process, quorate, wait_until};
 
 /// The default duration.
 const SECONDS: u64 = 8;
-/// The time between two faults.
-const REST_MAX_MS: u64 = 900;
+/// The longest time between two faults.
+const FAULT_INTERVAL_MAX_MS: u64 = 900;
 /// How long a node is down or paused: sometimes longer than the others need to notice.
 const FAULT_MAX_MS: u64 = 1500;
 
@@ -31,8 +31,8 @@ fn pause(rng: &mut Rng, longest_ms: u64) {
     thread::sleep(Duration::from_millis(rng.below(longest_ms)));
 }
 
-/// One fault at a time, so there is always a majority. Most of them hit the leader.
-fn disturb(nodes: &mut Nodes, rng: &mut Rng) {
+/// Injects one fault at a time, so that there is always a majority. Most faults hit the leader.
+fn inject_faults(nodes: &mut Nodes, rng: &mut Rng) {
     let victim = if rng.below(2) == 0 { nodes.leader() } else { rng.below(3) as usize };
     if rng.below(3) == 0 {
         nodes.process(victim).signal("STOP");
@@ -43,10 +43,10 @@ fn disturb(nodes: &mut Nodes, rng: &mut Rng) {
         pause(rng, FAULT_MAX_MS);
         nodes.restart(victim);
     }
-    pause(rng, REST_MAX_MS);
+    pause(rng, FAULT_INTERVAL_MAX_MS);
 }
 
-/// The keys in a history, in the spelling of its JSON lines. Any name may be that of a group.
+/// Returns the keys in a history, spelled as in its JSON lines. Any name may be that of a group.
 fn keys_of(history: &str) -> BTreeSet<String> {
     let key = |line: &str| Some(line.split_once("\"key\":\"")?.1.split_once('"')?.0.to_owned());
     let names = history.lines().map(|line| key(line).expect("every line has a key"));
@@ -71,7 +71,7 @@ fn clients_see_linearizable_results_while_nodes_fail() {
     let end = Instant::now() + Duration::from_secs(seconds);
     let mut faults = 0;
     while Instant::now() < end {
-        disturb(&mut nodes, &mut rng);
+        inject_faults(&mut nodes, &mut rng);
         faults += 1;
     }
     let code = check.wait().code();
@@ -99,7 +99,7 @@ fn clients_see_linearizable_results_while_nodes_fail() {
 }
 
 #[test]
-fn a_check_of_nobody_fails() {
+fn a_check_without_any_node_fails() {
     let [port] = super::common::free_ports(1)[..] else { unreachable!("one port") };
     let checked = quorate(&["check", &format!("localhost:{port}"), "--seconds", "1"]);
     assert_eq!(checked.code, Some(1), "{}{}", checked.stdout, checked.stderr);

@@ -46,7 +46,7 @@ fn redis_cli_pipes_files_with_any_line_ends() {
         }
     }
     assert_eq!(nodes.client(0).ask("GET key9999"), "a value of 9999");
-    // Users get plain lines, whether they wait for replies or not.
+    // People get plain lines, whether or not they wait for each reply.
     let mut person = nodes.client(0);
     assert_eq!([person.ask("SET a 1"), person.ask("GET a")], ["OK", "1"]);
     person.send(b"GET a\nGET none");

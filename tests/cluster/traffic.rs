@@ -14,7 +14,7 @@ use super::{
     fleet::names,
 };
 
-/// Leaves the cores to other tests.
+/// The pause between writes, which leaves CPU time for other tests.
 const PAUSE: Duration = Duration::from_millis(4);
 
 pub(crate) struct Traffic {
@@ -28,7 +28,7 @@ pub(crate) struct Traffic {
 /// What the writer of one database has seen.
 #[derive(Default)]
 pub(crate) struct Written {
-    /// What each key must read as.
+    /// The reply that GET must give for each key.
     expected: BTreeMap<String, String>,
     pub(crate) failures: Vec<String>,
     longest: Duration,
@@ -81,7 +81,7 @@ impl Traffic {
         Self { targets, running, writers: writers.into(), checker: None }
     }
 
-    /// Also runs one `quorate check` after the other, on all nodes that may be there.
+    /// Also runs `quorate check` repeatedly, against all nodes that may exist.
     pub(crate) fn checked(mut self, ports: &[u16]) -> Self {
         let (nodes, running) = (names(ports), Arc::downgrade(&self.running));
         let check = move || {
@@ -97,12 +97,12 @@ impl Traffic {
         self
     }
 
-    /// When this returns no write goes to another node.
-    pub(crate) fn aim_at(&self, ports: &[u16]) {
+    /// Directs the writes to these nodes. Once this returns, no write goes to another node.
+    pub(crate) fn set_targets(&self, ports: &[u16]) {
         *self.targets.write().expect("nobody panics with it") = ports.to_vec();
     }
 
-    /// Ends the load, and finds all that was acknowledged in the own copy of each of these nodes.
+    /// Stops the load, and checks that the own copy of each of these nodes has every acknowledged write.
     pub(crate) fn verify(self, ports: &[u16]) -> Vec<Written> {
         drop(self.running);
         let all: Vec<Written> =

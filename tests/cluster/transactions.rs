@@ -18,17 +18,17 @@ use base::rng::Rng;
 
 use super::{
     common::{Client, Nodes, installed, wait_until},
-    differential::{Drawing, Server, both, request},
+    differential::{Generator, Server, node_and_redis, request},
 };
 
-/// Requests per run.
+/// Number of requests in a run.
 const REQUESTS: usize = 12_000;
-/// Requests that are sent at once.
+/// Number of requests in each pipeline.
 const PIPELINE: usize = 40;
-/// A few keys of different slots, on which requests meet often.
+/// A few keys in different slots, so that requests often conflict.
 const FEW: [&str; 4] = ["a", "x", "y", "z"];
 /// How long the clients of three nodes work.
-const SPAN: Duration = Duration::from_secs(4);
+const DURATION: Duration = Duration::from_secs(4);
 
 fn words(line: &str) -> Vec<Vec<u8>> {
     line.split(' ').map(|word| word.as_bytes().to_vec()).collect()
@@ -45,54 +45,58 @@ enum Keys {
     Few,
 }
 
-/// A command that may be in a transaction or not.
-fn command(drawing: &mut Drawing, keys: Keys) -> Vec<Vec<u8>> {
-    let any = |drawing: &mut Drawing| match keys {
-        Keys::Alone | Keys::Apart => drawing.key(),
-        Keys::Few => drawing.of(&FEW).into(),
+/// Draws a command that is valid both inside and outside a transaction.
+fn command(generator: &mut Generator, keys: Keys) -> Vec<Vec<u8>> {
+    let any = |generator: &mut Generator| match keys {
+        Keys::Alone | Keys::Apart => generator.key(),
+        Keys::Few => generator.of(&FEW).into(),
     };
-    let (key, other) = (drawing.of(&FEW).into(), drawing.of(&FEW).into());
-    match drawing.0.below(14) {
-        0 | 1 => vec![b"SET".to_vec(), any(drawing), drawing.value()],
-        2 => vec![drawing.of(&["GET", "GETDEL", "INCR", "STRLEN", "TYPE"]).into(), any(drawing)],
+    let (key, other) = (generator.of(&FEW).into(), generator.of(&FEW).into());
+    match generator.0.below(14) {
+        0 | 1 => vec![b"SET".to_vec(), any(generator), generator.value()],
+        2 => {
+            vec![generator.of(&["GET", "GETDEL", "INCR", "STRLEN", "TYPE"]).into(), any(generator)]
+        }
         3 if keys == Keys::Few => vec![b"MGET".to_vec(), key, other],
-        3 => drawing.several(),
-        4 => vec![b"APPEND".to_vec(), key, drawing.value()],
-        5 => vec![b"SETRANGE".to_vec(), key, drawing.small(), drawing.value()],
-        6 => vec![b"MSETNX".to_vec(), key, drawing.value(), other, drawing.value()],
-        7 => vec![drawing.of(&["RENAME", "RENAMENX"]).into(), key, other],
-        8 if keys == Keys::Alone => vec![b"RENAME".to_vec(), drawing.key(), drawing.key()],
+        3 => generator.several(),
+        4 => vec![b"APPEND".to_vec(), key, generator.value()],
+        5 => vec![b"SETRANGE".to_vec(), key, generator.small(), generator.value()],
+        6 => vec![b"MSETNX".to_vec(), key, generator.value(), other, generator.value()],
+        7 => vec![generator.of(&["RENAME", "RENAMENX"]).into(), key, other],
+        8 if keys == Keys::Alone => vec![b"RENAME".to_vec(), generator.key(), generator.key()],
         8 => vec![b"COPY".to_vec(), key, other, b"REPLACE".to_vec()],
         9 => vec![b"COPY".to_vec(), key, other],
         10 => {
             let mut lcs = vec![b"LCS".to_vec(), key, other];
-            while drawing.chance(40) {
-                lcs.push(drawing.of(&["IDX", "len", "WITHMATCHLEN", "MINMATCHLEN", "2"]).into());
+            while generator.chance(40) {
+                lcs.push(generator.of(&["IDX", "len", "WITHMATCHLEN", "MINMATCHLEN", "2"]).into());
             }
             lcs
         }
-        11 => vec![b"SET".to_vec(), key, drawing.value(), drawing.of(&["NX", "XX", "BAD"]).into()],
+        11 => {
+            vec![b"SET".to_vec(), key, generator.value(), generator.of(&["NX", "XX", "BAD"]).into()]
+        }
         12 => vec![b"PING".to_vec()],
-        _ => vec![b"ECHO".to_vec(), drawing.value()],
+        _ => vec![b"ECHO".to_vec(), generator.value()],
     }
 }
 
-/// A random step of a session: most of the time in a valid order.
-fn session(drawing: &mut Drawing) -> Vec<Vec<Vec<u8>>> {
+/// Draws the next step of a session. Most steps come in a valid order.
+fn session(generator: &mut Generator) -> Vec<Vec<Vec<u8>>> {
     let mut requests = Vec::new();
-    let keys = match drawing.0.below(10) {
+    let keys = match generator.0.below(10) {
         0 => Keys::Alone,
         1..=5 => Keys::Few,
         _ => Keys::Apart,
     };
-    if keys == Keys::Few && drawing.chance(60) {
-        requests.push(vec![b"WATCH".to_vec(), drawing.of(&FEW).into()]);
+    if keys == Keys::Few && generator.chance(60) {
+        requests.push(vec![b"WATCH".to_vec(), generator.of(&FEW).into()]);
     }
     if keys != Keys::Alone {
         requests.push(words("MULTI"));
     }
-    for _ in 0..drawing.0.below(6) {
-        requests.push(match drawing.0.below(40) {
+    for _ in 0..generator.0.below(6) {
+        requests.push(match generator.0.below(40) {
             0 if keys != Keys::Alone => words("MULTI"),
             1 if keys != Keys::Alone => words("WATCH a"),
             2 => words("NONSENSE"),
@@ -101,10 +105,10 @@ fn session(drawing: &mut Drawing) -> Vec<Vec<Vec<u8>>> {
             5 => words("MSET a"),
             6 => words("MSET a b c"),
             7 => words("CLIENT nonsense"),
-            _ => command(drawing, keys),
+            _ => command(generator, keys),
         });
     }
-    requests.push(match drawing.0.below(20) {
+    requests.push(match generator.0.below(20) {
         0 => words("DISCARD"),
         1 => words("EXEC now"),
         2 => words("RESET"),
@@ -113,7 +117,7 @@ fn session(drawing: &mut Drawing) -> Vec<Vec<Vec<u8>>> {
     requests
 }
 
-/// Sends the same requests to both, and compares the replies.
+/// Sends the same requests to both servers, and compares the replies.
 fn compare(servers: &mut [Server; 2], requests: &[Vec<Vec<u8>>]) -> Vec<String> {
     let bytes = requests.iter().flat_map(|words| request(words)).collect::<Vec<u8>>();
     servers.iter_mut().for_each(|server| server.send(&bytes));
@@ -131,7 +135,7 @@ fn transactions_are_answered_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let (mut differ, mut asked) = (Vec::new(), 0);
     for (seed, version) in [(5, "2"), (6, "3")] {
         let mut servers = [Server::connect(nodes.ports[0]), Server::connect(port)];
@@ -139,11 +143,11 @@ fn transactions_are_answered_like_in_redis() {
             server.send(&request(&[b"HELLO".to_vec(), version.into()]));
             server.reply();
         }
-        let mut drawing = Drawing(Rng::new(seed));
+        let mut generator = Generator(Rng::new(seed));
         while asked < REQUESTS / 2 * (seed as usize - 4) {
             let mut requests = Vec::new();
             while requests.len() < PIPELINE {
-                requests.extend(session(&mut drawing));
+                requests.extend(session(&mut generator));
             }
             asked += requests.len();
             differ.extend(compare(&mut servers, &requests));
@@ -158,30 +162,30 @@ fn writes_of_other_clients_fail_a_watch_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let mut first = [Server::connect(nodes.ports[0]), Server::connect(port)];
     let mut second = [Server::connect(nodes.ports[0]), Server::connect(port)];
-    let mut drawing = Drawing(Rng::new(9));
+    let mut generator = Generator(Rng::new(9));
     let (mut differ, mut failed) = (Vec::new(), 0);
     for _ in 0..600 {
         let mut watch = vec![b"WATCH".to_vec()];
-        for _ in 0..1 + drawing.0.below(2) {
-            watch.push(drawing.of(&FEW).into());
+        for _ in 0..1 + generator.0.below(2) {
+            watch.push(generator.of(&FEW).into());
         }
         differ.extend(compare(&mut first, &[watch]));
-        for _ in 0..drawing.0.below(3) {
-            let other = command(&mut drawing, Keys::Alone);
-            let by = if drawing.chance(30) { &mut first } else { &mut second };
+        for _ in 0..generator.0.below(3) {
+            let other = command(&mut generator, Keys::Alone);
+            let by = if generator.chance(30) { &mut first } else { &mut second };
             differ.extend(compare(by, &[other]));
         }
         differ.extend(compare(&mut first, &[words("MULTI")]));
-        for _ in 0..drawing.0.below(3) {
-            let key: Vec<u8> = drawing.of(&FEW).into();
-            let queued = vec![b"SET".to_vec(), key, drawing.value()];
+        for _ in 0..generator.0.below(3) {
+            let key: Vec<u8> = generator.of(&FEW).into();
+            let queued = vec![b"SET".to_vec(), key, generator.value()];
             differ.extend(compare(&mut first, &[queued]));
         }
-        if drawing.chance(20) {
-            let other = command(&mut drawing, Keys::Alone);
+        if generator.chance(20) {
+            let other = command(&mut generator, Keys::Alone);
             differ.extend(compare(&mut second, &[other]));
         }
         first.iter_mut().for_each(|server| server.send(&request(&words("EXEC"))));
@@ -244,7 +248,7 @@ INCR n
 GET n
 EXEC";
 
-/// The calls, rejections and failures of each command, and the errors of each kind.
+/// Returns the calls, rejections and failures of each command, and the errors of each kind.
 fn counted(server: &mut Server) -> Vec<String> {
     let mut lines = Vec::new();
     for section in ["commandstats", "errorstats"] {
@@ -268,7 +272,7 @@ fn requests_in_transactions_are_counted_like_in_redis() {
     if !installed("redis-server") {
         return;
     }
-    let (nodes, port, _redis) = both();
+    let (nodes, port, _redis) = node_and_redis();
     let mut servers = [Server::connect(nodes.ports[0]), Server::connect(port)];
     for session in COUNTED.split("\n\n") {
         let requests: Vec<_> = session.lines().map(words).collect();
@@ -279,7 +283,7 @@ fn requests_in_transactions_are_counted_like_in_redis() {
         assert_eq!(ours, theirs, "{session}");
         assert!(ours.iter().any(|line| line.contains("_exec:") || line.contains("_discard:")));
     }
-    // Each of them is also an operation with a latency.
+    // Each queued request also counts as an operation with a latency.
     let mut client = nodes.client(0);
     let begun = |client: &mut Client| {
         let info = client.info("load");
@@ -300,7 +304,7 @@ fn requests_in_transactions_are_counted_like_in_redis() {
     assert_eq!(begun(&mut client), (requests + 3, latencies + 3));
 }
 
-/// The replies, or None if the connection breaks.
+/// Returns the replies, or `None` if the connection breaks.
 fn ask(server: &mut Option<Server>, port: u16, requests: &[Vec<Vec<u8>>]) -> Option<Vec<String>> {
     if server.is_none() {
         *server = Some(Server::try_connect(port).ok()?);
@@ -321,17 +325,17 @@ fn ask(server: &mut Option<Server>, port: u16, requests: &[Vec<Vec<u8>>]) -> Opt
     }
 }
 
-/// What the clients of three nodes count.
+/// The counters that the clients of the three nodes share.
 #[derive(Default)]
 struct Counted {
     /// Increments of a watched number.
-    sure: AtomicU64,
+    acknowledged: AtomicU64,
     doubtful: AtomicU64,
     conflicts: AtomicU64,
     /// Reads that found a whole pair, and those that found half of a transaction.
     pairs: AtomicU64,
     unequal: Mutex<Vec<String>>,
-    /// What a client of the node that stays up got in place of an answer.
+    /// The errors that clients of the surviving node have received.
     errors: Mutex<Vec<String>>,
     over: AtomicBool,
 }
@@ -350,7 +354,7 @@ fn count_up(port: u16, counted: &Counted) {
         };
         let then = [words("MULTI"), words(&format!("SET {{n}} {next}")), words("EXEC")];
         match ask(&mut server, port, &then).as_deref() {
-            Some([.., done]) if done == "*1\\r\\n+OK\\r\\n" => &counted.sure,
+            Some([.., done]) if done == "*1\\r\\n+OK\\r\\n" => &counted.acknowledged,
             Some([.., done]) if done == "*-1\\r\\n" => &counted.conflicts,
             Some([.., done])
                 if done.starts_with("-NOREPLICAS") || done.starts_with("-EXECABORT") =>
@@ -372,8 +376,9 @@ fn write_and_read(port: u16, (client, stays_up): (usize, bool), counted: &Counte
         let set = |key: &str| words(&format!("SET p{key} {value}"));
         let writes = [words("MULTI"), set("a"), set("b"), words("EXEC")];
         let done = ask(&mut server, port, &writes);
-        let sure = done.as_ref().is_some_and(|replies| replies[3] == "*2\\r\\n+OK\\r\\n+OK\\r\\n");
-        if !sure && stays_up {
+        let acknowledged =
+            done.as_ref().is_some_and(|replies| replies[3] == "*2\\r\\n+OK\\r\\n+OK\\r\\n");
+        if !acknowledged && stays_up {
             counted.errors.lock().expect("no panics").push(format!("{done:?}"));
         }
         let reads = [words("MULTI"), words("GET pa"), words("GET pb"), words("EXEC")];
@@ -400,17 +405,17 @@ fn transactions_on_three_nodes_are_atomic() {
             scope
                 .spawn(move || write_and_read(port, (client, client == (leader + 2) % 3), counted));
         }
-        thread::sleep(SPAN / 4);
+        thread::sleep(DURATION / 4);
         for victim in [leader, (leader + 1) % 3] {
             nodes.kill(victim);
-            thread::sleep(SPAN / 4);
+            thread::sleep(DURATION / 4);
             nodes.restart(victim);
-            thread::sleep(SPAN / 8);
+            thread::sleep(DURATION / 8);
         }
         counted.over.store(true, Ordering::Relaxed);
     });
-    let [sure, doubtful, conflicts, pairs] =
-        [&counted.sure, &counted.doubtful, &counted.conflicts, &counted.pairs]
+    let [acknowledged, doubtful, conflicts, pairs] =
+        [&counted.acknowledged, &counted.doubtful, &counted.conflicts, &counted.pairs]
             .map(|count| count.load(Ordering::Relaxed));
     let [wrong, errors] =
         [counted.unequal, counted.errors].map(|all| all.into_inner().expect("no panics"));
@@ -419,9 +424,13 @@ fn transactions_on_three_nodes_are_atomic() {
         let told = nodes.client(2).ask("GET {n}");
         told.parse().map(|number| total = number).is_ok()
     });
-    let told = format!("{sure} sure, {doubtful} in doubt, {conflicts} conflicts, {pairs} reads");
+    let told =
+        format!("{acknowledged} sure, {doubtful} in doubt, {conflicts} conflicts, {pairs} reads");
     eprintln!("{told}; the number is {total}");
     assert!(wrong.is_empty() && errors.is_empty(), "{told}; {wrong:?} {errors:?}");
-    assert!((sure..=sure + doubtful).contains(&total), "{told}; the number is {total}");
-    assert!(sure > 20 && conflicts > 0 && pairs > 20, "{told}");
+    assert!(
+        (acknowledged..=acknowledged + doubtful).contains(&total),
+        "{told}; the number is {total}"
+    );
+    assert!(acknowledged > 20 && conflicts > 0 && pairs > 20, "{told}");
 }

@@ -1,4 +1,4 @@
-//! The way from the last release before Raft, which `tests/upgrade` builds.
+//! The upgrade from the last release before Raft, which `tests/upgrade` builds.
 
 use std::{env, process::Command};
 
@@ -8,7 +8,7 @@ use super::{
     traffic::Traffic,
 };
 
-/// Keys whose versions are compared.
+/// Number of keys whose versions are compared.
 const KEYS: usize = 300;
 
 fn start(nodes: &Nodes, node: usize, program: &str) -> Process {
@@ -30,8 +30,8 @@ fn replace(nodes: &mut Nodes, node: usize, program: &str) {
     nodes.adopt(node, start(nodes, node, program));
 }
 
-/// The value and the version of each key that was written before the upgrade.
-fn tokens(port: u16) -> Vec<String> {
+/// Returns the value and the version of each key that was written before the upgrade.
+fn values_and_versions(port: u16) -> Vec<String> {
     let requests = (0..KEYS).flat_map(|key| [format!("GET t{key}\n"), format!("VERSION t{key}\n")]);
     Client::connect(port).pipeline(&requests.collect::<Vec<_>>())
 }
@@ -48,7 +48,7 @@ fn nodes_are_upgraded_one_after_the_other_and_only_the_first_can_go_back() {
     let (all, mut client) = (nodes.ports.clone(), nodes.client(1));
     (0..KEYS).for_each(|key| client.wait_for(&format!("SET t{key} {key}"), "OK"));
     (0..KEYS).step_by(3).for_each(|key| assert_eq!(client.ask(&format!("DEL t{key}")), "1"));
-    let (before, traffic) = (tokens(all[1]), Traffic::start(&all[1..]));
+    let (before, traffic) = (values_and_versions(all[1]), Traffic::start(&all[1..]));
 
     replace(&mut nodes, 0, new);
     wait_until("a node that says whom it waits for", || {
@@ -58,12 +58,12 @@ fn nodes_are_upgraded_one_after_the_other_and_only_the_first_can_go_back() {
     });
     replace(&mut nodes, 0, old);
     wait_for_all(&nodes);
-    traffic.aim_at(&all);
+    traffic.set_targets(&all);
     for node in 0..3 {
         replace(&mut nodes, node, new);
     }
     wait_for_all(&nodes);
-    all.iter().for_each(|port| assert_eq!(tokens(*port), before));
+    all.iter().for_each(|port| assert_eq!(values_and_versions(*port), before));
     let mut client = nodes.client(2);
     assert_eq!(client.ask("SET later 1"), "OK");
     let later = client.ask("VERSION later");

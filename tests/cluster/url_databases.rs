@@ -1,4 +1,4 @@
-//! The database in the URL that a subcommand is given is used, refused or warned of.
+//! A database in a subcommand's URL is used, refused or warned about, but never silently ignored.
 
 use super::{
     backups::{address, path},

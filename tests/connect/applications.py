@@ -26,7 +26,7 @@ from cluster import FAULTS, Cluster
 
 HERE = Path(__file__).resolve().parent
 PAGE = packages.ROOT / "docs" / "connect.md"
-# What the examples have: the ports of `quorate demo`, that of the proxy, and that of the name with three addresses.
+# The ports that the examples use: those of `quorate demo`, of the proxy, and of the name with three addresses.
 NODE_PORTS, SENTINEL_PORTS, PROXY_PORT, SHARED_PORT = (9000, 9001, 9002), (26379, 26380, 26381), 6379, 7000
 
 
@@ -100,12 +100,12 @@ APPLICATIONS = [
 class Place:
     """Where an application finds its cluster."""
 
-    # What stands for each port of the examples, and for the `localhost` before it.
+    # The replacement for each port in the examples, and for the `localhost` before it.
     ports: dict[int, int]
     variables: dict[str, str]
     hosts: dict[int, str] = field(default_factory=dict)
     authority: Path | None = None
-    # Of its keys.
+    # The prefix of the application's keys.
     prefix: str = ""
 
     @staticmethod
@@ -127,7 +127,7 @@ def examples(heading: str, place: Place) -> dict[str, str]:
 
 
 class Running:
-    """An application and what it has printed. Its processes last as long as the stack."""
+    """A running application and its output. Its processes end when the stack exits."""
 
     def __init__(self, stack: ExitStack, folder: Path, application: Application, place: Place) -> None:
         self.stack, self.application, self.home = stack, application, folder / application.name

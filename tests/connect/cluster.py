@@ -17,7 +17,7 @@ from servers import ask
 from systems import Failed, Machine, takes_writes, until
 
 FAULTS = ["kill", "freeze", "cut"]
-# After so long a node that is cut off has noticed it.
+# The time after which a partitioned node has noticed the partition.
 NOTICED_SECONDS = 3
 
 
@@ -49,7 +49,7 @@ def has_socket(process_id: int, port: int) -> bool:
 
 
 class MemberRelay(Relay):
-    """The way to a member. It can also lose just what one process sends."""
+    """A proxy in front of a member. It can also drop only what one process sends."""
 
     silenced: int | None = None
 

@@ -105,7 +105,7 @@ class Container:
         run("ip", "-netns", label, "-batch", "-", given=inside)
 
     def unplug(self) -> None:
-        """Nothing answers at its address any more, not even with a refusal."""
+        """Disconnects a container, so that nothing answers at its address, not even with a refusal."""
         run("ip", "link", "delete", self.label)
 
     def start(self, program: str) -> None:
@@ -139,7 +139,7 @@ class Container:
         return ["setpriv", *user, *limits, "env", "-i", *variables, *command]
 
     def pid(self) -> int:
-        """That of its first process, as this namespace counts."""
+        """Returns the ID of the container's first process, as seen from this namespace."""
         return int(Path(f"/proc/{self.process.pid}/task/{self.process.pid}/children").read_text())
 
     def execute(self, *command: str) -> subprocess.CompletedProcess[str]:

@@ -66,7 +66,7 @@ class Platform(ABC):
 
     @abstractmethod
     def prepare(self) -> Path:
-        """What comes before the nodes at each `up` or `apply`. Returns the folder with secret and password."""
+        """Runs what precedes the nodes at each `up` or `apply`. Returns the folder with secret and password."""
 
     @abstractmethod
     def spec(self, node: str) -> Spec:
@@ -89,7 +89,7 @@ class Platform(ABC):
 
     @abstractmethod
     def is_alive(self, container: Container) -> bool:
-        """Whether the platform would leave it running."""
+        """Whether the platform's liveness check would leave the node running."""
 
 
 class Compose(Platform):

@@ -29,8 +29,8 @@ db1# quorate shards add db4:9000 --wait
 1 active 8192 …";
 
 #[test]
-fn each_section_mends_its_fault() {
-    if !is_inside("handbook::each_section_mends_its_fault") {
+fn each_section_fixes_its_fault() {
+    if !is_inside("handbook::each_section_fixes_its_fault") {
         return;
     }
     let Some(mut network) = machines(4) else { return };
@@ -44,7 +44,7 @@ fn each_section_mends_its_fault() {
     }
     assert_eq!(faults.next(), None, "each fault has its section");
 
-    // Now db4 has the place of db3.
+    // From here on db4 replaces db3.
     let restore = section("Restore").replace("db3", "db4").replace("all#", "db1,db2,db4#");
     replay(&mut network, "db4# export QUORATE_PASSWORD=$(cat /etc/quorate/client.password)");
     replay(&mut network, "db1# quorate cli SET later 1\nOK");
@@ -53,8 +53,8 @@ fn each_section_mends_its_fault() {
 }
 
 #[test]
-fn the_sections_about_shards_mend_their_faults() {
-    if !is_inside("handbook::the_sections_about_shards_mend_their_faults") {
+fn the_sections_about_shards_fix_their_faults() {
+    if !is_inside("handbook::the_sections_about_shards_fix_their_faults") {
         return;
     }
     let Some(mut network) = machines(7) else { return };
@@ -71,7 +71,7 @@ fn the_sections_about_shards_mend_their_faults() {
     replay(&mut network, "db1# quorate members\nepoch …: 3 of 3 nodes vote, 2 needed");
 }
 
-/// None if a program that the stand-ins need is missing.
+/// Returns `None` if a program that `stand_ins.sh` needs is missing.
 fn machines(count: usize) -> Option<Network> {
     let mut network = Network::new(count);
     if network
@@ -117,7 +117,7 @@ fn in_folder(text: &str) -> String {
         .replace("/usr/share/quorate/", "")
 }
 
-/// Commands after their prompts, each perhaps with a line of its output.
+/// Runs the commands in `lines`. Each follows a prompt, and may be followed by a line of its expected output.
 fn replay(network: &mut Network, lines: &str) {
     let mut lines = lines.lines().peekable();
     while let Some(line) = lines.next() {
@@ -130,7 +130,7 @@ fn replay(network: &mut Network, lines: &str) {
     }
 }
 
-/// A command must succeed; or it is repeated until it prints what is shown.
+/// Runs a command that must succeed. With `shown`, repeats it until it prints that line.
 fn run(machine: &Machine, command: &str, shown: Option<&str>) {
     let quoted = in_folder(command).replace('\'', r"'\''");
     let start = Instant::now();

@@ -1,4 +1,4 @@
-//! Machines of a test: network namespaces with addresses, host names and cables of their own.
+//! The machines of a test: network namespaces, each with its own addresses, host name and virtual cable.
 //!
 //! The test runs itself again as the first process of new namespaces. The system ends all processes and removes all
 //! interfaces with it, however it ends, and nothing outside can be reached from there.
@@ -14,21 +14,20 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// Set in the namespaces.
+/// The variable that is set for the test's process inside the namespaces.
 const INSIDE: &str = "QUORATE_TEST_INSIDE";
-/// For a whole test: several times what it takes.
+/// The timeout of a whole test: several times its usual duration.
 const TEST_MAX: Duration = Duration::from_secs(180);
 /// The longest wait for a condition.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 const PORT: u16 = 9000;
 
-/// Whether this process is the test `name` in its namespaces. If not, it has run there when this returns, or was
-/// skipped.
+/// Whether this process is the test `name` inside its namespaces. If not, this first runs the test there, or skips it.
 pub(crate) fn is_inside(name: &str) -> bool {
     is_inside_for(name, TEST_MAX)
 }
 
-/// The same for a test that is ended after another time.
+/// Like `is_inside`, with another timeout.
 pub(crate) fn is_inside_for(name: &str, time_max: Duration) -> bool {
     if env::var_os(INSIDE).is_some() {
         return true;
@@ -45,7 +44,7 @@ pub(crate) fn is_inside_for(name: &str, time_max: Duration) -> bool {
     let probe = unshare(Path::new("sh"), &["-c", probe]).output().expect("timeout is installed");
     if !probe.status.success() {
         let why = String::from_utf8_lossy(&probe.stderr);
-        // Past the capture of the test harness.
+        // Write directly, so that the test harness does not capture the line.
         let _ = writeln!(std::io::stderr(), "SKIPPED {name}: no network namespaces here: {why}");
         return false;
     }
@@ -69,20 +68,20 @@ fn run(words: &str) {
 /// Machines that are connected by a switch, and to this process.
 pub(crate) struct Network {
     machines: Vec<Machine>,
-    /// Removed at the end.
+    /// Dropping this removes the machines' files.
     _folder: tempfile::TempDir,
 }
 
 pub(crate) struct Machine {
     name: String,
-    /// Keeps its namespaces.
+    /// The process that keeps the machine's namespaces alive.
     holder: Child,
     node: Option<Child>,
     folder: PathBuf,
 }
 
 impl Network {
-    /// `count` machines with the names db1, db2 and so on, and the addresses 10.0.0.1 and fd00::1 and so on.
+    /// Creates `count` machines, with the names db1, db2 and so on, and addresses from 10.0.0.1 and fd00::1 on.
     pub(crate) fn new(count: usize) -> Self {
         let folder = tempfile::tempdir().expect("a place for tests");
         run("ip link add switch type bridge");
@@ -97,17 +96,17 @@ impl Network {
         network
     }
 
-    /// Gives all machines these host names. As Debian does, each has its own for a loopback address too.
+    /// Gives all machines these host names. As on Debian, each machine also maps its own name to a loopback address.
     pub(crate) fn name_hosts(&mut self, hosts: &[String]) {
         for machine in &self.machines {
             let own = format!("127.0.1.1 {}\n127.0.0.1 localhost\n", machine.name);
             let text = own + &hosts.join("\n") + "\n";
-            // In place, because the file is mounted.
+            // Overwrite the file in place, because it is mounted.
             fs::write(machine.folder.join("hosts"), text).expect("a place for tests");
         }
     }
 
-    /// By number, from 1.
+    /// Returns a machine by its number, which starts at 1.
     pub(crate) fn machine(&mut self, number: usize) -> &mut Machine {
         &mut self.machines[number - 1]
     }
@@ -158,7 +157,7 @@ impl Machine {
         command
     }
 
-    /// Runs a command line there, and returns what it prints.
+    /// Runs a command line on this machine, and returns its output.
     pub(crate) fn run(&self, line: &str) -> Result<String, String> {
         let Output { status, stdout, stderr } = self.shell(line).output().expect("it is installed");
         let text = |bytes| String::from_utf8(bytes).expect("text");
@@ -172,7 +171,7 @@ impl Machine {
         file.and_then(|mut file| file.write_all(text.as_bytes())).expect("a place for tests");
     }
 
-    /// Starts its node with a command line. The log is in a file.
+    /// Starts this machine's node with a command line. The node's log goes to a file.
     pub(crate) fn start(&mut self, line: &str) {
         let log = fs::File::options().create(true).append(true).open(self.folder.join("log"));
         let log = log.expect("a place for tests");
@@ -181,7 +180,7 @@ impl Machine {
         self.node = Some(command.spawn().expect("it is installed"));
     }
 
-    /// The output and the log of its node. Empty if it has never run one.
+    /// Returns the output and the log of this machine's node, which are empty if none has run.
     pub(crate) fn log(&self) -> String {
         fs::read_to_string(self.folder.join("log")).unwrap_or_default()
     }
@@ -194,21 +193,21 @@ impl Machine {
         }
     }
 
-    /// As `kill -9` does.
+    /// Kills this machine's node with SIGKILL.
     pub(crate) fn kill(&mut self) {
         let mut node = self.node.take().expect("it runs");
         node.kill().expect("it is our child");
         node.wait().expect("it is our child");
     }
 
-    /// Pulls its cable, or plugs it in.
+    /// Connects this machine to the network, or disconnects it.
     pub(crate) fn connect(&mut self, is_connected: bool) {
         let state = if is_connected { "up" } else { "down" };
         run(&format!("ip link set {} {state}", self.name));
     }
 }
 
-/// The reply of a node to a line from another machine, or the reason that there is none.
+/// Sends a line to a node from another machine. Returns the reply, or the reason why there is none.
 pub(crate) fn ask(ip: &str, request: &str) -> String {
     let talk = || {
         let ip: IpAddr = ip.parse().expect("valid");
@@ -222,7 +221,7 @@ pub(crate) fn ask(ip: &str, request: &str) -> String {
     talk().unwrap_or_else(|error: std::io::Error| error.to_string())
 }
 
-/// Asks until the reply is this one.
+/// Repeats a request until it gets this reply.
 pub(crate) fn expect(ip: &str, request: &str, reply: &str) {
     let start = Instant::now();
     loop {

@@ -19,7 +19,7 @@ fn three_machines_on_a_trusted_network() {
         return;
     }
     let mut network = Network::new(3);
-    live(&mut network, &format!("{NODE} --trust-network"), "");
+    run_faults(&mut network, &format!("{NODE} --trust-network"), "");
     let log = network.machine(1).log();
     assert!(log.contains("WARN") && log.contains("--trust-network: whoever reaches"), "{log}");
     let status = network.machine(1).run("quorate status").expect("a majority");
@@ -38,7 +38,7 @@ fn three_machines_with_a_secret_and_a_password() {
         network.machine(number).write("client.password", "open sesame\n");
     }
     let args = format!("{NODE} --secret-file cluster.secret --password-file client.password");
-    live(&mut network, &args, "AUTH \"open sesame\"\n");
+    run_faults(&mut network, &args, "AUTH \"open sesame\"\n");
     assert!(ask(ALL[0], "GET moved").starts_with("NOAUTH "), "it needs a password");
 
     // Without a password, only this machine's own clients are served.
@@ -51,7 +51,7 @@ fn three_machines_with_a_secret_and_a_password() {
     expect(ALL[0], "AUTH sesame\nGET moved", "1");
 }
 
-/// Every line of the section `Three machines`, as it is written there.
+/// Runs every line of the section `Three machines` as it is written there.
 #[test]
 fn the_docs_lead_to_the_first_set() {
     if !is_inside("the_docs_lead_to_the_first_set") {
@@ -85,8 +85,8 @@ fn the_docs_lead_to_the_first_set() {
     assert_eq!(printed, "john\n");
 }
 
-/// The life of a cluster, whose clients begin with `login`.
-fn live(network: &mut Network, args: &str, login: &str) {
+/// Puts a cluster through network faults. Its clients first send `login`.
+fn run_faults(network: &mut Network, args: &str, login: &str) {
     let start = Instant::now();
     let step = |what: &str| println!("{:>6} ms  {what}", start.elapsed().as_millis());
     let expect =
@@ -114,7 +114,7 @@ fn live(network: &mut Network, args: &str, login: &str) {
     expect(ALL[1], "GET killed", "1");
     step("killed and restarted");
 
-    // The others look its name up again at each dial.
+    // The other nodes resolve its name again each time they dial.
     network.machine(3).kill();
     let move_it = "ip address delete 10.0.0.3/24 dev eth0 && ip address add 10.0.0.33/24 dev eth0";
     network.machine(3).run(move_it).expect("it had that address");
@@ -128,7 +128,7 @@ fn live(network: &mut Network, args: &str, login: &str) {
     network.machine(2).start(args);
     step("moved to another address");
 
-    // The system notices clients that vanish. It shows that timer only of a link that is idle.
+    // TCP keepalive detects clients that vanish. The kernel shows that timer only for an idle connection.
     let _idle = std::net::TcpStream::connect((ALL[0], 9000)).expect("it listens");
     expect(ALL[0], "GET moved", "1");
     let links = network.machine(1).run("ss --tcp --numeric --options state established");

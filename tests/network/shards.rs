@@ -23,23 +23,23 @@ use serde_json::Value as Json;
 
 use super::machines::{Network, PATIENCE, ask, expect, is_inside_for};
 
-/// Members of a shard. Those of the first one are the machines 1 to 3, and so on.
+/// Number of members in each shard. Those of the first shard are the machines 1 to 3, and so on.
 const MEMBERS: usize = 3;
 const ALL: Range<usize> = 1..3 * MEMBERS + 1;
-/// Keys before the first move, by database.
+/// Number of keys before the first move, by database.
 const OLD_KEYS: [usize; 3] = [2000, 500, 500];
-/// Bytes that move in a second, so that the moves last for a while on any machine.
+/// The rate limit of moves in bytes per second, so that they last for a while on any machine.
 const RATE: u64 = 400_000;
-/// Several times what a round takes.
+/// The timeout of a round: several times its usual duration.
 const ROUND_MAX: Duration = Duration::from_secs(180);
-/// Between two looks at the shards, and between two writes of the ledger.
+/// The pause between two queries of the shards, and between two writes of the ledger.
 const PAUSE: Duration = Duration::from_millis(5);
 const ABSENT: &str = "Not Found";
 
 /// The replies that GET may give for each key of a database.
 type Ledger = BTreeMap<String, Vec<String>>;
 
-/// Whose leader is killed.
+/// The shard of a move whose leader is killed.
 #[derive(Clone, Copy, Debug)]
 enum Side {
     Both,
@@ -51,7 +51,7 @@ struct Round<'a> {
     network: &'a mut Network,
     program: &'a str,
     rng: Rng,
-    /// Who was killed, and after how many slots.
+    /// Which leaders were killed, and after how many slots.
     kills: Vec<(Side, u64)>,
 }
 
@@ -100,13 +100,13 @@ impl Round<'_> {
         let mut ledgers = [0, 1, 2].map(fill);
         expect(&ip(1), &format!("SHARDS BALANCE {RATE}"), "OK");
 
-        let (is_over, program, removed) =
+        let (is_finished, program, removed) =
             (&AtomicBool::new(false), self.program, 1 + self.rng.below(2));
         let (checks, doubts) = thread::scope(|scope| {
-            let stop = Stop(is_over);
+            let stop = Stop(is_finished);
             // The other nodes have keys of their own until they are shards.
-            let early = scope.spawn(move || check(program, 1..MEMBERS + 1, is_over));
-            let writer = scope.spawn(|| write(&mut ledgers, is_over));
+            let early = scope.spawn(move || check(program, 1..MEMBERS + 1, is_finished));
+            let writer = scope.spawn(|| write(&mut ledgers, is_finished));
             for shard in 1..3 {
                 expect(
                     &ip(2),
@@ -114,11 +114,11 @@ impl Round<'_> {
                     &shard.to_string(),
                 );
             }
-            wait_for_shards(|told| count_active(told) == 3);
-            let late = scope.spawn(move || check(program, ALL, is_over));
-            self.disturb(3, 4000);
+            wait_for_shards(|report| count_active(report) == 3);
+            let late = scope.spawn(move || check(program, ALL, is_finished));
+            self.inject_faults(3, 4000);
             expect(&ip(3), &format!("SHARDS REMOVE {removed}"), "OK");
-            self.disturb(2, 2400);
+            self.inject_faults(2, 2400);
             drop(stop);
             let checks =
                 [early, late].map(|thread| thread.join().expect("it is linearizable")).concat();
@@ -128,9 +128,9 @@ impl Round<'_> {
         let reader = ALL.start + self.rng.below(ALL.len() as u64) as usize;
         let keys: u64 =
             ledgers.iter().enumerate().map(|(db, ledger)| audit(reader, db, ledger)).sum();
-        // Nobody holds a key of another shard.
-        wait_for_shards(|told| {
-            list(told).iter().filter_map(|shard| shard["keys"].as_u64()).sum::<u64>() == keys
+        // No node holds a key of another shard.
+        wait_for_shards(|report| {
+            list(report).iter().filter_map(|shard| shard["keys"].as_u64()).sum::<u64>() == keys
         });
         for log in ALL.map(|machine| self.network.machine(machine).log()) {
             assert_eq!(log.lines().find(|line| line.contains(" ERROR ")), None);
@@ -155,20 +155,22 @@ impl Round<'_> {
         self.network.machine(machine).start(&line);
     }
 
-    /// Kills leaders twice, each time after up to `span` more slots have moved. Returns when there are so many shards,
+    /// Kills leaders twice, each time after up to `span` more slots have moved. Returns when there are `count` shards,
     /// and each has its slots.
-    fn disturb(&mut self, count: usize, span: u64) {
+    fn inject_faults(&mut self, count: usize, span: u64) {
         let mut sides =
             [Side::Both, if self.rng.below(2) == 0 { Side::Source } else { Side::Target }];
         sides.rotate_left(self.rng.below(2) as usize);
-        let is_done = |told: &Json| {
-            told["moves"].is_null() && list(told).len() == count && count_active(told) == count
+        let is_done = |report: &Json| {
+            report["moves"].is_null()
+                && list(report).len() == count
+                && count_active(report) == count
         };
         let (mut before, mut moved, mut pair) = (slots(&wait_for_shards(|_| true)), 0, None);
         for side in sides {
             let due = moved + 1 + self.rng.below(span);
-            let told = wait_for_shards(|told| {
-                let now = slots(told);
+            let report = wait_for_shards(|report| {
+                let now = slots(report);
                 let gains = [0, 1, 2].map(|shard| now[shard] - before[shard]);
                 let last = gains
                     .iter()
@@ -176,10 +178,10 @@ impl Round<'_> {
                     .zip(gains.iter().position(|gain| *gain > 0));
                 moved += gains.iter().map(|gain| gain.max(&0).unsigned_abs()).sum::<u64>();
                 (before, pair) = (now, last.or(pair));
-                moved >= due || is_done(told)
+                moved >= due || is_done(report)
             });
-            // On a machine that stalls, all may have moved between two looks.
-            let Some((source, target)) = pair.filter(|_| !is_done(&told)) else { return };
+            // On a machine that stalls, all slots may have moved between two queries.
+            let Some((source, target)) = pair.filter(|_| !is_done(&report)) else { return };
             self.kill_leaders(&match side {
                 Side::Both => vec![source, target],
                 Side::Source => vec![source],
@@ -190,14 +192,15 @@ impl Round<'_> {
         wait_for_shards(is_done);
     }
 
-    /// At any step of a move. They start again before or after their successors are elected.
+    /// Kills the leaders of these shards, at any step of a move. They restart before or after their successors are
+    /// elected.
     fn kill_leaders(&mut self, shards: &[usize]) {
         let leaders = Vec::from_iter(shards.iter().map(|shard| leader(*shard)));
         thread::sleep(Duration::from_micros(self.rng.below(30_000)));
         leaders.iter().for_each(|machine| self.network.machine(*machine).kill());
         thread::sleep(Duration::from_millis(self.rng.below(300)));
         leaders.iter().for_each(|machine| self.start(*machine));
-        // A majority is to stay when the next one is killed.
+        // Wait for the restarted nodes, so that a majority remains when the next leader is killed.
         leaders.iter().for_each(|machine| expect(&ip(*machine), "PING", "PONG"));
     }
 }
@@ -206,17 +209,17 @@ fn ip(machine: usize) -> String {
     format!("10.0.0.{machine}")
 }
 
-fn list(told: &Json) -> &[Json] {
-    told["shards"].as_array().expect("a list")
+fn list(report: &Json) -> &[Json] {
+    report["shards"].as_array().expect("a list")
 }
 
-fn count_active(told: &Json) -> usize {
-    list(told).iter().filter(|shard| shard["state"] == "active").count()
+fn count_active(report: &Json) -> usize {
+    list(report).iter().filter(|shard| shard["state"] == "active").count()
 }
 
-/// How many each shard has.
-fn slots(told: &Json) -> [i64; 3] {
-    let of = |id: u64| list(told).iter().find(|shard| shard["id"] == id)?["slots"].as_i64();
+/// Returns the number of slots of each shard.
+fn slots(report: &Json) -> [i64; 3] {
+    let of = |id: u64| list(report).iter().find(|shard| shard["id"] == id)?["slots"].as_i64();
     [0, 1, 2].map(|id| of(id).unwrap_or(0))
 }
 
@@ -226,43 +229,44 @@ fn wait_for_shards(mut is_wanted: impl FnMut(&Json) -> bool) -> Json {
     let start = Instant::now();
     loop {
         let answer = ask(&ip(1), "SHARDS JSON");
-        let has_leaders = |told: &Json| list(told).iter().all(|shard| shard["leader"].is_string());
-        if let Some(told) =
+        let has_leaders =
+            |report: &Json| list(report).iter().all(|shard| shard["leader"].is_string());
+        if let Some(report) =
             serde_json::from_str(&answer).ok().filter(has_leaders).filter(&mut is_wanted)
         {
-            return told;
+            return report;
         }
         assert!(start.elapsed() < 3 * PATIENCE, "the shards stay like this: {answer}");
         thread::sleep(PAUSE);
     }
 }
 
-/// The machine that leads a shard.
+/// Returns the machine that leads a shard.
 fn leader(shard: usize) -> usize {
-    let told = wait_for_shards(|_| true);
-    let name = list(&told)
+    let report = wait_for_shards(|_| true);
+    let name = list(&report)
         .iter()
         .find(|listed| listed["id"] == shard)
         .and_then(|listed| listed["leader"].as_str());
     let number = name.and_then(|name| name.strip_prefix("db")?.strip_suffix(":9000")?.parse().ok());
-    // It may have been removed since.
+    // The shard may have been removed in the meantime.
     number.unwrap_or(shard * MEMBERS + 1)
 }
 
 /// Runs `quorate check` again and again. Returns for each request `ok`, or how its error begins.
-fn check(program: &str, machines: Range<usize>, is_over: &AtomicBool) -> Vec<String> {
+fn check(program: &str, machines: Range<usize>, is_finished: &AtomicBool) -> Vec<String> {
     let nodes = Vec::from_iter(machines.map(|machine| format!("{}:9000", ip(machine)))).join(",");
     let (history, mut outcomes) =
         (tempfile::NamedTempFile::new().expect("a place for tests"), Vec::new());
-    while !is_over.load(Ordering::Relaxed) {
+    while !is_finished.load(Ordering::Relaxed) {
         let mut command = Command::new(program);
         command.args(["check", &nodes, "--history"]).arg(history.path());
         command.args("--json --seconds 1 --clients 3 --keys 16 --groups 8".split(' '));
         let run = command.output().expect("a binary");
-        let told: Json = serde_json::from_slice(&run.stdout).expect("only JSON");
+        let report: Json = serde_json::from_slice(&run.stdout).expect("only JSON");
         // All clients may wait for a leader for the whole second.
-        assert!(run.status.success() || told["answers"] == 0, "{told}");
-        assert_eq!(told["undecided"], Json::Array(Vec::new()));
+        assert!(run.status.success() || report["answers"] == 0, "{report}");
+        assert_eq!(report["undecided"], Json::Array(Vec::new()));
         for line in fs::read_to_string(history.path()).expect("a history").lines() {
             let event: Json = serde_json::from_str(line).expect("only JSON");
             let error = event["answer"].as_str().filter(|_| event["type"] != "ok");
@@ -282,9 +286,9 @@ fn fill(db: usize) -> Ledger {
 
 /// Writes new keys and deletes every other old one, at the nodes of the first shard. Returns how many requests were
 /// not acknowledged. Database 2 is left alone: a node that is killed may have the only copy of a write there.
-fn write(ledgers: &mut [Ledger], is_over: &AtomicBool) -> usize {
+fn write(ledgers: &mut [Ledger], is_finished: &AtomicBool) -> usize {
     let mut doubts = 0;
-    for step in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+    for step in (0..).take_while(|_| !is_finished.load(Ordering::Relaxed)) {
         let (db, number) = (step % 2, step / 2);
         let (old, new) = (format!("old{number}"), format!("new{number}"));
         let (request, key, reply, value) = match db {
@@ -320,7 +324,7 @@ fn audit(machine: usize, db: usize, ledger: &Ledger) -> u64 {
     ask(&ip(machine), &format!("SELECT {db}\nDBSIZE")).parse().expect("a number")
 }
 
-/// The replies of a node to requests with one line of reply each.
+/// Sends requests whose replies have one line each to a node, and returns the replies.
 fn pipeline(machine: usize, db: usize, requests: impl Iterator<Item = String>) -> Vec<String> {
     let stream = TcpStream::connect((ip(machine), 9000)).expect("it listens");
     stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");

@@ -59,7 +59,7 @@ class Browser:
         return message
 
     def note(self, message):
-        """Keeps what the page complains of and what it asks the network for."""
+        """Records the page's errors and its network requests."""
         method, told = message.get("method"), message.get("params", {})
         if method == "Runtime.exceptionThrown":
             details = told["exceptionDetails"]

@@ -16,13 +16,13 @@ def check(what, holds, seen=""):
 
 
 def data_of(page):
-    """What the page was given, read without a browser."""
+    """Returns the data that is embedded in the page, read without a browser."""
     text = open(page, encoding="utf-8").read()
     return json.loads(re.search(r'id="run">(.*?)</script>', text, re.S).group(1))
 
 
 class Reader:
-    """What somebody sees and does."""
+    """A page in the browser, with the actions of a user."""
 
     def __init__(self, browser):
         self.browser = browser
@@ -73,7 +73,7 @@ class Reader:
 
 
 def check_page(reader, data):
-    """What every page must do, whatever its run."""
+    """Checks what every page must do, whatever its run."""
     ops, messages = data["ops"], data["messages"]
     faults = len(data["faults"])
     check("it says how much there is", reader.said().startswith(

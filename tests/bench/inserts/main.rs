@@ -18,7 +18,7 @@ use data::store::Store;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const INSERTS: u64 = 50_000_000;
-/// Resident bytes of one.
+/// Resident bytes of one record.
 const RECORD_SIZE: usize = 120;
 const SLOW: Duration = Duration::from_millis(1);
 
@@ -51,7 +51,7 @@ fn main() {
     black_box((store, memory));
 }
 
-/// Repeats a step while it returns true. It gets its number and the time so far.
+/// Repeats a step while it returns true, and times each call. The step gets its number and the time so far.
 fn time_each(name: &str, mut step: impl FnMut(u64, Duration) -> bool) -> Duration {
     let began = Instant::now();
     let (mut elapsed, mut worst, mut slow) = (Duration::ZERO, Duration::ZERO, 0);

@@ -23,7 +23,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const REQUESTS: usize = 8192;
 const VALUE: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-/// Set for the process that callgrind runs: the name of its benchmark.
+/// The variable that tells the process under callgrind which benchmark to run.
 const CHOSEN: &str = "QUORATE_BENCHMARK";
 const NO_REP: &str =
     "glibc.cpu.x86_rep_movsb_threshold=0x40000000:glibc.cpu.x86_rep_stosb_threshold=0x40000000";
@@ -88,11 +88,11 @@ fn count(name: &str) -> usize {
     total.filter(|total| *total > 0).expect("something was counted")
 }
 
-/// Only what runs in here is counted.
+/// Callgrind counts only the instructions inside this function.
 #[inline(never)]
 fn counted(work: &mut dyn FnMut()) {
     black_box(work)();
-    // No tail call.
+    // Prevent a tail call.
     black_box(());
 }
 
@@ -135,7 +135,7 @@ fn reply() {
 fn serve(nodes: usize, db: u8, command: &str, depth: usize) {
     let mut cluster = Cluster::new(Setup { nodes, slots: SLOTS, ..Setup::default() });
     cluster.advance(Millis(3000));
-    // A node alone has had no turn yet.
+    // A single node has had no turn yet.
     let leader = if nodes == 1 { 0 } else { cluster.leader().expect("one was elected") };
     let client = cluster.connect(leader);
     cluster.ask(client, format!("SELECT {db}\r\n").as_bytes());

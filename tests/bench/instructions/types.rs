@@ -5,7 +5,7 @@ use quorate_harness::cluster::{Cluster, Setup};
 
 use super::{REQUESTS, VALUE, counted};
 
-/// Requests that fill a key before anything is counted.
+/// Number of requests that fill a key before anything is counted.
 const FILLED: usize = 8 * REQUESTS;
 const DEPTH: usize = 128;
 

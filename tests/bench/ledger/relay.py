@@ -42,11 +42,11 @@ class Relay:
         end(sink)
 
     def cut(self) -> None:
-        """From now on nothing arrives, and neither side is told."""
+        """Drops all data from now on, without notifying either side."""
         self.dropping = True
 
     def mend(self) -> None:
-        """Ends the connections, which have gaps now. New ones work."""
+        """Closes the connections, which have lost data. New connections work again."""
         with self.lock:
             for link in self.links:
                 end(link)

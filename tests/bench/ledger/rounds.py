@@ -36,12 +36,12 @@ class Programs:
 
 @dataclass(frozen=True)
 class Job:
-    """One that was acknowledged."""
+    """A job that was acknowledged."""
 
-    # When, in seconds since 1970.
+    # The time of the acknowledgement, in Unix seconds.
     at: float
     runs: int
-    # Whether the servers have it after the fault.
+    # Whether the servers have the job after the fault.
     stored: bool
 
     @property
@@ -67,7 +67,7 @@ class Result:
     fault_at_ms: int
     acknowledged_by_step: list[int]
     lost_by_step: list[int]
-    # What the client saw, and how often.
+    # The errors that the client saw, with their counts.
     errors: dict[str, int]
 
 

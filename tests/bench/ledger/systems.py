@@ -15,20 +15,20 @@ from relay import Relay
 from servers import ask
 
 START_SECONDS = 60
-# Set when the program is to end. Every round notices it when it next sleeps.
+# Set when the script is to end. Every round notices that when it next sleeps.
 INTERRUPTED = threading.Event()
 
 
 class Failed(Exception):
-    """A round has no result."""
+    """Raised if a round has no result."""
 
 
 @dataclass(frozen=True)
 class System:
     about: str
-    # Whether the client itself looks out for a failover, and Redis for its replicas.
+    # Whether the client watches for a failover, and Redis requires replicas.
     guarded: bool = True
-    # Of Sentinel; quorate has none.
+    # The failure timeout of Sentinel. quorate has no such setting.
     down_after_ms: int | None = None
     wait: bool = False
     follower_fails: bool = False
@@ -52,7 +52,7 @@ class Group:
     # For the client: the Sentinels, or the nodes with the victim first.
     ports: list[int]
     victim: subprocess.Popen[bytes]
-    # They carry all replication, if they were asked for.
+    # The proxies that carry all replication, if the round has asked for them.
     relays: list[Relay]
     # Whether the servers agree again on who takes writes.
     recovered: Callable[[], bool]
@@ -76,13 +76,13 @@ def takes_writes(port: int) -> bool:
 
 
 class Machine:
-    """The ports, processes and folder of a round. They last as long as the stack."""
+    """The ports, processes and folder of a round. They are released when the stack exits."""
 
     def __init__(self, stack: ExitStack, folder: Path) -> None:
         self.stack, self.folder = stack, folder
 
     def port(self) -> int:
-        """It stays bound, so that no other round gets the port of a server that was killed."""
+        """Reserves a port. It stays bound, so that no other round gets the port of a killed server."""
         held = self.stack.enter_context(socket.socket())
         held.bind(("127.0.0.1", 0))
         held.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
