@@ -144,7 +144,7 @@ impl MemoryDisk {
         std::mem::replace(&mut self.on_twin, false)
     }
 
-    /// Forgets past misdirected writes, so that `mend` does not undo them.
+    /// Forgets past misdirected writes, so that `undo_misdirected` does not undo them.
     pub fn forget_misdirected(&mut self) {
         self.misdirected.clear();
     }
@@ -158,14 +158,14 @@ impl MemoryDisk {
     }
 
     /// Undoes misdirected writes. Returns whether there were any.
-    pub fn mend(&mut self) -> bool {
-        let mended = self.has_misdirected();
+    pub fn undo_misdirected(&mut self) -> bool {
+        let was_misdirected = self.has_misdirected();
         for (file, offset, bytes) in std::mem::take(&mut self.misdirected) {
             if let Some(inode) = self.files.get_mut(&file) {
-                inode.mend(offset, &bytes);
+                inode.overwrite(offset, &bytes);
             }
         }
-        mended
+        was_misdirected
     }
 
     /// Writes `bytes` to the wrong place. Returns false if there is no suitable place. Only the file that is being
@@ -300,7 +300,7 @@ impl Inode {
     }
 
     /// Writes to the cache and the medium.
-    fn mend(&mut self, offset: usize, bytes: &[u8]) {
+    fn overwrite(&mut self, offset: usize, bytes: &[u8]) {
         let end = offset + bytes.len();
         for checkpoint in [&mut self.cache, &mut self.medium] {
             checkpoint.resize(checkpoint.len().max(end), 0);
@@ -415,7 +415,8 @@ impl Disk for MemoryDisk {
             }
             let part = bytes.get(..part).unwrap_or_default();
             self.inode(*file)?.write(offset as usize, part);
-            // This write may replace the padding of a misdirected write. `mend` must not bring that padding back.
+            // This write may replace the padding of a misdirected write. `undo_misdirected` must not bring that padding
+            // back.
             self.overwrite_misdirected(*file, offset as usize, part);
         }
         changed?;

@@ -127,7 +127,7 @@ impl MemoryLog {
         self.loss = Loss::More;
     }
 
-    /// Remembers the current end of the durable data, for `lose` and `set_back`.
+    /// Remembers the current end of the durable data, for `lose` and `roll_back`.
     pub const fn mark(&mut self) {
         self.marked = self.durable.len();
     }
@@ -139,7 +139,7 @@ impl MemoryLog {
     }
 
     /// Like `lose`, but the next incarnation is not told, as if an older copy of the disk had been put back.
-    pub fn set_back(&mut self) {
+    pub fn roll_back(&mut self) {
         self.cut(self.marked);
     }
 

@@ -36,7 +36,7 @@ impl Stage {
                 self.cluster.lose_tail(node);
                 self.cluster.restart_cold(node);
             } else {
-                self.cluster.set_disk_back(node);
+                self.cluster.roll_disk_back(node);
                 self.cluster.restart(node);
             }
             self.cluster.wake(node);

@@ -183,7 +183,7 @@ impl Cluster {
         self.hosts[node].disk.stalled = stalled;
     }
 
-    /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `set_disk_back`.
+    /// Remembers the current end of the durable data on a node's disk, for `lose_tail` and `roll_disk_back`.
     pub fn mark_disk(&mut self, node: usize) {
         self.hosts[node].disk.mark();
     }
@@ -195,8 +195,8 @@ impl Cluster {
     }
 
     /// Like `lose_tail`, but the node is not told that data is missing.
-    pub fn set_disk_back(&mut self, node: usize) {
-        self.hosts[node].disk.set_back();
+    pub fn roll_disk_back(&mut self, node: usize) {
+        self.hosts[node].disk.roll_back();
     }
 
     /// Starts a node that is down in a new incarnation, with its disk.

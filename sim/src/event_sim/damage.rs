@@ -145,7 +145,7 @@ impl Drive {
             medium.put(name, &bytes);
             return Some(medium);
         }
-        medium.mend().then_some(medium)
+        medium.undo_misdirected().then_some(medium)
     }
 
     /// Returns the number of entries that a start would find without the damage, or `None` if there is no damage.
@@ -175,7 +175,7 @@ impl Drive {
         }
         let tells = self.sound().is_some_and(|sound| must_tell(&sound, &self.medium));
         if !tells {
-            self.medium.mend();
+            self.medium.undo_misdirected();
         }
         tells
     }

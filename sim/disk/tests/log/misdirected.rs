@@ -102,7 +102,7 @@ fn check(world: &World, what: &str) -> Option<bool> {
     let mut disk = world.disk.clone();
     Loss::All(Fate::Kept, usize::MAX).inflict(&mut disk);
     let mut original = disk.clone();
-    if !original.mend() {
+    if !original.undo_misdirected() {
         return None;
     }
     let (_, whole) = reopen(&mut original);
@@ -158,7 +158,10 @@ fn landed(lengths: &[usize]) -> Option<usize> {
         if disk.has_misdirected() {
             assert!(disk.take_twin() && !disk.take_twin());
             let bytes = disk.bytes("log-1").expect("the file");
-            assert!(disk.clone().mend() && bytes.len() == end, "nothing stands in its own place");
+            assert!(
+                disk.clone().undo_misdirected() && bytes.len() == end,
+                "nothing stands in its own place"
+            );
             return bytes.iter().position(|byte| *byte == number);
         }
         end += length;
