@@ -117,7 +117,9 @@ impl<'a> Asked<'a> {
                 continue;
             };
             let of_key = asked.entry((entry.db, key.as_bytes().to_vec())).or_default();
-            let (start_us, by_us) = (entry.start_us, entry.end_us);
+            // A write that was answered with INDOUBT may take effect later, and its time to live starts only then.
+            let by_us = entry.end_us.filter(|_| entry.outcome == Outcome::Done);
+            let start_us = entry.start_us;
             let mut set = |value: &'a str, for_ms| {
                 let sent = Sent { start_us, by_us, for_ms };
                 of_key.sets.entry(value.as_bytes()).or_insert(sent);
@@ -220,6 +222,14 @@ mod tests {
         assert_eq!(read(90_000, None, None), None, "it may have been written late");
         assert!(read(90_000, None, Some(20_000)).is_some(), "it was there by then");
         assert_eq!(read(26_999, None, Some(20_000)), None);
+    }
+
+    #[test]
+    fn a_write_in_doubt_may_take_effect_after_its_reply() {
+        let set = samples::set_for(5, ("k", "v1"), 0, (10_000, Some(11_000)));
+        let read = samples::get("k", 1, (90_000, 90_010), Outcome::Value(b"v1".to_vec()));
+        let history = vec![Entry { outcome: Outcome::InDoubt, ..set }, read];
+        assert_eq!(key_of(&Observed { history, ..Observed::default() }), None);
     }
 
     #[test]
