@@ -212,9 +212,9 @@ impl World<'_> {
         }));
         let asked = first..self.history.len();
         current.asked = Some(asked.clone());
-        let store = self.hosts[node].node.as_ref().map(|node| node.store());
+        let asked_node = self.hosts[node].node.as_deref();
         for index in asked.clone() {
-            self.watches.on_asked(index, &self.history[index], store);
+            self.watches.on_asked(index, &self.history[index], asked_node);
         }
         self.with_recording(|recording, now_us| recording.on_asked(now_us, id, asked));
         self.write(id);

@@ -5,15 +5,16 @@
 //! reply, and no key that nobody wrote. KEYS returns no key twice. DBSIZE counts at least the keys that existed
 //! throughout, and at most those that were ever written.
 //!
-//! In the event simulator, [`Watches`] observes the replica during an iteration. In addition, as long as no node loses
-//! durable data, some keys must exist if nobody deletes them: in databases 1 and 2 those that the node itself
-//! acknowledged or returned, and in database 0 those that were acknowledged by a cluster of one node. In a larger
-//! cluster the node may lack an acknowledged write to database 0, and a key that it lists may be removed by repair.
+//! In the event simulator, [`Watches`] observes the replica during an iteration, in every database. In addition, as
+//! long as no node loses durable data, some keys must exist if nobody deletes them: in databases 1 and 2 those that the
+//! node itself acknowledged or returned, and in database 0 those that were acknowledged by a cluster of one node. In a
+//! larger cluster, a node without a majority may lack an acknowledged write to database 0.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use base::record::{Db, Version};
-use data::store::Store;
+use base::record::{Db, Record, Version};
+use data::store::{Store, strong::StrongDb};
+use node::Node;
 
 use super::{Failure, Held, Observed};
 use crate::{
@@ -44,24 +45,25 @@ struct Watch {
 }
 
 impl Watches {
-    /// Called before a client sends entry `index` of the history. If that starts an iteration, records the keys in
-    /// `store`.
-    pub fn on_asked(&mut self, index: usize, entry: &Entry, store: Option<&Store>) {
+    /// Called before a client sends entry `index` of the history. If that starts an iteration, records the keys of
+    /// `node`.
+    pub fn on_asked(&mut self, index: usize, entry: &Entry, node: Option<&Node>) {
         let goes_on = match entry.op {
             Op::Scan { cursor: 0, .. } => true,
             Op::DbSize | Op::Keys { .. } => false,
             _ => return,
         };
         self.open.retain(|watch| !(watch.client == entry.client && watch.goes_on && goes_on));
-        // Skip database 0: a leader's tables contain uncommitted keys, which need not be listed.
-        let db = Db::ALL.get(usize::from(entry.db)).filter(|db| **db != Db::STRONG);
-        let (Some(store), Some(db)) = (store, db) else { return };
-        // Keys with an expiry may disappear at any time.
-        let lasting = store
-            .records(*db)
-            .filter(|record| record.value.is_some() && record.expires_at_ms.is_none());
+        let (Some(node), Some(db)) = (node, Db::ALL.get(usize::from(entry.db))) else { return };
+        // A leader's tables contain its uncommitted keys, which need not be listed.
+        let raft = node.raft();
+        let is_committed = |applied| raft.leads().is_none() || raft.last() == applied;
+        if *db == Db::STRONG && !node.raft_applied().is_some_and(is_committed) {
+            return;
+        }
+        let lasting = records(node.store(), *db).into_iter().filter(is_lasting);
         let held = lasting.map(|record| (record.key.to_vec(), (record.version, false))).collect();
-        let digest = store.digest(*db, 0, store.slots());
+        let digest = fingerprint(node.store(), *db);
         let (begun, client, node, db) = (index, entry.client, entry.node, *db);
         self.open.push(Watch { begun, goes_on, client, node, db, digest, held });
     }
@@ -69,17 +71,17 @@ impl Watches {
     /// Called after each turn of a node. Updates its open iterations for the keys that were removed or written.
     pub fn sample(&mut self, node: usize, store: &Store) {
         for watch in self.open.iter_mut().filter(|watch| watch.node == node) {
-            let digest = store.digest(watch.db, 0, store.slots());
+            let digest = fingerprint(store, watch.db);
             if digest == watch.digest {
                 continue;
             }
             watch.digest = digest;
             watch.held.retain(|key, (version, written)| {
-                let record = store.get(watch.db, key);
-                let record = record.filter(|record| record.value.is_some());
-                let Some(record) = record.filter(|r| r.expires_at_ms.is_none()) else {
-                    return false;
+                let record = match watch.db {
+                    Db::STRONG => store.strong.get(StrongDb::FIRST, key),
+                    db => store.get(db, key),
                 };
+                let Some(record) = record.filter(is_lasting) else { return false };
                 *written |= record.version != *version;
                 *version = record.version;
                 true
@@ -120,6 +122,27 @@ impl Watches {
     /// request.
     pub fn take(&mut self) -> BTreeMap<usize, Held> {
         std::mem::take(&mut self.done)
+    }
+}
+
+fn records(store: &Store, db: Db) -> Vec<Record<'_>> {
+    if db != Db::STRONG {
+        return store.records(db).collect();
+    }
+    let first = store.strong.records().filter(|(db, _)| *db == StrongDb::FIRST);
+    first.map(|(_, record)| record).collect()
+}
+
+/// Whether a record has a value without an expiry. A key with an expiry may disappear at any time.
+const fn is_lasting(record: &Record<'_>) -> bool {
+    record.value.is_some() && record.expires_at_ms.is_none()
+}
+
+/// Returns a number that changes whenever the keys of a database change.
+fn fingerprint(store: &Store, db: Db) -> u128 {
+    match db {
+        Db::STRONG => store.strong.version().to_bits(),
+        db => store.digest(db, 0, store.slots()),
     }
 }
 
@@ -328,6 +351,8 @@ impl<'h> Known<'h> {
 mod tests {
     use super::*;
     use crate::oracle::samples;
+    use base::time::Millis;
+    use harness::cluster::{Cluster, Setup};
 
     fn page(cursor: u64, next: u64, keys: &[&str], span: (u64, u64)) -> Entry {
         let op = Op::Scan { cursor, count: 2, prefix: String::new() };
@@ -428,6 +453,27 @@ mod tests {
         assert_eq!(violation(vec![of("a", &["a"])], vec![]), None);
         let why = violation(vec![of("a", &["a", "b"])], vec![]);
         assert!(why.is_some_and(|why| why.contains("not asked for")));
+    }
+
+    #[test]
+    fn the_keys_of_database_0_are_watched_at_every_member() {
+        let mut cluster = Cluster::new(Setup::default());
+        assert!(cluster.advance_until(Millis(20_000), |cluster| cluster.leader().is_some()));
+        cluster.advance(Millis(1000));
+        let client = cluster.connect(0);
+        assert_eq!(cluster.ask(client, b"MSET a 1 b 2\n"), b"OK\n");
+        cluster.advance(Millis(1000));
+        let scan = |node| Entry { db: 0, node, client: node, ..page(0, 0, &[], (10, 20)) };
+        let mut watches = Watches::default();
+        (0..3).for_each(|node| watches.on_asked(node, &scan(node), cluster.node(node)));
+        cluster.ask(client, b"DEL b\n");
+        cluster.advance(Millis(1000));
+        for node in 0..3 {
+            watches.sample(node, cluster.node(node).expect("it is up").store());
+            watches.on_answered(node, &scan(node));
+        }
+        let held = Held::from([(b"a".to_vec(), false)]);
+        assert_eq!(watches.take(), (0..3).map(|node| (node, held.clone())).collect());
     }
 
     /// The keys observed on the replica (`Observed::held`) must be returned even in the strong database, and even after
