@@ -1,7 +1,7 @@
 //! Runs a batch of seeds, prints progress, and makes the checks that need many runs.
 //!
 //! A batch fails if a seed fails or two runs of a seed differ. It also fails if a class of faults was never injected,
-//! or a hook was never reached, because such a batch proves little.
+//! if a hook was never reached, or if too many histories were too long to check, because such a batch proves little.
 
 use std::{
     io::{self, Write},
@@ -17,7 +17,7 @@ use base::probe::{Flaw, Hook, Mutant};
 
 use crate::{
     case::{Case, Fault, FaultClass, FaultKind, Size},
-    oracle::{Failure, Kind},
+    oracle::{Failure, Histories, Kind},
     report::{Coverage, Report},
     runner::{Simulator, run_case, run_twice},
 };
@@ -244,6 +244,7 @@ impl Summary {
             Some((_, failure)) => failure.kind.exit_code(),
             None if self.idle_class().is_some() => Kind::Harness.exit_code(),
             None if !self.idle_hooks().is_empty() => Kind::Harness.exit_code(),
+            None if self.coverage.histories.has_too_many_undecided() => Kind::Harness.exit_code(),
             None => 0,
         }
     }
@@ -313,10 +314,11 @@ impl Summary {
         for (hook, count) in Hook::ALL.iter().zip(&self.coverage.hooks) {
             writeln!(out, "  {:20} reached {count:10} times", hook.name())?;
         }
-        let Coverage { answered, behind, copied, undecided, .. } = self.coverage;
+        let Coverage { answered, behind, copied, histories, .. } = self.coverage;
         writeln!(out, "  {answered} requests answered, {behind} outboxes overflowed")?;
         writeln!(out, "  {copied} records copied by repair")?;
-        writeln!(out, "  {undecided} histories too long to check")?;
+        let Histories { searched, undecided } = histories;
+        writeln!(out, "  {undecided} of {searched} histories too long to check")?;
         let (slowest_ms, seed) = self.slowest;
         writeln!(out, "  replicas identical after at most {slowest_ms} ms (seed {seed})")?;
         if let (pause_ms @ 1.., seed) = self.coverage.pause {
@@ -324,6 +326,12 @@ impl Summary {
         }
         if let Some(class) = self.idle_class() {
             writeln!(out, "{} never struck, so the batch proves nothing", class.name())?;
+        }
+        if histories.has_too_many_undecided() {
+            writeln!(
+                out,
+                "over 1 % of the histories are unchecked, so the batch proves too little"
+            )?;
         }
         for hook in self.idle_hooks() {
             writeln!(
@@ -370,6 +378,15 @@ mod tests {
         assert_eq!(long.idle_class(), Some(FaultClass::Pause));
         summary.failures.push((7, Failure::new(Kind::Liveness, "convergence", "")));
         assert_eq!(summary.exit_code(), 2);
+    }
+
+    #[test]
+    fn a_batch_fails_if_over_one_percent_of_its_histories_are_unchecked() {
+        let mut summary = Summary::default();
+        summary.coverage.histories = Histories { searched: 200, undecided: 2 };
+        assert_eq!(summary.exit_code(), 0);
+        summary.coverage.histories += Histories::UNDECIDED;
+        assert_eq!(summary.exit_code(), 4);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use crate::{
     case::{Case, FaultClass},
     describe,
     history::Entry,
-    oracle::{Failure, Replica, messages, queue},
+    oracle::{Failure, Histories, Replica, messages, queue},
     trace::Trace,
 };
 
@@ -38,8 +38,7 @@ pub struct Coverage {
     /// Number of records that repair copied, as counted by the nodes that were up at the end.
     pub copied: u64,
     pub answered: u64,
-    /// Number of histories that were too long to check.
-    pub undecided: u64,
+    pub histories: Histories,
     /// The duration in milliseconds of the slowest request in a case whose only faults are membership changes, and the
     /// seed of that case.
     pub pause: (u64, u64),
@@ -53,7 +52,7 @@ impl Coverage {
         self.behind += other.behind;
         self.copied += other.copied;
         self.answered += other.answered;
-        self.undecided += other.undecided;
+        self.histories += other.histories;
         self.pause = self.pause.max(other.pause);
         self.hooks.resize(self.hooks.len().max(other.hooks.len()), 0);
         for (sum, count) in self.hooks.iter_mut().zip(&other.hooks) {

@@ -394,8 +394,8 @@ impl World<'_> {
                 ..Observed::default()
             };
         }
-        let outcome = oracle::check(&observed).and_then(|undecided| {
-            self.undecided = undecided;
+        let outcome = oracle::check(&observed).and_then(|histories| {
+            self.histories = histories;
             // The digests were equal; check the data itself too.
             let difference = self.difference(self.compared().0);
             difference.filter(|_| settled).map_or(Ok(()), Err)

@@ -14,7 +14,7 @@ use crate::{
     case::{Case, FaultClass},
     history::Entry,
     oracle::{
-        Away, DisasterLoss, Failure, Kind, Taken,
+        Away, DisasterLoss, Failure, Histories, Kind, Taken,
         audit::{DirectoryIds, RepairPasses},
         majority_evidence::MajorityEvidence,
         raft_log::RaftLog,
@@ -86,8 +86,7 @@ struct World<'c> {
     queues: queues::Queues,
     parties: party::Parties,
     backups: Vec<Taken>,
-    /// Number of histories that were too long to check.
-    undecided: u64,
+    histories: Histories,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
     raft_log: RaftLog,
@@ -199,7 +198,7 @@ impl<'c> World<'c> {
             away: Vec::new(),
             quiet: false,
             refused_select: false,
-            undecided: 0,
+            histories: Histories::default(),
             broken: None,
             overcounted: None,
             disk_failure: None,
@@ -242,7 +241,7 @@ impl<'c> World<'c> {
         };
         let pause = self.longest_pause_ms();
         let failure = failure.or_else(|| pause.clone().err());
-        let (pause, undecided) = ((pause.unwrap_or(0), self.case.seed), self.undecided);
+        let (pause, histories) = ((pause.unwrap_or(0), self.case.seed), self.histories);
         let settled_ms = outcome.ok();
         let is_looked_at = failure.is_some() || self.net.recording.is_some();
         self.fired[FaultClass::CutRead as usize] = self.net.cut_reads;
@@ -259,7 +258,7 @@ impl<'c> World<'c> {
             simulated_ms: self.net.now_us / 1000,
             settled_ms,
             fired: self.fired,
-            coverage: Coverage { behind, copied, answered, undecided, pause, hooks },
+            coverage: Coverage { behind, copied, answered, histories, pause, hooks },
             history: std::mem::take(&mut self.history),
             queued: std::mem::take(&mut self.queues.requests),
             parties: std::mem::take(&mut self.parties.history),

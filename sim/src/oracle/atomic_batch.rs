@@ -11,7 +11,7 @@ use std::{
     fmt,
 };
 
-use super::{Failure, Observed};
+use super::{Failure, Histories, Observed};
 use crate::{
     case::{Op, Part},
     history::{Entry, Outcome, in_order},
@@ -24,9 +24,9 @@ const ORACLE: &str = "together";
 /// Limit on the search for one pair of keys. A pair that exceeds it counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 
-/// Checks all pairs of keys. Returns how many were undecided.
-pub fn check(observed: &Observed) -> Result<u64, Failure> {
-    let mut undecided = 0;
+/// Checks all pairs of keys.
+pub fn check(observed: &Observed) -> Result<Histories, Failure> {
+    let mut histories = Histories::default();
     let history = in_order(&observed.history);
     for (opening, entries) in by_opening(&history) {
         if observed.lost.concerns(&entries) {
@@ -35,8 +35,8 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         let mut history = History::<Two>::new();
         operations(&entries).into_iter().for_each(|operation| history.push(operation));
         match search(&history, &BUDGET) {
-            Verdict::Linearizable => {}
-            Verdict::Unknown => undecided += 1,
+            Verdict::Linearizable => histories += Histories::DECIDED,
+            Verdict::Unknown => histories += Histories::UNDECIDED,
             Verdict::Violation(violation) => {
                 let last = violation.operations.first();
                 let last = last.and_then(|index| history.operations().get(*index));
@@ -47,7 +47,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
             }
         }
     }
-    Ok(undecided)
+    Ok(histories)
 }
 
 /// Groups the requests of database 0 by pair of keys. Each pair is identified by the common prefix of its keys.

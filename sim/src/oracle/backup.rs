@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Failure, Observed, Replica, acknowledged, linear};
+use super::{Failure, Histories, Observed, Replica, acknowledged, linear};
 use crate::{
     case::Op,
     history::{Entry, Outcome, apart},
@@ -13,9 +13,9 @@ use crate::{
 
 const ORACLE: &str = "backup";
 
-/// Checks all backups. Returns how many keys were undecided.
-pub fn check(observed: &Observed) -> Result<u64, Failure> {
-    let mut undecided = 0;
+/// Checks all backups.
+pub fn check(observed: &Observed) -> Result<Histories, Failure> {
+    let mut histories = Histories::default();
     for taken in &observed.backups {
         let Some(entry) = observed.history.get(taken.entry) else { continue };
         let seen = as_left(observed, entry, &taken.replica);
@@ -23,13 +23,13 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         if observed.no_data_lost {
             judged = judged.and_then(|count| acknowledged::check(&seen).map(|()| count));
         }
-        undecided += judged.map_err(|failure| {
+        histories += judged.map_err(|failure| {
             let (node, start_us) = (entry.node, entry.start_us);
             let detail = format!("a backup by n{node} at {start_us} us: {}", failure.detail);
             Failure { oracle: ORACLE, detail, ..failure }
         })?;
     }
-    Ok(undecided)
+    Ok(histories)
 }
 
 /// Returns the evidence up to the end of `backup`, with the backup's data, `replica`, as the only replica.

@@ -11,7 +11,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Failure, Observed, State};
+use super::{Failure, Histories, Observed, State};
 use crate::{
     case::{Condition, Op},
     history::{Entry, Outcome, in_order},
@@ -30,9 +30,9 @@ const ORACLE_HELD: &str = "chosen";
 /// Limit on the search for one key. A key that exceeds it counts as undecided.
 const BUDGET: Budget = Budget { visits_max: 30_000 };
 
-/// Checks all keys. Returns how many were undecided.
-pub fn check(observed: &Observed) -> Result<u64, Failure> {
-    let mut undecided = 0;
+/// Checks all keys.
+pub fn check(observed: &Observed) -> Result<Histories, Failure> {
+    let mut histories = Histories::default();
     let history = in_order(&observed.history);
     let history: Vec<&Entry> = history.iter().map(AsRef::as_ref).collect();
     let flushed = history.iter().any(|entry| entry.db == 1 && entry.op == Op::FlushDb);
@@ -53,6 +53,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         if observed.lost.concerns(&entries) || entries.iter().any(several) {
             continue;
         }
+        histories.searched += 1;
         let operations = operations(key, &entries, observed.skew_us);
         let final_reads =
             if observed.settled { final_reads(observed, (db, key), &operations) } else { vec![] };
@@ -65,7 +66,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         match verdict(operations.clone()) {
             Verdict::Linearizable => {}
             Verdict::Unknown => {
-                undecided += 1;
+                histories.undecided += 1;
                 continue;
             }
             Verdict::Violation(violation) => {
@@ -77,7 +78,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
             check_final_value((db, key), &operations, read)?;
         }
     }
-    Ok(undecided)
+    Ok(histories)
 }
 
 /// Returns synthetic reads at the end of the run, one for each value that is the newest on some majority of the voting

@@ -7,6 +7,7 @@ pub use evidence::{
     Away, DbKey, DisasterLoss, Held, Observed, Replica, State, Stops, Taken, digest, records,
 };
 pub use failure::{Failure, Kind};
+pub use histories::Histories;
 
 pub mod acknowledged;
 pub mod atomic_batch;
@@ -16,6 +17,7 @@ pub mod convergence;
 mod evidence;
 mod failure;
 pub mod flushed;
+mod histories;
 pub mod linear;
 pub mod majority_evidence;
 pub mod maps;
@@ -33,16 +35,15 @@ pub(crate) mod unmerged;
 pub mod version_monotonicity;
 pub mod wait;
 
-/// Runs the oracles that need only the recorded evidence, with no further simulated time. Returns how many histories
-/// were undecided.
-pub fn check(observed: &Observed) -> Result<u64, Failure> {
+/// Runs the oracles that need only the recorded evidence, with no further simulated time.
+pub fn check(observed: &Observed) -> Result<Histories, Failure> {
     for entry in &observed.history {
         if let Outcome::Wrong(reply) = &entry.outcome {
             let detail = format!("{:?} on n{} was answered {reply}", entry.op, entry.node);
             return Err(Failure::new(Kind::Safety, "replies", &detail));
         }
     }
-    let undecided = linear::check(observed)?
+    let histories = linear::check(observed)?
         + atomic_batch::check(observed)?
         + serial::check(observed)?
         + backup::check(observed)?;
@@ -55,7 +56,7 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
         flushed::check(observed)?;
         monotonic_reads::check(observed)?;
     }
-    Ok(undecided)
+    Ok(histories)
 }
 
 /// Formats a value without its padding, or `None` as a tombstone.

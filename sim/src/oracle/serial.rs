@@ -11,7 +11,7 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Failure, Observed, linear,
+    Failure, Histories, Observed, linear,
     strings::{If, StringsOp, StringsOutcome, Tell, Text},
 };
 use crate::{
@@ -30,12 +30,12 @@ const ORACLE: &str = "serial";
 /// A search that reaches more states counts as undecided.
 const STATES_MAX: usize = 20_000;
 
-/// Checks the whole database. Returns 1 if it was undecided.
-pub fn check(observed: &Observed) -> Result<u64, Failure> {
+/// Checks the whole database.
+pub fn check(observed: &Observed) -> Result<Histories, Failure> {
     let is_strong = |entry: &&Entry| entry.db == 0 || entry.op == Op::FlushAll;
     let entries: Vec<&Entry> = observed.history.iter().filter(is_strong).collect();
     if observed.lost.concerns(&entries) {
-        return Ok(0);
+        return Ok(Histories::default());
     }
     let mut asked = Asked::of(&entries);
     for (index, entry) in entries.iter().enumerate() {
@@ -43,8 +43,8 @@ pub fn check(observed: &Observed) -> Result<u64, Failure> {
     }
     asked.add_final_reads(observed);
     match search::run(&asked.requests, asked.keys.len(), STATES_MAX) {
-        Verdict::Explained => Ok(0),
-        Verdict::Undecided => Ok(1),
+        Verdict::Explained => Ok(Histories::DECIDED),
+        Verdict::Undecided => Ok(Histories::UNDECIDED),
         Verdict::Stuck(request) => Err(asked.sources[request].failure()),
     }
 }

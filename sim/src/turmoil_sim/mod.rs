@@ -86,7 +86,7 @@ pub fn run(case: &Case) -> Report {
     let (settled_ms, failure) = match outcome {
         Ok(settled_ms) => {
             let checked = run.shared.check(&observed);
-            coverage.undecided = checked.as_ref().copied().unwrap_or(0);
+            coverage.histories = checked.as_ref().copied().unwrap_or_default();
             (Some(settled_ms), checked.err())
         }
         // Prefer reporting a safety violation, which explains more than a timeout.
@@ -245,7 +245,7 @@ impl Run {
 }
 
 impl Shared {
-    fn check(&self, observed: &Observed) -> Result<u64, Failure> {
+    fn check(&self, observed: &Observed) -> Result<oracle::Histories, Failure> {
         for (number, node) in self.nodes.borrow().iter().enumerate() {
             let Some(node) = node else { continue };
             let node = node.borrow();

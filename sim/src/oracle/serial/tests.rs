@@ -38,7 +38,7 @@ fn mget(keys: &str, values: &[&str], span: (u64, u64)) -> Entry {
 fn wrong(history: &[Entry]) -> bool {
     let observed = Observed { history: history.to_vec(), ..Observed::default() };
     let checked = check(&observed);
-    assert_ne!(checked, Ok(1), "undecided");
+    assert_ne!(checked, Ok(Histories::UNDECIDED), "undecided");
     checked.is_err()
 }
 
@@ -50,7 +50,8 @@ fn half_of_a_write_is_found_though_each_key_is_linearizable() {
         assert!(!wrong(&seen(&["", ""])) && !wrong(&seen(&["v", "v"])));
         let history = seen(&["v", ""]);
         assert!(wrong(&history));
-        assert_eq!(linear::check(&Observed { history, ..Observed::default() }), Ok(0));
+        let checked = linear::check(&Observed { history, ..Observed::default() });
+        assert_eq!(checked.map(|histories| histories.undecided), Ok(0));
     }
     assert!(wrong(&[mset("ab", "v", (1, 2), Outcome::Refused), mget("ab", &["v", "v"], (3, 4))]));
 }
@@ -134,7 +135,7 @@ fn replicas_end_with_all_of_a_write_in_doubt_or_nothing() {
         let (settled, voting, quorum) = (true, vec![0], 1);
         check(&Observed { history, replicas, settled, voting, quorum, ..Observed::default() })
     };
-    assert_eq!((ends_with(""), ends_with("ab")), (Ok(0), Ok(0)));
+    assert_eq!((ends_with(""), ends_with("ab")), (Ok(Histories::DECIDED), Ok(Histories::DECIDED)));
     assert!(ends_with("a").is_err() && ends_with("b").is_err());
 }
 
