@@ -8,7 +8,7 @@
 //! The seed alone decides what happens. [`batch`] checks that: it runs some seeds twice and compares the hashes of
 //! their [`trace`]s.
 //!
-//! [`shards`] runs several clusters as shards, with a driver and oracles of its own.
+//! [`event_sim::shards`] runs several clusters as shards, with a driver and oracles of its own.
 //!
 //! [`mutants`] checks the oracles with planted bugs. `docs/simulator.md` is the manual.
 
@@ -29,7 +29,6 @@ pub mod regressions;
 pub mod renew;
 pub mod report;
 pub mod runner;
-pub mod shards;
 pub mod shrink;
 pub mod trace;
 pub mod turmoil_sim;

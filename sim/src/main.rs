@@ -6,6 +6,7 @@ use mimalloc::MiMalloc;
 use sim::{
     batch::{Batch, Source, plant, plant_flaw, replay_command},
     case::{Case, Size},
+    event_sim::shards,
     exhaustive::search,
     mutants::{is_retired, measure},
     oracle::Kind,
@@ -14,7 +15,6 @@ use sim::{
     renew::renew,
     report::{Report, explain},
     runner::{Simulator, catch_panics, run_case, run_recorded},
-    shards,
     shrink::shrink,
 };
 use std::{

@@ -59,6 +59,7 @@ mod party;
 mod queues;
 mod restored;
 mod set_back;
+pub mod shards;
 mod stop;
 mod users;
 mod visits;

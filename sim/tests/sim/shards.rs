@@ -1,6 +1,6 @@
 //! Tests of the shard simulator: its oracles find planted bugs, and idle shards cost little.
 
-use sim::shards::Idle;
+use sim::event_sim::shards::Idle;
 
 /// Any change to the node's code changes what a seed does, so the test searches for a failing seed. Each of these bugs
 /// shows with one of the first few seeds.
@@ -8,7 +8,7 @@ use sim::shards::Idle;
 #[test]
 fn the_oracles_find_planted_bugs() {
     use base::probe::Flaw;
-    use sim::shards::{Case, run};
+    use sim::event_sim::shards::{Case, run};
     for (flaw, oracle) in [
         (Flaw::FinishesUncommitted, "owners"),
         (Flaw::KeepsOwnVersions, "versions"),

@@ -1,10 +1,10 @@
 //! Runs one seed or many, and prints the outcomes. The functions return exit codes.
 
 use super::{
-    case::{Case, Fault},
+    observer::Moment,
+    run::{Outcome, run},
+    setup::{Case, Fault},
     shrink::shrink,
-    watch::Moment,
-    world::{Outcome, run},
 };
 use crate::{
     batch::{plant, plant_flaw},

@@ -13,9 +13,9 @@ mod ear;
 mod subscribers;
 
 use super::{
-    case::{Case, MS},
     clients::Doors,
     net::Net,
+    setup::{Case, MS},
 };
 use crate::{chance::Chance, oracle::Failure};
 use caches::Caches;

@@ -2,10 +2,10 @@
 //! address than the old one.
 
 use super::{
-    case::{Case, MS, Mood},
+    connection::Line,
     faults::Faults,
-    line::Line,
     net::Net,
+    setup::{Case, MS, Mood},
 };
 use crate::chance::Chance;
 use base::{

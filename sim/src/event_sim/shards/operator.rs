@@ -2,10 +2,10 @@
 //! previous one has ended. A removed cluster gets empty disks, and can be added again.
 
 use super::{
-    case::{Case, MS, Mood},
-    line::Line,
+    connection::Line,
     net::Net,
-    watch::Watch,
+    observer::Watch,
+    setup::{Case, MS, Mood},
 };
 use crate::{
     chance::Chance,

@@ -3,8 +3,8 @@
 
 use crate::oracle::{Failure, Kind};
 use base::{
-    record::{Db, Version},
     shards::{Layout, Phase, Plan, ShardId, SlotSet},
+    record::{Db, Version},
     slot::Slot,
 };
 use data::store::strong::StrongDb;

@@ -1,7 +1,7 @@
 //! The slot maps of clients in cluster mode, and the oracles for `MOVED`. These clients update their maps only from
 //! `MOVED` replies, and not from every one, so the maps are stale.
 
-use super::{case::Case, line::Line, net::Net, watch::Watch};
+use super::{connection::Line, net::Net, observer::Watch, setup::Case};
 use crate::oracle::{Failure, Kind};
 use base::slot::Slot;
 use data::command::op::Answer;

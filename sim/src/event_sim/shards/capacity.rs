@@ -2,9 +2,9 @@
 //! more data, neither from clients at any node nor by taking over slots.
 
 use super::{
-    case::{Case, MS},
     net::Net,
-    watch::Watch,
+    observer::Watch,
+    setup::{Case, MS},
 };
 use crate::{
     chance::Chance,

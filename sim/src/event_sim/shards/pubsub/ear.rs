@@ -1,6 +1,6 @@
 //! One RESP3 connection, which receives pushes between its replies.
 
-use crate::shards::net::Net;
+use crate::event_sim::shards::net::Net;
 
 /// The database of the subscribers and caching clients. No other client flushes it.
 const DB: u8 = 5;

@@ -1,6 +1,6 @@
 //! The archive: keys that are written before the first shard is added and never change, and the client that lists them.
 
-use super::{case::MS, clients::Doors, line::Line, net::Net};
+use super::{clients::Doors, connection::Line, net::Net, setup::MS};
 use crate::{
     chance::Chance,
     oracle::{Failure, Kind},

@@ -1,9 +1,9 @@
 //! Injects faults: at random times, and at the steps of a move, where they hit one or both of the leaders involved.
 
 use super::{
-    case::{Case, Fault, MS, Mood},
     net::Net,
-    watch::{Moment, Sighting},
+    observer::{Moment, Sighting},
+    setup::{Case, Fault, MS, Mood},
 };
 use crate::{
     chance::Chance,

@@ -1,6 +1,6 @@
 //! The simulated time and the order of events. A round takes the steps that are possible at its start, in random order.
 
-use super::case::{MS, Pace};
+use super::setup::{MS, Pace};
 use crate::chance::Chance;
 use base::time::Instant;
 use harness::cluster::{Cluster, Setup, Step, Wire};

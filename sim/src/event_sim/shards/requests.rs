@@ -1,8 +1,8 @@
 //! The requests of clients: how they are drawn and encoded, and how their replies are parsed.
 
 use super::{
-    case::Case,
     model::{Action, COUNTER, LISTS, NAMES, PIECE_SIZE, Reply, STRINGS},
+    setup::Case,
 };
 use crate::chance::Chance;
 use data::command::{op::Answer, script};

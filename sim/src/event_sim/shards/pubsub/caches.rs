@@ -3,12 +3,12 @@
 use super::ear::{Ear, Value};
 use crate::{
     chance::Chance,
-    oracle::{Failure, Kind},
-    shards::{
-        case::{Case, MS},
+    event_sim::shards::{
         clients::Doors,
         net::Net,
+        setup::{Case, MS},
     },
+    oracle::{Failure, Kind},
 };
 use std::collections::{BTreeMap, VecDeque};
 

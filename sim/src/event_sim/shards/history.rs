@@ -4,9 +4,9 @@
 //! Each tag is checked separately, against the model of its database. These clients use only strong databases.
 
 use super::{
-    case::{Case, MS},
     model::{Action, NAMES, Op, Reply, STRINGS, Tag},
     requests::{Ending, Request},
+    setup::{Case, MS},
 };
 use crate::oracle::Failure;
 use data::check::{self, Budget, Operation, Verdict};
@@ -205,7 +205,7 @@ fn last_before(all: &[Operation<Tag>], time: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::shards::requests::Form;
+    use crate::event_sim::shards::requests::Form;
 
     /// Returns whether this history is accepted: a value is copied, the copy is found expired, and then `key` returns
     /// the value. `apart` is the maximum clock skew.

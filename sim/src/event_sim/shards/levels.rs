@@ -2,11 +2,11 @@
 //! node, so it knows which values each key may hold.
 
 use super::{
-    case::{Case, MS, Mood},
     clients::Doors,
-    line::Line,
+    connection::Line,
     net::Net,
     register::{Register, Shown, Value},
+    setup::{Case, MS, Mood},
 };
 use crate::{chance::Chance, oracle::Failure};
 use base::{

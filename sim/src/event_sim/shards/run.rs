@@ -2,23 +2,23 @@
 //! converge and serve requests.
 
 use super::{
-    archive::{self, Archive},
-    case::{Case, Fault, MS},
+    capacity::Quota,
     clients::{Clients, Doors},
     clocks::Clocks,
-    compass::Survey,
+    connection::Line,
     faults::Faults,
-    line::Line,
-    listeners::Listeners,
+    levels::Scribe,
+    members::Steward,
     model::Action,
     net::Net,
+    observer::{Moment, Sighting, Watch},
     operator::Operator,
-    quota::Quota,
+    pubsub::Listeners,
+    redirects::Survey,
     requests::Request,
-    scribe::Scribe,
-    steward::Steward,
-    warden::Warden,
-    watch::{Moment, Sighting, Watch},
+    scans::{self, Archive},
+    setup::{Case, Fault, MS},
+    users::Warden,
 };
 use crate::{
     oracle::{Failure, Kind},
@@ -88,7 +88,7 @@ pub fn run(case: &Case, is_loud: bool) -> Outcome {
             listeners: Listeners::new(case),
             operator: Operator::new(case),
             steward: Steward::new(case),
-            quota: Quota::new(case, archive::slots(case.setup.slots)),
+            quota: Quota::new(case, scans::slots(case.setup.slots)),
             faults: Faults::new(case),
             open: Vec::from_iter(0..case.setup.nodes),
         };

@@ -6,12 +6,12 @@ use super::{
 };
 use crate::{
     chance::Chance,
-    oracle::{Failure, Kind},
-    shards::{
-        case::{Case, MS},
+    event_sim::shards::{
         clients::Doors,
         net::Net,
+        setup::{Case, MS},
     },
+    oracle::{Failure, Kind},
 };
 
 const ORACLE: &str = "messages";

@@ -2,8 +2,8 @@
 //! occasionally.
 
 use super::{
-    case::{Case, MS, Skew},
     net::Net,
+    setup::{Case, MS, Skew},
 };
 use crate::chance::Chance;
 

@@ -1,15 +1,15 @@
 //! Clients that connect to any node. They send the most requests while slots move and leaders change.
 
 use super::{
-    case::{Case, MS, Mood},
-    compass::{self, Maps, Moved, REDIRECTS_MAX},
+    capacity::Quota,
+    connection::Line,
     history::{History, Span},
-    line::Line,
     model::Action,
     net::Net,
-    quota::Quota,
+    observer::Watch,
+    redirects::{self, Maps, Moved, REDIRECTS_MAX},
     requests::{Ending, Request, Source},
-    watch::Watch,
+    setup::{Case, MS, Mood},
 };
 use crate::{
     chance::Chance,
@@ -351,7 +351,7 @@ impl<'a> Clients<'a> {
             self.maps.insert((client, moved.slot), moved.node);
         }
         if redirects.1 >= REDIRECTS_MAX {
-            return Err(compass::circle(start, moved.slot));
+            return Err(redirects::circle(start, moved.slot));
         }
         // Follow only to nodes in `doors.open`: a cluster that was restarted with empty disks would treat the keys as
         // its own.

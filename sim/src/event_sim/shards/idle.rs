@@ -1,10 +1,10 @@
 //! Many shards without requests or faults: how many links a node has, and how many bytes go over them.
 
 use super::{
-    case::{MS, Pace},
-    line::Line,
+    connection::Line,
     net::Net,
-    watch::Watch,
+    observer::Watch,
+    setup::{MS, Pace},
 };
 use crate::oracle::{Failure, Kind};
 use harness::cluster::{Setup, Step};

@@ -7,55 +7,55 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `case` | what a seed draws before the run |
+//! | `setup` | what a seed draws before the run |
 //! | `net` | the simulated time, and the order of events |
 //! | `clocks` | the skew between the nodes' clocks |
-//! | `line` | one connection of a client |
+//! | `connection` | one connection of a client |
 //! | `model` | what requests do to the keys of one tag |
 //! | `requests` | how requests are drawn and encoded, and how their replies are parsed |
 //! | `history` | what clients saw, and its oracles |
 //! | `clients` | the clients that send those requests |
-//! | `compass` | the slot maps of clients in cluster mode, and the oracles for `MOVED` |
-//! | `archive` | keys that never change, and the client that lists them |
+//! | `redirects` | the slot maps of clients in cluster mode, and the oracles for `MOVED` |
+//! | `scans` | keys that never change, and the client that lists them |
 //! | `register` | the values that one key of database 1 or 2 may hold |
-//! | `scribe` | the client of database 1 or 2 |
-//! | `warden` | the client that creates users and loads scripts |
-//! | `listeners` | subscribers, and clients that cache keys |
-//! | `watch` | observation of the shard state (layout) of all nodes, and its oracles |
+//! | `levels` | the client of database 1 or 2 |
+//! | `users` | the client that creates users and loads scripts |
+//! | `pubsub` | subscribers, and clients that cache keys |
+//! | `observer` | observation of the shard state (layout) of all nodes, and its oracles |
 //! | `operator` | the client that adds and removes shards |
-//! | `steward` | the client that replaces members of shards |
-//! | `quota` | shards that are out of memory |
+//! | `members` | the client that replaces members of shards |
+//! | `capacity` | shards that are out of memory |
 //! | `faults` | which faults occur, and when |
-//! | `world` | all of these together: one run |
+//! | `run` | all of these together: one run |
 //! | `batch` | many runs, and what they print |
 //! | `shrink` | smaller cases that fail with the same oracle |
 //! | `idle` | many shards without requests or faults |
 
-mod archive;
 mod batch;
-mod case;
+mod capacity;
 mod clients;
 mod clocks;
-mod compass;
+mod connection;
 mod faults;
 mod history;
 mod idle;
-mod line;
-mod listeners;
+mod levels;
+mod members;
 mod model;
 mod net;
+mod observer;
 mod operator;
-mod quota;
+mod pubsub;
+mod redirects;
 mod register;
 mod requests;
-mod scribe;
+mod run;
+mod scans;
+mod setup;
 mod shrink;
-mod steward;
-mod warden;
-mod watch;
-mod world;
+mod users;
 
 pub use batch::{Batch, describe, describe_shrunk};
-pub use case::Case;
 pub use idle::{Idle, report_idle};
-pub use world::{Outcome, run};
+pub use run::{Outcome, run};
+pub use setup::Case;

@@ -5,10 +5,10 @@
 //! can be expected to have it: at once if no fault was in effect, and otherwise after a while without faults.
 
 use super::{
-    case::{Case, MS},
     clients::Doors,
-    line::Line,
+    connection::Line,
     net::Net,
+    setup::{Case, MS},
 };
 use crate::{
     chance::Chance,

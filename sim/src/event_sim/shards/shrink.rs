@@ -5,8 +5,8 @@
 //! other change gives a different run, so it is kept only where the bug is easy to hit.
 
 use super::{
-    case::{Case, Mood},
-    world::run,
+    run::run,
+    setup::{Case, Mood},
 };
 use base::limits::Limits;
 
