@@ -37,6 +37,9 @@ const MAP_HOOKS: [Hook; 5] =
     [Hook::MapAdopted, Hook::MapChosen, Hook::MapJoint, Hook::MapProposed, Hook::MapRescued];
 /// A batch of cases with membership changes must reach all `MAP_HOOKS` if it has at least this many seeds.
 const MAPS_FROM: u64 = 300;
+/// A batch of cases with shards must have every class of faults that its cases enable, and every event in
+/// [`Coverage::seen`], if it has at least this many seeds.
+const SHARDS_FROM: u64 = 100;
 
 /// Where the case of a seed comes from.
 #[derive(Clone, Copy, Debug)]
@@ -47,14 +50,27 @@ pub enum Source<'a> {
     Members,
     /// A variant of one of these cases.
     Near(&'a [Case]),
+    /// Generated from the seed, with shards of this many nodes. With `None` the seed chooses their size.
+    Shards(Option<usize>),
 }
 
 impl Source<'_> {
+    const fn demand(self) -> Demand {
+        match self {
+            Self::Drawn(_) => Demand::AllHooks,
+            Self::Members => Demand::MembershipHooks,
+            Self::Near(_) => Demand::Faults,
+            Self::Shards(None) => Demand::ShardEvents,
+            Self::Shards(Some(_)) => Demand::Nothing,
+        }
+    }
+
     pub fn case(self, seed: u64) -> Case {
         match self {
             Self::Drawn(size) => Case::draw_sized(seed, size),
             Self::Members => Case::draw_members(seed),
             Self::Near(kept) => Case::near(seed, kept),
+            Self::Shards(size) => Case::draw_shards(seed, size),
         }
     }
 }
@@ -90,10 +106,22 @@ pub struct Summary {
     pub slowest: (u64, u64),
     /// Each failed seed with its failure.
     pub failures: Vec<(u64, Failure)>,
-    /// Whether the cases are variants of regression cases. Variants reach many rare hooks, but not all.
-    pub near: bool,
-    /// Whether the cases contain membership changes.
-    pub members: bool,
+    pub demand: Demand,
+}
+
+/// What a long batch must have exercised. That depends on where its cases come from.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Demand {
+    /// All classes of faults, and all hooks but those of membership changes.
+    AllHooks,
+    /// All classes of faults. Variants of regression cases reach many rare hooks, but not all.
+    Faults,
+    /// All classes of faults, and the hooks of membership changes.
+    MembershipHooks,
+    /// Nothing: with a given size of the shards, some faults and events may be impossible.
+    Nothing,
+    /// All classes of faults, and all events of shards.
+    ShardEvents,
 }
 
 impl Default for Summary {
@@ -108,8 +136,7 @@ impl Default for Summary {
             coverage: Coverage::default(),
             slowest: (0, 0),
             failures: Vec::new(),
-            near: false,
-            members: false,
+            demand: Demand::AllHooks,
         }
     }
 }
@@ -123,8 +150,12 @@ pub fn replay_command(simulator: Simulator, seed: u64, source: Source<'_>) -> St
         Source::Drawn(size) => flag("nodes", size.nodes) + &flag("operations", size.operations),
         Source::Members => " --members".to_owned(),
         Source::Near(_) => " --near".to_owned(),
+        Source::Shards(size) => " --shards".to_owned() + &flag("nodes", size),
     };
-    format!("cargo run --release -p sim -- --tier {simulator} --seed {seed}{more}")
+    // Only the event simulator runs shards, so `--shards` takes no `--tier`.
+    let tier =
+        if let Source::Shards(_) = source { String::new() } else { format!(" --tier {simulator}") };
+    format!("cargo run --release -p sim --{tier} --seed {seed}{more}")
 }
 
 /// Plants a bug for this thread, or removes it if `mutant` is `None`.
@@ -148,9 +179,7 @@ impl Batch<'_> {
     pub fn run(&self, out: &mut impl Write) -> io::Result<Summary> {
         let started = Instant::now();
         let mut shown = started;
-        let near = matches!(self.source, Source::Near(_));
-        let members = matches!(self.source, Source::Members);
-        let mut summary = Summary { near, members, ..Summary::default() };
+        let mut summary = Summary { demand: self.source.demand(), ..Summary::default() };
         let (next, stop) = (AtomicU64::new(0), AtomicBool::new(false));
         let (results, played) = mpsc::sync_channel(64);
         thread::scope(|scope| {
@@ -202,7 +231,8 @@ impl Batch<'_> {
             };
             played.add(&case, &report);
             played.failures.extend(report.failure.map(|failure| (seed, failure)));
-            let reports = played.seeds >= REPORT_AFTER || !played.failures.is_empty();
+            let is_slow = case.shards.is_some();
+            let reports = is_slow || played.seeds >= REPORT_AFTER || !played.failures.is_empty();
             if reports && results.send(std::mem::take(&mut played)).is_err() {
                 return;
             }
@@ -219,7 +249,13 @@ impl Summary {
     /// reach the hook that a fault waits for, write and restart after a misdirected write, have the calm period that a
     /// wrong directory needs, or be the leader when a fatal request arrives.
     pub fn idle_class(&self) -> Option<FaultClass> {
-        let expected = if self.seeds < LONG_FROM { &self.due } else { &self.enabled };
+        let expected = match self.demand {
+            // A run with shards may end before the time of a fault.
+            Demand::ShardEvents if self.seeds >= SHARDS_FROM => &self.enabled,
+            Demand::ShardEvents | Demand::Nothing => return None,
+            _ if self.seeds >= LONG_FROM => &self.enabled,
+            _ => &self.due,
+        };
         let counts = expected.iter().zip(self.fired);
         let mut classes = FaultClass::ALL.iter().zip(counts);
         classes
@@ -229,21 +265,29 @@ impl Summary {
 
     /// Returns the hooks that a batch of this length should have reached, and did not.
     pub fn idle_hooks(&self) -> Vec<Hook> {
-        let long_from = if self.members { MAPS_FROM } else { LONG_FROM };
-        if self.seeds < long_from || self.near || self.coverage.hooks.is_empty() {
-            return Vec::new();
-        }
+        let of_members = match self.demand {
+            Demand::AllHooks if self.seeds >= LONG_FROM => false,
+            Demand::MembershipHooks if self.seeds >= MAPS_FROM => true,
+            _ => return Vec::new(),
+        };
         let hooks = Hook::ALL.iter().zip(&self.coverage.hooks);
         let idle = hooks.filter(|(hook, count)| **count == 0 && !RARE_HOOKS.contains(hook));
-        idle.map(|(hook, _)| *hook)
-            .filter(|hook| MAP_HOOKS.contains(hook) == self.members)
-            .collect()
+        idle.map(|(hook, _)| *hook).filter(|hook| MAP_HOOKS.contains(hook) == of_members).collect()
     }
+
+    /// Returns an event of shards that a batch of this length should have had, and did not.
+    pub fn missing_event(&self) -> Option<&str> {
+        let is_long = self.demand == Demand::ShardEvents && self.seeds >= SHARDS_FROM;
+        let mut seen = self.coverage.seen.iter();
+        seen.find(|(_, count)| is_long && **count == 0).map(|(what, _)| what.as_str())
+    }
+
     pub fn exit_code(&self) -> u8 {
         match self.failures.first() {
             Some((_, failure)) => failure.kind.exit_code(),
             None if self.idle_class().is_some() => Kind::Harness.exit_code(),
             None if !self.idle_hooks().is_empty() => Kind::Harness.exit_code(),
+            None if self.missing_event().is_some() => Kind::Harness.exit_code(),
             None if self.coverage.histories.has_too_many_undecided() => Kind::Harness.exit_code(),
             None => 0,
         }
@@ -314,6 +358,9 @@ impl Summary {
         for (hook, count) in Hook::ALL.iter().zip(&self.coverage.hooks) {
             writeln!(out, "  {:20} reached {count:10} times", hook.name())?;
         }
+        for (what, count) in &self.coverage.seen {
+            writeln!(out, "  {count:10} {what}")?;
+        }
         let Coverage { answered, behind, copied, histories, .. } = self.coverage;
         writeln!(out, "  {answered} requests answered, {behind} outboxes overflowed")?;
         writeln!(out, "  {copied} records copied by repair")?;
@@ -325,7 +372,10 @@ impl Summary {
             writeln!(out, "  changes alone: a request took at most {pause_ms} ms (seed {seed})")?;
         }
         if let Some(class) = self.idle_class() {
-            writeln!(out, "{} never struck, so the batch proves nothing", class.name())?;
+            writeln!(out, "{} were never injected, so the batch proves nothing", class.name())?;
+        }
+        if let Some(what) = self.missing_event() {
+            writeln!(out, "there were no {what}, so the batch proves too little")?;
         }
         if histories.has_too_many_undecided() {
             writeln!(
@@ -364,7 +414,16 @@ mod tests {
     }
 
     #[test]
-    fn a_class_that_never_struck_fails_the_batch() {
+    fn an_event_of_shards_that_never_occurred_fails_a_long_batch() {
+        let mut summary = Summary { demand: Demand::ShardEvents, ..Summary::default() };
+        summary.coverage.seen.insert("redirects".to_owned(), 0);
+        assert_eq!(summary.exit_code(), 0);
+        summary.seeds = SHARDS_FROM;
+        assert_eq!((summary.missing_event(), summary.exit_code()), (Some("redirects"), 4));
+    }
+
+    #[test]
+    fn a_class_that_was_never_injected_fails_the_batch() {
         let mut summary = Summary::default();
         assert_eq!(summary.exit_code(), 0);
         summary.enabled[FaultClass::Kill as usize] = 1;
@@ -396,9 +455,10 @@ mod tests {
         assert_eq!(summary.exit_code(), 0);
         summary.coverage.hooks[Hook::Behind as usize] = 0;
         assert_eq!((summary.idle_hooks(), summary.exit_code()), (vec![Hook::Behind], 4));
-        summary.near = true;
+        summary.demand = Demand::Faults;
         assert_eq!(summary.exit_code(), 0);
-        (summary.seeds, summary.near) = (LONG_FROM - 1, false);
+        summary.seeds = LONG_FROM - 1;
+        summary.demand = Demand::AllHooks;
         assert_eq!(summary.exit_code(), 0);
     }
 }

@@ -8,7 +8,7 @@
 //! The seed alone decides what happens. [`batch`] checks that: it runs some seeds twice and compares the hashes of
 //! their [`trace`]s.
 //!
-//! [`event_sim::shards`] runs several clusters as shards, with a driver and oracles of its own.
+//! [`event_sim::shards`] has the clients and the oracles of the cases with several shards.
 //!
 //! [`mutants`] checks the oracles with planted bugs. `docs/simulator.md` is the manual.
 

@@ -81,7 +81,7 @@ struct Flags {
     /// The simulator: `event` (also `a`) or `turmoil` (also `b`).
     #[arg(long = "tier", value_name = "SIMULATOR", default_value_t = Simulator::Event)]
     simulator: Simulator,
-    /// Give every case this many nodes.
+    /// Give every case this many nodes, or with --shards every shard.
     #[arg(long, conflicts_with = "replay", value_parser = clap::value_parser!(u64).range(1..=9))]
     nodes: Option<u64>,
     /// Limit every case to this many requests.
@@ -97,7 +97,7 @@ struct Flags {
     /// Generate cases with several shards, between which slots move.
     #[arg(long, conflicts_with_all = [
         "replay", "mutants", "renew", "explore", "operations", "near", "members", "simulator",
-        "save", "html", "shiviz"])]
+        "html", "shiviz"])]
     shards: bool,
     /// With --shards: join this many shards of --nodes nodes, and count their links and idle traffic.
     #[arg(long, requires = "shards", conflicts_with_all = ["seed", "seeds", "minutes"],
@@ -168,7 +168,9 @@ impl Flags {
     fn source<'a>(&self, regressions: &'a [Case]) -> Source<'a> {
         let nodes = self.nodes.map(|nodes| nodes as usize);
         let size = Size { nodes, operations: self.operations };
-        if self.members {
+        if self.shards {
+            Source::Shards(nodes)
+        } else if self.members {
             Source::Members
         } else if self.near {
             Source::Near(regressions)
@@ -208,7 +210,10 @@ fn main() -> ExitCode {
     plant_flaw(flags.flaw);
     let mut out = io::stdout().lock();
     let outcome = match case_of(&flags) {
-        Ok(_) if flags.shards => run_shards(&flags, &mut out),
+        Ok(_) if let Some(count) = flags.idle => {
+            plant(flags.mutant());
+            shards::report_idle(count as usize, flags.nodes.unwrap_or(3) as usize, &mut out)
+        }
         Ok(Some((case, command))) => run_one(&flags, &case, &command, &mut out),
         Ok(None) if flags.mutants && !cfg!(feature = "mutants") => {
             eprintln!("sim: planted bugs need a build with --features mutants");
@@ -275,18 +280,25 @@ fn case_of(flags: &Flags) -> Result<Option<(Case, String)>, String> {
         }
         (None, None) => return Ok(None),
     };
+    if case.0.shards.is_some() && (flags.wants_page() || flags.simulator == Simulator::Turmoil) {
+        return Err(
+            "a case with shards needs --tier event, and has no --html or --shiviz".to_owned()
+        );
+    }
     Ok(Some((flags.simulator.case(case.0), case.1)))
 }
 
 fn run_one(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> io::Result<u8> {
     plant(flags.mutant());
     flags.show_logs();
+    shards::print_requests(flags.events || flags.logs);
     writeln!(out, "{case}")?;
     let report = if flags.wants_page() {
         record(flags, case, command, out)?
     } else {
         run_case(case, flags.simulator, true)
     };
+    shards::print_requests(false);
     if flags.events {
         for event in report.trace.events() {
             writeln!(out, "{event}")?;
@@ -317,30 +329,6 @@ fn run_one(flags: &Flags, case: &Case, command: &str, out: &mut impl Write) -> i
     }
     save(flags, &small, out)?;
     Ok(failure.kind.exit_code())
-}
-
-fn run_shards(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
-    plant(flags.mutant());
-    let nodes = flags.nodes.map(|nodes| nodes as usize);
-    if let Some(count) = flags.idle {
-        return shards::report_idle(count as usize, nodes.unwrap_or(3), out);
-    } else if let Some(seed) = flags.seed {
-        flags.show_logs();
-        let (case, is_loud) = (shards::Case::draw(seed, nodes), flags.events || flags.logs);
-        let describe = if flags.shrink { shards::describe_shrunk } else { shards::describe };
-        return describe(&case, is_loud, out);
-    }
-    let batch = shards::Batch {
-        from: flags.from,
-        count: if flags.minutes.is_some() { u64::MAX } else { flags.seeds },
-        time: flags.minutes.map(|minutes| Duration::from_secs(60 * minutes)),
-        nodes,
-        jobs: flags.jobs,
-        keep_going: flags.keep_going,
-        mutant: flags.mutant(),
-        flaw: flags.flaw,
-    };
-    batch.run(out)
 }
 
 /// Runs a case and writes the files that `--html` and `--shiviz` ask for.

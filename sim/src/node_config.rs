@@ -3,7 +3,6 @@
 use base::{
     limits::Limits,
     members::{Map, MemberAddress, Members},
-    record::NodeId,
     time::Millis,
 };
 use node::{Access, NodeConfig};
@@ -13,28 +12,37 @@ use crate::{case::Case, chance::Chance};
 /// The wall-clock time at which simulations begin, in Unix milliseconds.
 pub const EPOCH_MS: u64 = 1_700_000_000_000;
 
-/// The port of node 0. The addresses sort in the order of the node numbers, so each node's id equals its number.
+/// The port of node 0. The addresses sort in the order of the node numbers, so in the first cluster each node's id
+/// equals its number.
 pub const FIRST_PORT: u16 = 9000;
+/// The cluster port of node 0, in the cases that have such ports.
+pub const FIRST_CLUSTER_PORT: u16 = 19000;
 
 /// Returns the address of the simulated node with this port. No real connection is made to it.
 pub fn address(port: u16) -> MemberAddress {
     MemberAddress::Ip(([127, 0, 0, 1], port).into())
 }
 
-pub fn first_map(case: &Case) -> Map {
-    let founders = case.config.founders.unwrap_or(case.config.nodes);
-    Map::first((FIRST_PORT..).take(founders).map(address).collect())
+/// Returns the initial configuration of the cluster of node `id`.
+pub fn first_map(case: &Case, id: usize) -> Map {
+    let founders = case.cluster_of(id).take(case.config.founders.unwrap_or(usize::MAX));
+    Map::first(founders.map(|founder| address(FIRST_PORT + founder as u16)).collect())
 }
 
-/// Returns the configuration of the initial member `id` for its run number `incarnation`, counted from 1.
+/// Returns the initial membership of the founder `id`.
+pub fn founder(case: &Case, id: usize) -> Members {
+    Members::joining(first_map(case, id), &address(FIRST_PORT + id as u16))
+        .expect("it is a founder")
+}
+
+/// Returns the configuration of the founder `id` for its run number `incarnation`, counted from 1.
 pub fn node_config(case: &Case, id: usize, incarnation: u64) -> NodeConfig {
-    let members = Members::of(first_map(case), NodeId(id as u16)).expect("it is a founder");
-    member_config(case, members, incarnation)
+    member_config(case, id, founder(case, id), incarnation)
 }
 
-/// Returns the configuration of any member, initial or added later, for its run number `incarnation`.
-pub fn member_config(case: &Case, members: Members, incarnation: u64) -> NodeConfig {
-    let (config, id) = (&case.config, members.me().index());
+/// Returns the configuration of node `id`, a founder or a later member, for its run number `incarnation`.
+pub fn member_config(case: &Case, id: usize, members: Members, incarnation: u64) -> NodeConfig {
+    let config = &case.config;
     NodeConfig {
         members,
         incarnation: EPOCH_MS + incarnation,

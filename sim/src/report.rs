@@ -1,6 +1,6 @@
 //! The result of a run.
 
-use std::fmt::Write as _;
+use std::{collections::BTreeMap, fmt::Write as _};
 
 use crate::{
     case::{Case, FaultClass},
@@ -44,6 +44,8 @@ pub struct Coverage {
     pub pause: (u64, u64),
     /// How often each hook was reached, in the order of [`base::probe::Hook::ALL`].
     pub hooks: Vec<u64>,
+    /// With shards: how often each event occurred that only some cases have, by its description.
+    pub seen: BTreeMap<String, u64>,
 }
 
 impl Coverage {
@@ -58,6 +60,9 @@ impl Coverage {
         for (sum, count) in self.hooks.iter_mut().zip(&other.hooks) {
             *sum += count;
         }
+        for (what, count) in &other.seen {
+            *self.seen.entry(what.clone()).or_default() += count;
+        }
     }
 }
 
@@ -67,6 +72,10 @@ const ENTRIES_MAX: usize = 100;
 /// Describes a failure: the case, the requests of the key, and what each replica has.
 pub fn explain(case: &Case, report: &Report, failure: &Failure) -> String {
     let mut text = format!("{failure}\n{case}\n");
+    if case.shards.is_some() {
+        // These oracles name the requests themselves.
+        return text;
+    }
     if [queue::ORACLE, queue::waiters::ORACLE].contains(&failure.oracle) {
         let last = report.queued.iter().skip(report.queued.len().saturating_sub(ENTRIES_MAX));
         last.for_each(|request| _ = writeln!(text, "    {request}"));

@@ -68,20 +68,18 @@ pub fn catch_panics() {
 /// Runs a case. With `events` the trace keeps its events, not only their hash.
 pub fn run_case(case: &Case, simulator: Simulator, events: bool) -> Report {
     catch(|| match simulator {
-        Simulator::Event => event_sim::run(case, events),
+        Simulator::Event => match &case.shards {
+            Some(shards) => event_sim::shards::run(case, shards, events),
+            None => event_sim::run(case, events),
+        },
         Simulator::Turmoil => turmoil_sim::run(case),
     })
 }
 
-/// Calls `run` and returns its result, or the failure for its panic.
-pub(crate) fn caught<T>(run: impl FnOnce() -> T) -> Result<T, Failure> {
-    let unknown = || Failure::new(Kind::Harness, "panic", "without a word");
-    catch_unwind(AssertUnwindSafe(run)).map_err(|_| PANIC.take().unwrap_or_else(unknown))
-}
-
 /// Calls `run` and returns its report. If it panics, returns an empty report with that failure.
 fn catch(run: impl FnOnce() -> Report) -> Report {
-    caught(run).unwrap_or_else(|failure| Report {
+    let unknown = || Failure::new(Kind::Harness, "panic", "without a message");
+    catch_unwind(AssertUnwindSafe(run)).unwrap_or_else(|_| Report {
         trace: Trace::default(),
         simulated_ms: 0,
         settled_ms: None,
@@ -91,7 +89,7 @@ fn catch(run: impl FnOnce() -> Report) -> Report {
         queued: Vec::new(),
         parties: Default::default(),
         replicas: Vec::new(),
-        failure: Some(failure),
+        failure: Some(PANIC.take().unwrap_or_else(unknown)),
     })
 }
 

@@ -5,36 +5,42 @@
 //! nothing else.
 
 use crate::{
-    case::{Case, Step},
+    case::{Case, Shards, Step},
     oracle::Failure,
     runner::{Simulator, run_case},
 };
 
 /// The maximum number of runs for shrinking one case.
 const RUNS_MAX: u32 = 3000;
+/// The same for a case with shards, whose runs take longer.
+const SHARD_RUNS_MAX: u32 = 200;
 
 /// Returns the smallest case found that fails like `failure`, and the number of runs.
 pub fn shrink(case: &Case, simulator: Simulator, failure: &Failure) -> (Case, u32) {
-    shrink_by(case, |case| {
-        run_case(case, simulator, false).failure.is_some_and(|other| other.is_like(failure))
-    })
+    // The clients of shards react to the run, so after any change the bug may show on another key.
+    let is_same = |other: Failure| {
+        other.is_like(failure) || (case.shards.is_some() && other.oracle == failure.oracle)
+    };
+    shrink_by(case, |case| run_case(case, simulator, false).failure.is_some_and(is_same))
 }
 
 /// Returns the smallest case found for which `fails` is still true, and the number of calls to `fails`.
 pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
-    let mut shrinker = Shrinker { best: case.clone(), fails, runs: 0 };
+    let runs_max = if case.shards.is_some() { SHARD_RUNS_MAX } else { RUNS_MAX };
+    let mut shrinker = Shrinker { best: case.clone(), fails, runs: 0, runs_max };
     loop {
         let before = shrinker.best.clone();
         shrinker.drop_visits();
         shrinker.drop_parties();
         shrinker.drop_clients();
         shrinker.drop_faults();
+        shrinker.reduce_shards();
         shrinker.drop_steps();
         shrinker.drop_ops();
         shrinker.merge_clients();
         shrinker.simplify();
         shrinker.drop_nodes();
-        if shrinker.best == before || shrinker.runs >= RUNS_MAX {
+        if shrinker.best == before || shrinker.runs >= runs_max {
             return (shrinker.best, shrinker.runs);
         }
     }
@@ -44,12 +50,13 @@ struct Shrinker<F> {
     best: Case,
     fails: F,
     runs: u32,
+    runs_max: u32,
 }
 
 impl<F: Fn(&Case) -> bool> Shrinker<F> {
     /// Makes `case` the best case if it fails in the same way. Returns whether it did.
     fn consider(&mut self, case: Case) -> bool {
-        if self.runs >= RUNS_MAX || case == self.best {
+        if self.runs >= self.runs_max || case == self.best {
             return false;
         }
         self.runs += 1;
@@ -143,6 +150,33 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
         }
     }
 
+    /// Lowers the numbers of the clients, commands and clusters of a case with shards.
+    fn reduce_shards(&mut self) {
+        let reductions: [fn(&mut Shards); 12] = [
+            |shards| shards.commands = shards.commands.div_ceil(2),
+            |shards| shards.commands = shards.commands.max(2) - 1,
+            |shards| shards.replacements = shards.replacements.saturating_sub(1),
+            |shards| shards.has_scripts = false,
+            |shards| shards.has_pubsub = false,
+            |shards| shards.has_keyspace_events = false,
+            |shards| shards.has_cluster_ports = false,
+            |shards| shards.flushes = 0,
+            |shards| shards.waiters = 0,
+            |shards| shards.workers /= 2,
+            |shards| shards.depth = 1,
+            |shards| shards.databases.truncate(1),
+        ];
+        for reduce in reductions {
+            while let Some(mut shards) = self.best.shards.clone() {
+                reduce(&mut shards);
+                if !self.consider(Case { shards: Some(shards), ..self.best.clone() }) {
+                    break;
+                }
+            }
+        }
+        while self.best.without_last_cluster().is_some_and(|case| self.consider(case)) {}
+    }
+
     /// Removes sequences of steps, long ones first.
     fn drop_steps(&mut self) {
         let mut size = self.best.workload.steps.len().div_ceil(2);
@@ -175,14 +209,15 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
     }
 
     fn simplify(&mut self) {
-        let simpler: [fn(&mut Case); 12] = [
+        let simpler: [fn(&mut Case); 13] = [
             |case| case.config.turn_us = 0,
             |case| case.config.restored.clear(),
             |case| case.config.restored.truncate(if case.config.upgraded { usize::MAX } else { 1 }),
             |case| case.config.chop = None,
             |case| case.config.slow_link = None,
             |case| case.config.core = (0..case.config.nodes).collect(),
-            |case| case.config.latency_ms = (0, 10),
+            |case| case.config.latency_ms = (0, if case.shards.is_some() { 1 } else { 10 }),
+            |case| case.config.clock_origins_ms.clear(),
             |case| case.config.clock_offsets_ms.fill(0),
             |case| case.config.clock_rates_ppm.fill(0),
             |case| case.workload.steps.iter_mut().for_each(|step: &mut Step| step.fresh = false),
@@ -209,7 +244,7 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::case::{Dialect, Op};
+    use crate::case::{Dialect, FaultClass, Op};
 
     /// Returns a case with clients of both protocols, several SETs and a DEL.
     fn case() -> Case {
@@ -254,6 +289,19 @@ mod tests {
         };
         let (small, _) = shrink_by(&case(), |case| dialects(case) == 2);
         assert_eq!((small.config.clients, small.workload.len()), (2, 2));
+    }
+
+    #[test]
+    fn a_case_with_shards_keeps_only_what_the_failure_needs() {
+        let needs = |case: &Case| {
+            case.classes().contains(&FaultClass::Wipe)
+                && case.shards.as_ref().is_some_and(|shards| shards.has_pubsub)
+        };
+        let case = (0..).map(|seed| Case::draw_shards(seed, Some(3))).find(needs);
+        let (small, _) = shrink_by(&case.expect("there is one"), needs);
+        let shards = small.shards.as_ref().expect("it has shards");
+        assert!(needs(&small) && !shards.has_scripts);
+        assert_eq!((small.faults.len(), shards.workers, shards.commands), (1, 0, 1));
     }
 
     #[test]

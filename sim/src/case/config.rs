@@ -40,6 +40,9 @@ pub struct Config {
     /// How socket reads and writes are shortened, if at all.
     pub chop: Option<Chop>,
     pub clock_offsets_ms: Vec<i64>,
+    /// What each node's monotonic clock shows at the start of the run. If empty, all show 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub clock_origins_ms: Vec<u64>,
     /// How much faster than real time each node's clocks run, in parts per million.
     pub clock_rates_ppm: Vec<i64>,
     /// The event simulator's window: unread bytes in one direction of a connection.

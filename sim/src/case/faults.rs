@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Command;
+use super::{Command, MoveStep};
 
 /// The key of database 0 that the request of a [`FaultKind::FatalRequest`] sets.
 pub const FATAL_KEY: &str = "fatal";
@@ -29,14 +29,35 @@ pub enum When {
         /// Counted from 1.
         nth: u64,
     },
+    /// When the leaders of shards take a step for the `nth` time, counting from 1, or `after_ms` later.
+    ///
+    /// The nodes that the fault names are then relative. The first cluster stands for the shard that takes the step,
+    /// and the second for the other shard of the move. In each cluster, the first node stands for the leader.
+    OnStep {
+        step: MoveStep,
+        nth: u64,
+        #[serde(default)]
+        after_ms: u64,
+    },
+}
+
+impl When {
+    /// Returns a trigger that fires `by_ms` later. A hook can't be delayed, so it is returned unchanged.
+    pub(super) fn later_by(&self, by_ms: u64) -> Self {
+        let mut later = self.clone();
+        if let Self::At(ms) | Self::OnStep { after_ms: ms, .. } = &mut later {
+            *ms += by_ms;
+        }
+        later
+    }
 }
 
 impl Fault {
-    /// Returns when the fault starts, or `None` if a hook triggers it.
+    /// Returns when the fault starts, or `None` if a hook or a step triggers it.
     pub const fn at_ms(&self) -> Option<u64> {
         match self.when {
             When::At(at_ms) => Some(at_ms),
-            When::OnNth { .. } => None,
+            When::OnNth { .. } | When::OnStep { .. } => None,
         }
     }
 }
@@ -55,6 +76,10 @@ pub enum FaultKind {
     },
     /// All machines lose power at once.
     Blackout,
+    /// Some of the links between a node and other nodes break.
+    BrokenLinks {
+        node: usize,
+    },
     /// One turn of a node lasts as long as the fault. The node sends only `Busy` frames meanwhile.
     Busy {
         node: usize,
@@ -122,6 +147,17 @@ pub enum FaultKind {
     Kill {
         node: usize,
     },
+    /// A disk has only its reserve left, so its node must refuse writes that add data.
+    LowDisk {
+        node: usize,
+        /// Whether that holds for all members of the node's shard.
+        whole_shard: bool,
+    },
+    /// All members of a node's shard get a `max-memory`.
+    MemoryLimit {
+        node: usize,
+        room: Room,
+    },
     /// The next write of a segment or checkpoint lands elsewhere on the disk. When the fault ends,
     /// the process is restarted and must find the damage.
     Misdirected {
@@ -149,6 +185,11 @@ pub enum FaultKind {
         from: usize,
         to: usize,
     },
+    /// A node is cut off from its own shard, or from all other shards.
+    PartialIsolation {
+        node: usize,
+        from: Peers,
+    },
     /// Messages between two nodes are held back.
     Partition {
         a: usize,
@@ -171,6 +212,11 @@ pub enum FaultKind {
     SetBack {
         node: usize,
     },
+    /// All messages between the shards of two nodes are held back.
+    ShardPartition {
+        a: usize,
+        b: usize,
+    },
     SlowDisk {
         node: usize,
         by_ms: u64,
@@ -182,6 +228,10 @@ pub enum FaultKind {
     },
     SlowReader {
         client: usize,
+    },
+    /// Some of the links between a node and other nodes deliver nothing, while new links work.
+    StalledLinks {
+        node: usize,
     },
     /// A process gets SIGTERM, and is started again when the fault ends.
     Stop {
@@ -215,6 +265,22 @@ pub enum FaultKind {
     Wipe {
         node: usize,
     },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Peers {
+    OtherShards,
+    OwnShard,
+}
+
+/// What a memory limit leaves for new data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Room {
+    /// The limit is the size of the present data. Keys with an expiry are evicted from the strong databases.
+    ByEviction,
+    /// A few more keys fit, and others after deletions.
+    Little,
+    None,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -257,6 +323,7 @@ macro_rules! classes {
 classes! {
     BitRot => "bits rotten",
     Blackout => "blackouts",
+    BrokenLinks => "broken links",
     Busy => "busy nodes",
     ClockJump => "clock jumps",
     ClocksSet => "clocks set",
@@ -275,22 +342,27 @@ classes! {
     Isolation => "isolations",
     Kill => "kills",
     Absence => "long absences",
+    LowDisk => "low disks",
+    MemoryLimit => "memory limits",
     MisdirectedWrite => "misdirected writes",
     Move => "moves",
     NarrowLinks => "narrow links",
     OldSecret => "old secrets",
     OneWay => "one-way partitions",
+    PartialIsolation => "partial isolations",
     Partition => "partitions",
     Pause => "pauses",
     PowerLoss => "power losses",
     Reset => "resets",
     SetBack => "disks set back",
+    ShardPartition => "shard partitions",
     /// Models a firewall, or a change of address that the other nodes have not learned of.
     Shield => "shielded nodes",
     ShorterLog => "shorter logs",
     SlowDisk => "slow disks",
     SlowLink => "slow links",
     SlowReader => "slow readers",
+    StalledLinks => "stalled links",
     Stop => "stops",
     SyncFails => "failed syncs",
     /// A client sent its requests in two parts, or only the first: [`super::Torn`].
@@ -357,17 +429,29 @@ impl FaultKind {
         )
     }
 
+    /// Returns whether the fault limits the memory or the disk space of a whole shard.
+    pub const fn fills_shard(self) -> bool {
+        matches!(self, Self::LowDisk { whole_shard: true, .. } | Self::MemoryLimit { .. })
+    }
+
     /// Returns the nodes that the fault hits. The list is empty if it hits all nodes or only a client.
     pub fn nodes(mut self) -> Vec<usize> {
         self.nodes_mut().into_iter().map(|node| *node).collect()
     }
 
+    /// Returns the same fault at other nodes.
+    pub fn renumbered(mut self, number: impl Fn(usize) -> usize) -> Self {
+        self.nodes_mut().into_iter().for_each(|node| *node = number(*node));
+        self
+    }
+
     /// Returns the same nodes as `nodes`, as mutable references for renumbering.
-    pub(super) fn nodes_mut(&mut self) -> Vec<&mut usize> {
+    fn nodes_mut(&mut self) -> Vec<&mut usize> {
         match self {
             Self::Blackout | Self::ClocksSet { .. } | Self::SlowReader { .. } => Vec::new(),
             Self::Absence { node, .. }
             | Self::BitRot { node }
+            | Self::BrokenLinks { node }
             | Self::Busy { node }
             | Self::ClockJump { node, .. }
             | Self::Clone { node, .. }
@@ -379,16 +463,20 @@ impl FaultKind {
             | Self::ForeignDirectory { node, .. }
             | Self::Isolation { node, .. }
             | Self::Kill { node }
+            | Self::LowDisk { node, .. }
+            | Self::MemoryLimit { node, .. }
             | Self::Misdirected { node, .. }
             | Self::Move { node }
             | Self::NarrowLinks { node, .. }
             | Self::OldSecret { node }
+            | Self::PartialIsolation { node, .. }
             | Self::Pause { node }
             | Self::PowerLoss { node }
             | Self::SetBack { node }
             | Self::Shield { node }
             | Self::ShorterLog { node, .. }
             | Self::SlowDisk { node, .. }
+            | Self::StalledLinks { node }
             | Self::Stop { node }
             | Self::SyncFails { node }
             | Self::Unreadable { node }
@@ -397,6 +485,7 @@ impl FaultKind {
             | Self::OneWay { from: a, to: b }
             | Self::Partition { a, b }
             | Self::Reset { a, b }
+            | Self::ShardPartition { a, b }
             | Self::SlowLink { a, b, .. } => vec![a, b],
         }
     }
@@ -405,6 +494,7 @@ impl FaultKind {
             Self::Absence { .. } => FaultClass::Absence,
             Self::BitRot { .. } => FaultClass::BitRot,
             Self::Blackout => FaultClass::Blackout,
+            Self::BrokenLinks { .. } => FaultClass::BrokenLinks,
             Self::Busy { .. } => FaultClass::Busy,
             Self::ClockJump { .. } => FaultClass::ClockJump,
             Self::ClocksSet { .. } => FaultClass::ClocksSet,
@@ -418,21 +508,26 @@ impl FaultKind {
             Self::HalfOpen { .. } => FaultClass::HalfOpen,
             Self::Isolation { .. } => FaultClass::Isolation,
             Self::Kill { .. } => FaultClass::Kill,
+            Self::LowDisk { .. } => FaultClass::LowDisk,
+            Self::MemoryLimit { .. } => FaultClass::MemoryLimit,
             Self::Misdirected { .. } => FaultClass::MisdirectedWrite,
             Self::Move { .. } => FaultClass::Move,
             Self::NarrowLinks { .. } => FaultClass::NarrowLinks,
             Self::OldSecret { .. } => FaultClass::OldSecret,
             Self::OneWay { .. } => FaultClass::OneWay,
+            Self::PartialIsolation { .. } => FaultClass::PartialIsolation,
             Self::Partition { .. } => FaultClass::Partition,
             Self::Pause { .. } => FaultClass::Pause,
             Self::PowerLoss { .. } => FaultClass::PowerLoss,
             Self::Reset { .. } => FaultClass::Reset,
             Self::SetBack { .. } => FaultClass::SetBack,
+            Self::ShardPartition { .. } => FaultClass::ShardPartition,
             Self::Shield { .. } => FaultClass::Shield,
             Self::ShorterLog { .. } => FaultClass::ShorterLog,
             Self::SlowDisk { .. } => FaultClass::SlowDisk,
             Self::SlowLink { .. } => FaultClass::SlowLink,
             Self::SlowReader { .. } => FaultClass::SlowReader,
+            Self::StalledLinks { .. } => FaultClass::StalledLinks,
             Self::Stop { .. } => FaultClass::Stop,
             Self::SyncFails { .. } => FaultClass::SyncFails,
             Self::Unreadable { .. } => FaultClass::Unreadable,
@@ -448,6 +543,9 @@ impl fmt::Display for Fault {
             When::OnNth { node, hook, nth } => {
                 write!(f, "for {} ms when n{node} passes {hook} for time {nth}: ", self.for_ms)?;
             }
+            When::OnStep { step, nth, after_ms } => {
+                write!(f, "for {} ms, {after_ms} ms after {step:?} number {nth}: ", self.for_ms)?;
+            }
         }
         self.kind.fmt(f)
     }
@@ -455,73 +553,108 @@ impl fmt::Display for Fault {
 
 impl fmt::Display for FaultKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Absence { node, runs: false } => write!(f, "n{node} is down for long"),
-            Self::Absence { node, runs: true } => write!(f, "n{node} is cut off for long"),
-            Self::BitRot { node } => write!(f, "a bit flips on the disk of n{node}"),
-            Self::Blackout => write!(f, "no node has power"),
-            Self::Busy { node } => write!(f, "n{node} is busy"),
+        f.write_str(&self.describe_network().unwrap_or_else(|| self.describe_machine()))
+    }
+}
+
+impl FaultKind {
+    /// Describes the fault, if it is one of the network.
+    fn describe_network(self) -> Option<String> {
+        Some(match self {
+            Self::Absence { node, runs: true } => format!("n{node} is cut off for long"),
+            Self::BrokenLinks { node } => format!("some links of n{node} break"),
+            Self::HalfOpen { node, other } => {
+                format!("links of n{node} and n{other} end without n{other} being told")
+            }
+            Self::Isolation { node, way: Way::Both } => format!("n{node} is cut off both ways"),
+            Self::Isolation { node, way: Way::In } => format!("no node can reach n{node}"),
+            Self::Isolation { node, way: Way::Out } => format!("n{node} can reach no node"),
+            Self::NarrowLinks { node, bytes_per_ms } => {
+                format!("the links of n{node} carry {bytes_per_ms} B/ms")
+            }
+            Self::OneWay { from, to } => format!("n{from} can't reach n{to}"),
+            Self::PartialIsolation { node, from: Peers::OtherShards } => {
+                format!("n{node} is cut off from the other shards")
+            }
+            Self::PartialIsolation { node, from: Peers::OwnShard } => {
+                format!("n{node} is cut off from its own shard")
+            }
+            Self::Partition { a, b } => format!("n{a} and n{b} are cut off from each other"),
+            Self::Reset { a, b } => format!("links of n{a} and n{b} break"),
+            Self::ShardPartition { a, b } => {
+                format!("the shards of n{a} and n{b} are cut off from each other")
+            }
+            Self::Shield { node } => format!("no node can connect to n{node}"),
+            Self::SlowLink { a, b, by_ms } => {
+                format!("messages between n{a} and n{b} take {by_ms} ms longer")
+            }
+            Self::SlowReader { client } => format!("c{client} does not read"),
+            Self::StalledLinks { node } => format!("some links of n{node} stall"),
+            _ => return None,
+        })
+    }
+
+    /// Describes a fault of a process, a disk or a clock.
+    fn describe_machine(self) -> String {
+        match self {
+            Self::Absence { node, .. } => format!("n{node} is down for long"),
+            Self::BitRot { node } => format!("a bit flips on the disk of n{node}"),
+            Self::Blackout => "no node has power".to_owned(),
+            Self::Busy { node } => format!("n{node} is busy"),
             Self::ClockJump { node, by_ms } => {
-                write!(f, "the wall clock of n{node} jumps by {by_ms} ms")
+                format!("the wall clock of n{node} jumps by {by_ms} ms")
             }
-            Self::ClocksSet { by_ms } => write!(f, "all wall clocks jump by {by_ms} ms"),
-            Self::Clone { node, .. } => write!(f, "a clone of n{node} runs"),
-            Self::ForeignDirectory { node, .. } => {
-                write!(f, "n{node} has a foreign directory")
-            }
-            Self::SetBack { node } => {
-                write!(f, "the disk of n{node} is set back by this time")
-            }
-            Self::ColdRestart { node } => write!(f, "n{node} is restarted with --cold-start"),
-            Self::Command { node, command } => write!(f, "n{node} gets {command}"),
-            Self::Death { node, .. } => write!(f, "n{node} is gone for good"),
-            Self::DiskFull { node } => write!(f, "the disk of n{node} is full"),
+            Self::ClocksSet { by_ms } => format!("all wall clocks jump by {by_ms} ms"),
+            Self::Clone { node, .. } => format!("a clone of n{node} runs"),
+            Self::ColdRestart { node } => format!("n{node} is restarted with --cold-start"),
+            Self::Command { node, command } => format!("n{node} gets {command}"),
+            Self::Death { node, .. } => format!("n{node} is gone for good"),
+            Self::DiskFull { node } => format!("the disk of n{node} is full"),
             Self::FatalRequest { node, freezes } => {
                 let verb = if freezes { "freezes" } else { "kills" };
-                write!(f, "a request to n{node} {verb} the leader that runs it")
+                format!("a request to n{node} {verb} the leader that runs it")
             }
-            Self::HalfOpen { node, other } => {
-                write!(f, "links of n{node} and n{other} end without n{other} being told")
+            Self::ForeignDirectory { node, .. } => format!("n{node} has a foreign directory"),
+            Self::Kill { node } => format!("n{node} is killed"),
+            Self::LowDisk { node, whole_shard: false } => format!("n{node} is low on disk space"),
+            Self::LowDisk { node, whole_shard: true } => {
+                format!("the shard of n{node} is low on disk space")
             }
-            Self::Isolation { node, way: Way::Both } => write!(f, "n{node} is cut off both ways"),
-            Self::Isolation { node, way: Way::In } => write!(f, "no node can reach n{node}"),
-            Self::Isolation { node, way: Way::Out } => write!(f, "n{node} can reach no node"),
-            Self::Kill { node } => write!(f, "n{node} is killed"),
+            Self::MemoryLimit { node, room: Room::ByEviction } => {
+                format!("the shard of n{node} evicts keys")
+            }
+            Self::MemoryLimit { node, room: Room::Little } => {
+                format!("the shard of n{node} has little memory left")
+            }
+            Self::MemoryLimit { node, room: Room::None } => {
+                format!("the shard of n{node} is out of memory")
+            }
             Self::Misdirected { node, twin: false } => {
-                write!(f, "the next write of n{node} lands somewhere else on its disk")
+                format!("the next write of n{node} lands somewhere else on its disk")
             }
             Self::Misdirected { node, twin: true } => {
-                write!(f, "a write of n{node} lands on an earlier one of its size")
+                format!("a write of n{node} lands on an earlier one of its size")
             }
-            Self::Move { node } => write!(f, "n{node} moves to another address"),
-            Self::NarrowLinks { node, bytes_per_ms } => {
-                write!(f, "the links of n{node} carry {bytes_per_ms} B/ms")
-            }
-            Self::OldSecret { node } => write!(f, "n{node} has an old secret"),
-            Self::OneWay { from, to } => write!(f, "n{from} can't reach n{to}"),
-            Self::Partition { a, b } => write!(f, "n{a} and n{b} are cut off from each other"),
-            Self::Pause { node } => write!(f, "n{node} stands still"),
-            Self::PowerLoss { node } => write!(f, "n{node} has no power"),
-            Self::Reset { a, b } => write!(f, "links of n{a} and n{b} break"),
-            Self::Shield { node } => write!(f, "no node can connect to n{node}"),
+            Self::Move { node } => format!("n{node} moves to another address"),
+            Self::OldSecret { node } => format!("n{node} has an old secret"),
+            Self::Pause { node } => format!("n{node} stands still"),
+            Self::PowerLoss { node } => format!("n{node} has no power"),
+            Self::SetBack { node } => format!("the disk of n{node} is set back by this time"),
             Self::ShorterLog { node, cut: false, .. } => {
-                write!(f, "n{node} is killed, and its machine fails to write the rest of its log")
+                format!("n{node} is killed, and its machine fails to write the rest of its log")
             }
             Self::ShorterLog { node, cut: true, forgotten } => {
                 let word = if forgotten { ", which its machine forgets" } else { "" };
-                write!(f, "n{node} is killed, and its log is cut between two frames{word}")
+                format!("n{node} is killed, and its log is cut between two frames{word}")
             }
             Self::SlowDisk { node, by_ms } => {
-                write!(f, "the disk of n{node} takes {by_ms} ms longer")
+                format!("the disk of n{node} takes {by_ms} ms longer")
             }
-            Self::SlowLink { a, b, by_ms } => {
-                write!(f, "messages between n{a} and n{b} take {by_ms} ms longer")
-            }
-            Self::SlowReader { client } => write!(f, "c{client} does not read"),
-            Self::Stop { node } => write!(f, "n{node} gets SIGTERM"),
-            Self::SyncFails { node } => write!(f, "the next sync of n{node} fails"),
-            Self::Unreadable { node } => write!(f, "the disk of n{node} can't be read"),
-            Self::Wipe { node } => write!(f, "n{node} has no power and gets an empty disk"),
+            Self::Stop { node } => format!("n{node} gets SIGTERM"),
+            Self::SyncFails { node } => format!("the next sync of n{node} fails"),
+            Self::Unreadable { node } => format!("the disk of n{node} can't be read"),
+            Self::Wipe { node } => format!("n{node} has no power and gets an empty disk"),
+            other => format!("{other:?}"),
         }
     }
 }

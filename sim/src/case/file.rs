@@ -9,8 +9,8 @@ use super::{Case, VERSION};
 
 const PLAIN: &str = include_str!("plain.json");
 /// The fields of a case, in the order in which a file lists them.
-const ORDER: [&str; 8] =
-    ["version", "why", "seed", "config", "workload", "queues", "parties", "faults"];
+const ORDER: [&str; 9] =
+    ["version", "why", "seed", "config", "workload", "queues", "parties", "shards", "faults"];
 /// Maximum line width. A longer JSON value is written with one element per line.
 const WIDTH: usize = 110;
 /// Upper bound on the number of nodes or clients, above what any case has.
@@ -30,6 +30,13 @@ impl Case {
         }
         if case.config.founders.is_some_and(|count| !(1..=case.config.nodes).contains(&count)) {
             return Err(format!("the founders must be 1 to {} nodes", case.config.nodes));
+        }
+        let (nodes, size) = (case.config.nodes, case.cluster_size());
+        if case.shards.is_some() && !(nodes > size && nodes.is_multiple_of(size)) {
+            return Err(format!("{nodes} nodes are not several shards of {size}"));
+        }
+        if case.shards.as_ref().is_some_and(|it| it.databases.is_empty() || it.depth == 0) {
+            return Err("the clients of shards need a database, and a depth above 0".to_owned());
         }
         match case.unknown_nodes().first() {
             Some(node) => Err(format!("there is no node {node} among {}", case.config.nodes)),
@@ -119,8 +126,7 @@ mod tests {
 
     #[test]
     fn a_case_is_the_same_after_saving_and_loading() {
-        for seed in 0..20 {
-            let case = Case::draw(seed);
+        for case in (0..20).flat_map(|seed| [Case::draw(seed), Case::draw_shards(seed, None)]) {
             assert_eq!(Case::from_json(&case.to_json()), Ok(case.clone()));
             let whole = serde_json::to_string_pretty(&case).expect("plain data");
             assert!(whole.len() > case.to_json().len());

@@ -6,14 +6,15 @@
 use base::limits::Limits;
 pub use config::{Chop, Config, Disks};
 pub use draw::Size;
-pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Way, When};
+pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Room, Way, When};
 pub use members::Command;
 pub use messages::{Channel, Deed, Form, Manner, Mode, PARTY_DB, Party, Topic};
 pub use ops::{Abort, Condition, Op, Part};
 pub use queues::{Ask, Leaving, QUEUE_DB, Queue, Visit};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
-use std::fmt;
+pub use shards::{MoveStep, Severity, Shards};
+use std::{fmt, ops::Range};
 pub use workload::{Dialect, Step, Then, Torn, Workload, value_of};
 
 mod bounds;
@@ -26,6 +27,7 @@ mod messages;
 mod ops;
 mod queues;
 mod restored;
+mod shards;
 mod smaller;
 mod sound;
 mod workload;
@@ -50,13 +52,32 @@ pub struct Case {
     /// Subscribers, publishers and clients that cache keys, in order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parties: Vec<Party>,
+    /// The clusters and the clients of a case with shards, which has no other workload. Event simulator only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards: Option<Shards>,
     pub faults: Vec<Fault>,
 }
 
 impl Case {
-    /// The largest difference between any two clocks until `end_us`, even if they are read at
-    /// different times.
+    /// Returns the number of nodes in each cluster. Without shards, all nodes are in one cluster.
+    pub fn cluster_size(&self) -> usize {
+        self.shards.as_ref().map_or(self.config.nodes, |shards| shards.size)
+    }
+
+    /// Returns the nodes that are in one cluster with `node`, including itself.
+    pub fn cluster_of(&self, node: usize) -> Range<usize> {
+        let first = node - node % self.cluster_size();
+        first..first + self.cluster_size()
+    }
+
+    /// The largest difference between the readings of any two clocks until `end_us`, even if they are read at different
+    /// times. Clocks have a resolution of one millisecond, which adds to it.
     pub fn skew_us(&self, end_us: u64) -> u64 {
+        self.clocks_apart_us(end_us) + 2000
+    }
+
+    /// The largest difference between any two clocks until `end_us`.
+    pub fn clocks_apart_us(&self, end_us: u64) -> u64 {
         let (mut least_us, mut most_us) = (i64::MAX, i64::MIN);
         for node in 0..self.config.nodes {
             let jumps = self.faults.iter().filter_map(|fault| match fault.kind {
@@ -73,8 +94,7 @@ impl Case {
                 most_us = most_us.max(at_us + drift_us.max(0));
             }
         }
-        // Allow for rounding: clocks have a resolution of one millisecond.
-        most_us.saturating_sub(least_us).max(0) as u64 + 2000
+        most_us.saturating_sub(least_us).max(0) as u64
     }
 
     /// Returns whether the only faults are jumps of one node's clock that are so large that the other nodes' clocks
@@ -188,7 +208,10 @@ impl fmt::Display for Case {
             writeln!(f, "  shows     {}", self.why)?;
         }
         writeln!(f, "  cluster   {config}")?;
-        writeln!(f, "  workload  {workload}")?;
+        match &self.shards {
+            Some(shards) => writeln!(f, "  shards    {shards}")?,
+            None => writeln!(f, "  workload  {workload}")?,
+        }
         if !self.queues.is_empty() {
             let asks = self.queues.iter().flat_map(|visit| &visit.asks);
             let (all, waits) = (asks.clone().count(), asks.filter_map(Ask::wait).count());

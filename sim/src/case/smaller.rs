@@ -21,7 +21,8 @@ impl Case {
             || self.config.slow_link.is_some_and(|(a, b, _)| a == gone || b == gone);
         // Node ids are assigned in order, so only the last spare machine can be removed.
         let is_needed = |founders| gone < founders || gone + 1 < self.config.nodes;
-        if named || self.config.founders.is_some_and(is_needed) || self.config.nodes < 2 {
+        let is_needed = self.config.founders.is_some_and(is_needed) || self.shards.is_some();
+        if named || is_needed || self.config.nodes < 2 {
             return None;
         }
         let mut case = self.clone();
@@ -32,6 +33,20 @@ impl Case {
         case.config.restored.retain(|node| *node != gone);
         case.rename_nodes(|node| if node > gone { node - 1 } else { node });
         (case.config.core.len() > case.config.nodes / 2).then_some(case)
+    }
+
+    /// The case without its last cluster and the faults that name its nodes. None if fewer than two clusters are left.
+    pub fn without_last_cluster(&self) -> Option<Self> {
+        let size = self.cluster_size();
+        let nodes = Some(self.config.nodes - size).filter(|nodes| *nodes > size)?;
+        let mut case = self.clone();
+        case.config.nodes = nodes;
+        case.config.clock_offsets_ms.truncate(nodes);
+        case.config.clock_origins_ms.truncate(nodes);
+        case.config.clock_rates_ppm.truncate(nodes);
+        case.config.core.truncate(nodes);
+        case.faults.retain(|fault| fault.kind.nodes().iter().all(|node| *node < nodes));
+        Some(case)
     }
 
     /// The case without a client, its requests and its faults. None if it is the only client.
@@ -96,7 +111,7 @@ impl Case {
             if let When::OnNth { node, .. } = &mut fault.when {
                 *node = name(*node);
             }
-            fault.kind.nodes_mut().into_iter().for_each(|node| *node = name(*node));
+            fault.kind = fault.kind.renumbered(&name);
         }
     }
 

@@ -5,6 +5,7 @@ use crate::oracle::{
     Failure,
     audit::{self, Session},
     majority_evidence::Voters,
+    raft_log::RaftLog,
 };
 use base::{
     probe::claims::{Acknowledged, Claim, Heard, Says, Word, take_heard},
@@ -36,15 +37,29 @@ impl World<'_> {
         self.check_majority_claims(id, claims, begins_to_vote);
     }
 
+    /// Checks only those claims of a node's last turn that concern no other node.
+    pub(super) fn check_rules(&mut self, id: usize) {
+        let words = take_heard().map(|heard| heard.words).unwrap_or_default();
+        let broken = words.into_iter().find_map(|word| match word {
+            Word::Broken(rule) => Some(rule),
+            _ => None,
+        });
+        let broken = broken.or_else(|| self.node(id)?.claims().audit());
+        self.note_claim(audit::check_rules(id, broken));
+    }
+
+    /// Returns the oracle for the Raft log of this node's cluster.
+    pub(super) fn raft_log(&mut self, id: usize) -> &mut RaftLog {
+        &mut self.raft_logs[id / self.case.cluster_size()]
+    }
+
     pub(super) fn check_log(&mut self, id: usize) {
-        let Some(node) = self.hosts[id].node.as_deref().filter(|_| self.roster.is_member(id))
-        else {
-            return;
-        };
+        let is_member = self.case.shards.is_some() || self.roster.is_member(id);
+        let Some(node) = self.hosts[id].node.as_deref().filter(|_| is_member) else { return };
         if self.faults_on > 0 || !self.terms.is_empty() {
             self.terms.insert(node.raft().term());
         }
-        match self.raft_log.look(id, node) {
+        match self.raft_logs[id / self.case.cluster_size()].look(id, node) {
             Ok(true) => self.disaster_loss.on_disaster_start(self.net.now_us),
             judged => self.note_claim(judged.map(drop)),
         }
@@ -147,7 +162,7 @@ impl World<'_> {
                 .node
                 .as_ref()
                 .map(|node| node.claims().knows_to_be_outlived(member, incarnation));
-            host.has_lost || knows != Some(false)
+            host.has_lost() || knows != Some(false)
         };
         let sides = [hosts(node.map().voters()), hosts(node.map().candidates())];
         let judged = sides.iter().try_for_each(|side| {
@@ -162,7 +177,7 @@ impl World<'_> {
     /// checked.
     fn acknowledged(&self, id: usize, acknowledged: Acknowledged) -> Result<(), Failure> {
         let Acknowledged { by, incarnation, generation, pos } = acknowledged;
-        let other = self.hosts.get(usize::from(by)).filter(|host| !host.has_lost);
+        let other = self.hosts.get(usize::from(by)).filter(|host| !host.has_lost());
         let Some(other) = other.and_then(|host| host.node.as_ref()) else { return Ok(()) };
         let sent = Session { incarnation, generation, pos };
         let Some((incarnation, generation, pos)) = other.claims().applied(NodeId(id as u16)) else {

@@ -4,14 +4,19 @@
 //! cache survives the end of a process. In a power failure each unsynced sector is kept, lost or torn.
 
 use super::{World, host::Host, net::Event};
-use crate::{case::FaultClass, chance::Chance, node_config::member_config, trace::EventKind};
+use crate::{
+    case::FaultClass,
+    chance::Chance,
+    node_config::{FIRST_CLUSTER_PORT, member_config},
+    trace::EventKind,
+};
 use base::{members::Members, record::Db};
 use log::{
     Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
     Mode, OpenError, RunInfo, Seq,
 };
 use memory_disk::{Fate, MemoryDisk, Trouble};
-use node::{Append, Found, Node, NodeConfig};
+use node::{Append, ClusterOptions, Found, Node, NodeConfig};
 use requests::{Job, Part};
 use std::collections::VecDeque;
 
@@ -375,16 +380,20 @@ impl Drive {
 
 impl World<'_> {
     /// Starts a node from its disk. Returns `None` if it can't start now.
-    pub(super) fn recover(&mut self, members: Members, disaster: bool) -> Option<Box<Node>> {
-        let id = members.me().index();
+    pub(super) fn recover(
+        &mut self,
+        id: usize,
+        members: Members,
+        disaster: bool,
+    ) -> Option<Box<Node>> {
         let now = self.now(id);
-        let config = member_config(self.case, members, 0);
+        let config = member_config(self.case, id, members, 0);
         let home = Home::of(&config.members, config.slots);
         let seed = Chance::new(config.seed, "life", self.hosts[id].incarnation).bits();
         let segment_size = self.case.config.disks.segment_size;
         let mut mode = Mode::Normal;
         loop {
-            let mut node = Box::new(Node::new(NodeConfig { seed, ..config.clone() }, now));
+            let mut node = self.new_node(id, NodeConfig { seed, ..config.clone() });
             let drive = &mut self.hosts[id].drive;
             let was_closed = drive.is_closed();
             let mut replay = |entry: Entry<'_>| node.recover(entry);
@@ -404,7 +413,7 @@ impl World<'_> {
                     let loss = found.loss;
                     if loss != Loss::None && config.members.len() == 1 {
                         // The only member continues from its own disk, without asking anybody.
-                        self.raft_log.on_disaster_start();
+                        self.raft_log(id).on_disaster_start();
                     }
                     node.recovered(now, found);
                     // The upper bound on the node's versions may be lost. The incarnation number still keeps its
@@ -415,7 +424,7 @@ impl World<'_> {
                     if mode != Mode::Normal || loss == Loss::More || wiped {
                         self.hosts[id].drive.forgotten = self.hosts[id].drive.ended;
                     }
-                    self.check_versions(id, node.clock());
+                    self.check_versions(id, &node);
                     return Some(node);
                 }
                 Err(OpenError::Damage(_)) if drive.is_harmed() && mode == Mode::Normal => {
@@ -426,7 +435,7 @@ impl World<'_> {
                         // cluster forms again, which is like a disaster recovery start.
                         self.disaster_loss.on_loss(0);
                         self.disaster_loss.on_disaster_start(self.net.now_us);
-                        self.raft_log.forget_all();
+                        self.raft_log(id).forget_all();
                     }
                     mode = Mode::Repair { suffix: self.hosts[id].incarnation.to_string() };
                     self.record(id, EventKind::DiskFailed, 1, &[]);
@@ -445,15 +454,29 @@ impl World<'_> {
         }
     }
 
-    /// Checks that the `clock` of a new incarnation is not below any version that others hold from the node's earlier
+    fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {
+        let mut node = Box::new(Node::new(config, self.now(id)));
+        if self.case.shards.as_ref().is_some_and(|shards| shards.has_cluster_ports) {
+            node.set_cluster_port(ClusterOptions {
+                port: FIRST_CLUSTER_PORT + id as u16,
+                advertise: None,
+            });
+        }
+        node
+    }
+
+    /// Checks that the clock of a new incarnation is not below any version that others hold from the node's earlier
     /// incarnations, since it last lost data. Older versions are distinguished by their incarnation number.
-    fn check_versions(&mut self, id: usize, clock: u64) {
+    fn check_versions(&mut self, id: usize, node: &Node) {
+        let (me, clock) = (node.members().me(), node.clock());
         let forgotten = self.hosts[id].drive.forgotten;
-        for other in self.hosts.iter().filter_map(|host| host.node.as_ref()) {
+        for other in
+            self.hosts[self.case.cluster_of(id)].iter().filter_map(|host| host.node.as_ref())
+        {
             let assigned = Db::ALL.into_iter().filter(|db| *db != Db::STRONG);
             let records = assigned.flat_map(|db| other.store().records(db));
             let mut own = records.map(|record| record.version).filter(|version| {
-                version.node().index() == id && !version.is_of_incarnation_until(forgotten)
+                version.node() == me && !version.is_of_incarnation_until(forgotten)
             });
             if let Some(version) = own.find(|version| version.hlc() > clock) {
                 let other = other.members().me();

@@ -344,7 +344,8 @@ impl World<'_> {
         self.members().map(|(id, node)| (id, Replica::of(node.store()))).collect()
     }
 
-    pub(super) fn check(&mut self, settled: bool) -> Result<(), Failure> {
+    /// Returns the first failure of a disk or of a node's limits, or a refused SELECT.
+    pub(super) fn check_hosts(&self) -> Result<(), Failure> {
         let safety = |oracle, detail: &str| Err(Failure::new(Kind::Safety, oracle, detail));
         if let Some(failure) = &self.disk_failure {
             return safety("disk", failure);
@@ -355,7 +356,11 @@ impl World<'_> {
         if self.refused_select {
             return safety("replies", "a SELECT was refused");
         }
+        Ok(())
+    }
 
+    pub(super) fn check(&mut self, settled: bool) -> Result<(), Failure> {
+        self.check_hosts()?;
         self.version_monotonicity.check()?;
         self.overcounted.take().map_or(Ok(()), Err)?;
         self.false_claim.take().map_or(Ok(()), Err)?;

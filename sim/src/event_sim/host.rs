@@ -1,5 +1,7 @@
 //! The host of a node: its clocks, its disk and its links, which outlive the node.
 
+use std::collections::BTreeMap;
+
 use super::{
     World,
     busy::Work,
@@ -8,12 +10,13 @@ use super::{
     stop::Phase,
 };
 use crate::{
+    case::Config,
     node_config::EPOCH_MS,
     oracle::{Failure, Kind},
     trace::EventKind,
 };
 use base::{
-    members::Members,
+    members::{MemberAddress, Members},
     probe::take_reached,
     record::NodeId,
     time::{Instant, Now},
@@ -42,10 +45,9 @@ pub(super) struct Host {
     free: Vec<u32>,
     /// Ids of the links that were closed in this turn. They can be reused from the next turn on.
     freed: Vec<u32>,
-    /// Number of connection attempts to each member. Only the latest attempt is valid.
-    attempts: Vec<u64>,
-    /// The peer addresses that the node has last given to its driver.
-    routes: Option<Members>,
+    /// Number of connection attempts to each member or route. Only the latest attempt is valid.
+    attempts: BTreeMap<usize, u64>,
+    routes: Routes,
     timer_us: Option<u64>,
     pub(super) work: Work,
     /// Whether the node takes no turns, because its process is paused or it is in a long turn.
@@ -60,11 +62,17 @@ pub(super) struct Host {
     pub(super) signalled: bool,
     /// Whether the next start uses `--cold-start`.
     pub(super) cold_start: bool,
+    /// What the monotonic clock shows at the start of the run.
+    origin_us: u64,
     rate_ppm: i64,
     pub(super) offset_ms: i64,
     pub(super) base_offset_ms: i64,
     pub(super) drive: Drive,
     pub(super) hang: super::hangs::Hang,
+    pub(super) memory_limit: MemoryLimit,
+    /// Whether the disk has only its reserve left, and whether the running node was told so.
+    pub(super) is_disk_low: bool,
+    pub(super) is_low_disk_reported: bool,
     /// Number of disk requests so far. Like `crashes`, it is used to seed random numbers.
     pub(super) batches: u64,
     /// Links with bytes that the node did not want to read, and their ends.
@@ -77,8 +85,8 @@ pub(super) struct Host {
     pub(super) lacks: bool,
     /// Whether this incarnation has not had a turn yet.
     pub(super) fresh: bool,
-    /// Whether the node may have lost data at any time in the run.
-    pub(super) has_lost: bool,
+    /// How often the node may have lost data in this run.
+    pub(super) losses: u64,
     /// Whether other nodes know that this node's log was longer, and it has not recovered since.
     pub(super) log_end_unknown: bool,
     pub(super) voted: bool,
@@ -88,31 +96,62 @@ pub(super) struct Host {
     pub(super) ended_us: u64,
 }
 
+/// The addresses that a node has last given to its driver.
+#[derive(Debug, Default)]
+struct Routes {
+    members: Option<Members>,
+    shards: BTreeMap<NodeId, MemberAddress>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct MemoryLimit {
+    /// `max-memory`, which is 0 without a limit.
+    pub(super) bytes: u64,
+    /// Whether keys with an expiry are evicted from the strong databases.
+    pub(super) evicts: bool,
+}
+
+impl Routes {
+    fn address(&self, peer: NodeId) -> Option<&MemberAddress> {
+        let members = self.members.as_ref().filter(|members| members.map().get(peer).is_some());
+        members.map(|members| members.address(peer)).or_else(|| self.shards.get(&peer))
+    }
+}
+
 impl Host {
-    pub(super) fn new(rate_ppm: i64, offset_ms: i64, drive: Drive) -> Self {
-        let base_offset_ms = offset_ms;
-        Self { rate_ppm, offset_ms, base_offset_ms, drive, fresh: true, ..Self::default() }
+    pub(super) fn new(config: &Config, id: usize) -> Self {
+        Self {
+            origin_us: config.clock_origins_ms.get(id).map_or(0, |origin_ms| origin_ms * 1000),
+            rate_ppm: config.clock_rates_ppm[id],
+            offset_ms: config.clock_offsets_ms[id],
+            base_offset_ms: config.clock_offsets_ms[id],
+            drive: Drive::new(config.disks.everysec),
+            fresh: true,
+            ..Self::default()
+        }
     }
 
     /// Records that the node may have lost data.
     pub(super) const fn lose(&mut self) {
-        (self.lacks, self.has_lost) = (true, true);
+        self.lacks = true;
+        self.losses += 1;
+    }
+
+    /// Whether the node may have lost data at any time in the run.
+    pub(super) const fn has_lost(&self) -> bool {
+        self.losses > 0
     }
 
     fn now(&self, now_us: u64) -> Now {
-        let mono_us = self.mono_us(now_us);
-        let wall_ms = (EPOCH_MS + mono_us / 1000).saturating_add_signed(self.offset_ms);
-        Now { mono: Instant::from_micros(mono_us), wall_ms }
-    }
-
-    /// Returns the node's monotonic clock at the simulated time `now_us`.
-    fn mono_us(&self, now_us: u64) -> u64 {
-        now_us * MILLION.saturating_add_signed(self.rate_ppm) / MILLION
+        let passed_us = now_us * MILLION.saturating_add_signed(self.rate_ppm) / MILLION;
+        let wall_ms = (EPOCH_MS + passed_us / 1000).saturating_add_signed(self.offset_ms);
+        Now { mono: Instant::from_micros(self.origin_us + passed_us), wall_ms }
     }
 
     /// Returns the simulated time at which the node's monotonic clock reaches `mono_us`.
     pub(super) fn when_us(&self, mono_us: u64) -> u64 {
-        (mono_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.rate_ppm))
+        let passed_us = mono_us.saturating_sub(self.origin_us);
+        (passed_us * MILLION).div_ceil(MILLION.saturating_add_signed(self.rate_ppm))
     }
 
     /// Whether the node handles no input, because it is paused or is closing its log.
@@ -166,15 +205,18 @@ impl World<'_> {
         host.free.clear();
         host.freed.clear();
         host.timer_us = None;
-        (host.voted, host.fresh) = (false, true);
+        host.voted = false;
+        host.fresh = true;
+        host.is_low_disk_reported = false;
         let Some(members) = self.place_of(id) else { return };
-        self.hosts[id].routes = Some(members.clone());
-        let Some(node) = self.recover(members, disaster) else { return };
+        self.hosts[id].routes = Routes { members: Some(members.clone()), ..Routes::default() };
+        let Some(node) = self.recover(id, members, disaster) else { return };
         self.shelter_from_impostor(&node);
         self.hosts[id].node = Some(node);
+        self.report_capacity(id);
         self.back(id);
         self.version_monotonicity.forget(id);
-        self.raft_log.on_started(id);
+        self.raft_log(id).on_started(id);
         self.repair_passes.forget(id);
         let incarnation = self.hosts[id].incarnation;
         self.record(id, EventKind::Boot, 0, &incarnation.to_le_bytes());
@@ -322,7 +364,7 @@ impl World<'_> {
     /// Resumes a paused node, and lets it handle everything that arrived during the pause.
     pub(super) fn wake_node(&mut self, id: usize) {
         self.hosts[id].paused = false;
-
+        self.report_capacity(id);
         self.stop_being_busy(id);
         // Shuffle the links, since a reactor could get their events in any order.
         let mut ends = self.hosts[id].ends();
@@ -351,7 +393,7 @@ impl World<'_> {
     pub(super) fn dial_failed(&mut self, id: usize, incarnation: u64, attempt: u64, peer: usize) {
         let now = self.now(id);
         let host = &mut self.hosts[id];
-        let waits = host.incarnation == incarnation && host.attempts[peer] == attempt;
+        let waits = host.incarnation == incarnation && host.attempts[&peer] == attempt;
         if waits && host.phase != Phase::Closing {
             if let Some(node) = host.node.as_mut() {
                 node.handle_dial_failed(now, NodeId(peer as u16));
@@ -371,22 +413,16 @@ impl World<'_> {
     ) -> bool {
         let host = &self.hosts[id];
         let incarnations = host.node.is_some() && host.phase != Phase::Closing;
-        incarnations && host.incarnation == incarnation && host.attempts[peer] == attempt
+        incarnations && host.incarnation == incarnation && host.attempts[&peer] == attempt
     }
 
     fn dial(&mut self, id: usize, peer: usize) {
         let host = &mut self.hosts[id];
-        host.attempts.resize(host.attempts.len().max(peer + 1), 0);
-        host.attempts[peer] += 1;
-        let from = Caller::Node {
-            node: id,
-            incarnation: host.incarnation,
-            attempt: host.attempts[peer],
-            peer,
-        };
-        let peer = NodeId(peer as u16);
-        let routes = host.routes.as_ref().filter(|routes| routes.map().get(peer).is_some());
-        let to = routes.and_then(|routes| self.roster.host_at(routes.address(peer)));
+        let attempt = host.attempts.entry(peer).or_default();
+        *attempt += 1;
+        let from =
+            Caller::Node { node: id, incarnation: host.incarnation, attempt: *attempt, peer };
+        let to = host.routes.address(NodeId(peer as u16)).and_then(|at| self.roster.host_at(at));
         if let Some(to) = to.filter(|to| !self.net.is_blocked(id, *to)) {
             let at_us = self.net.now_us + self.call_us();
             self.net.schedule(at_us, Event::Syn(Call { from, to }));
@@ -400,7 +436,7 @@ impl World<'_> {
         }
         let Some(mut node) = self.hosts[id].node.take() else { return };
         if let Some(request) = self.run_into_fatal_request(id, &mut node) {
-            self.check_turn(id, node, (false, false));
+            self.check_turn(id, node, TurnEnd::default());
             return self.hang_in_fatal_request(request);
         }
         let now = self.now(id);
@@ -440,18 +476,42 @@ impl World<'_> {
         }
         dials.into_iter().for_each(|peer| self.dial(id, peer.index()));
         self.check_fatal_request(id, &node);
-        self.check_turn(id, node, (spoken, unwanted));
+        self.check_turn(id, node, TurnEnd { has_sent_to_peer: spoken, has_unread: unwanted });
         if self.node(id).is_some_and(Node::wants_to_stop) && self.hosts[id].phase == Phase::Serving
         {
             self.signal(id);
         }
     }
 
-    /// Puts a node back on its host after its turn, and runs the per-turn checks. `spoken` is whether it sent anything
-    /// to a peer, and `unwanted` whether it left bytes unread.
-    fn check_turn(&mut self, id: usize, node: Box<Node>, (spoken, unwanted): (bool, bool)) {
+    /// Puts a node back on its host after its turn, and runs the per-turn checks.
+    fn check_turn(&mut self, id: usize, node: Box<Node>, end: TurnEnd) {
         self.bounds(id, &node);
         self.check_standing(id, &node);
+        self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
+        let host = &mut self.hosts[id];
+        let write = host.drive.under_way().map(|batch| (host.incarnation, batch));
+        let noticed = host.hang.check(self.net.now_us, write, &node);
+        self.note_claim(noticed);
+        if self.case.shards.is_some() {
+            self.hosts[id].node = Some(node);
+            self.pass_hooks(id);
+            self.check_rules(id);
+        } else {
+            self.check_cluster(id, node, end.has_sent_to_peer);
+        }
+        self.check_log(id);
+        if end.has_unread {
+            self.audit_unread(id);
+        }
+        self.maybe_close(id);
+        if self.net.recording.is_some() && self.is_alarmed() {
+            self.with_recording(|recording, now_us| recording.on_alarm(now_us, id));
+        }
+    }
+
+    /// Puts a node back on its host, and runs the per-turn checks that assume a single cluster. With shards, keys and
+    /// versions leave a cluster, and node ids are not unique.
+    fn check_cluster(&mut self, id: usize, node: Box<Node>, has_sent_to_peer: bool) {
         if self.roster.is_rescued_now(id, &node) {
             self.version_monotonicity.note_watermark(id, None, false);
         }
@@ -463,32 +523,32 @@ impl World<'_> {
         self.watches.sample(id, node.store());
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
-        self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
-        let write = self.hosts[id].drive.under_way().map(|batch| (incarnation, batch));
-        let noticed = self.hosts[id].hang.check(self.net.now_us, write, &node);
-        self.note_claim(noticed);
         self.hosts[id].node = Some(node);
         self.follow_visits(id);
         self.check_revoked(id);
 
-        self.follow_map(id, spoken);
+        self.follow_map(id, has_sent_to_peer);
         if looked {
             self.check_removed(id);
         }
+        self.pass_hooks(id);
+        self.check_claims(id);
+    }
+
+    fn pass_hooks(&mut self, id: usize) {
         for (hook, count) in take_reached() {
             self.with_recording(|recording, now_us| recording.on_passed(now_us, id, hook, count));
             (0..count).for_each(|_| self.pass(id, hook));
         }
-        self.check_claims(id);
-        self.check_log(id);
-        if unwanted {
-            self.audit_unread(id);
-        }
-        self.maybe_close(id);
-        if self.net.recording.is_some() && self.is_alarmed() {
-            self.with_recording(|recording, now_us| recording.on_alarm(now_us, id));
-        }
     }
+}
+
+/// What a node did with its links in a turn.
+#[derive(Clone, Copy, Default)]
+struct TurnEnd {
+    has_sent_to_peer: bool,
+    /// Whether the node left bytes unread.
+    has_unread: bool,
 }
 
 /// Removes a link and returns its connection end. The link's id can be reused from the next turn on.
@@ -503,7 +563,7 @@ struct Wires<'a> {
     links: &'a mut [Option<EndId>],
     freed: &'a mut Vec<u32>,
     net: &'a mut Net,
-    routes: &'a mut Option<Members>,
+    routes: &'a mut Routes,
     dials: Vec<NodeId>,
     /// The lowest number of a host that was sent anything in this turn. Nodes are numbered before clients.
     lowest: usize,
@@ -531,7 +591,11 @@ impl Transport for Wires<'_> {
     }
 
     fn set_members(&mut self, members: &Members) {
-        *self.routes = Some(members.clone());
+        self.routes.members = Some(members.clone());
+    }
+
+    fn set_route(&mut self, route: NodeId, address: &MemberAddress) {
+        self.routes.shards.insert(route, address.clone());
     }
 
     fn close(&mut self, link: LinkId) {

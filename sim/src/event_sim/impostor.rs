@@ -130,7 +130,7 @@ impl World<'_> {
         is_foreign: bool,
     ) {
         let host = members.me().index();
-        let (now, config) = (self.now(host), member_config(self.case, members, 0));
+        let (now, config) = (self.now(host), member_config(self.case, host, members, 0));
         let home = Home::of(&config.members, config.slots);
         let mut node = Box::new(Node::new(config, now));
         let mut drive = Drive::new(self.case.config.disks.everysec);

@@ -4,6 +4,9 @@
 //! memory. Unlike turmoil it has partitions that hold bytes back, resets that lose data in flight,
 //! half-open connections, paused processes, clocks that drift and jump, and faults that strike when
 //! a node reaches a hook.
+//!
+//! A case has one cluster, whose clients follow the steps of the case, or several [`shards`], whose clients react to
+//! the run. Both share the hosts, the network, the disks and the faults.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,7 +14,7 @@ use std::{
 };
 
 use crate::{
-    case::{Case, FaultClass},
+    case::{Case, FaultClass, FaultKind},
     history::Entry,
     oracle::{
         Away, DisasterLoss, Failure, Histories, Kind, Taken,
@@ -27,19 +30,20 @@ use crate::{
 };
 use base::probe::{Hook, claims::take_heard, take_reached};
 use client::SimClient;
-use disk::Drive;
+
 use ending::COMPARE_MS;
 use host::Host;
 use impostor::Impostor;
 use members::Roster;
 use memory_disk::MemoryDisk;
-use net::{Call, Caller, Event, Net, Owner, PROBES};
+use net::{Call, Caller, EndId, Event, Net, Owner, PROBES};
 use node::{Addresses, Node};
 use stop::Phase;
 
 mod absences;
 mod backup;
 mod busy;
+mod capacity;
 mod claims;
 mod client;
 mod damage;
@@ -90,7 +94,8 @@ struct World<'c> {
     histories: Histories,
     trace: Trace,
     version_monotonicity: VersionMonotonicity,
-    raft_log: RaftLog,
+    /// One oracle for each cluster.
+    raft_logs: Vec<RaftLog>,
     /// Claims of nodes about majorities.
     majority_evidence: MajorityEvidence,
     absences: absences::Absences,
@@ -112,6 +117,12 @@ struct World<'c> {
     passed: Vec<Vec<u64>>,
     fired: [u64; FaultClass::ALL.len()],
     faults_on: usize,
+    /// The kind of each fault of the case. Relative nodes are replaced by real ones when their fault is triggered.
+    fault_kinds: Vec<FaultKind>,
+    /// The connection ends that are stalled, by index of the fault.
+    stalled: BTreeMap<usize, Vec<EndId>>,
+    /// Number of events in a row for which no time has passed.
+    spins: u64,
     /// For each node, the number of active faults that keep it down.
     down: Vec<u32>,
     /// The periods in which nodes did not serve because they were stopped, killed or paused.
@@ -133,7 +144,7 @@ struct World<'c> {
     stuck_since_us: Option<u64>,
 }
 
-/// Runs a case. With `events` the trace keeps its events, not only their hash.
+/// Runs a case without shards. With `events` the trace keeps its events, not only their hash.
 pub fn run(case: &Case, events: bool) -> Report {
     World::new(case, events, None).run()
 }
@@ -156,11 +167,7 @@ impl<'c> World<'c> {
         // Discard hooks and claims that an earlier run on this thread may have left.
         let _ = (take_reached(), take_heard());
         let config = &case.config;
-        let host = |id: usize| {
-            let everysec = config.disks.everysec;
-            let (rate, offset) = (config.clock_rates_ppm[id], config.clock_offsets_ms[id]);
-            Host::new(rate, offset, Drive::new(everysec))
-        };
+
         let sim_client = |id: usize| {
             let steps = case.workload.steps.iter().filter(|step| step.client == id).cloned();
             SimClient::new(steps.collect())
@@ -168,7 +175,7 @@ impl<'c> World<'c> {
         let mut world = Self {
             case,
             net: Net::new(case),
-            hosts: (0..config.nodes).map(host).collect(),
+            hosts: (0..config.nodes).map(|id| Host::new(config, id)).collect(),
             sim_clients: (0..config.clients + PROBES * config.nodes).map(sim_client).collect(),
             roster: Roster::new(case),
             impostor: None,
@@ -180,7 +187,9 @@ impl<'c> World<'c> {
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
-            raft_log: RaftLog::default(),
+            raft_logs: (0..config.nodes / case.cluster_size())
+                .map(|_| RaftLog::default())
+                .collect(),
             absences: absences::Absences::default(),
             fatal: fatal_state::Fatal::new(case),
             terms: BTreeSet::new(),
@@ -195,6 +204,9 @@ impl<'c> World<'c> {
             passed: vec![vec![0; Hook::ALL.len()]; config.nodes],
             fired: [0; FaultClass::ALL.len()],
             faults_on: 0,
+            fault_kinds: case.faults.iter().map(|fault| fault.kind).collect(),
+            stalled: BTreeMap::new(),
+            spins: 0,
             down: vec![0; config.nodes],
             away: Vec::new(),
             quiet: false,
@@ -241,9 +253,13 @@ impl<'c> World<'c> {
             Err(failure) => Some(failure.clone()),
         };
         let pause = self.longest_pause_ms();
-        let failure = failure.or_else(|| pause.clone().err());
-        let (pause, histories) = ((pause.unwrap_or(0), self.case.seed), self.histories);
-        let settled_ms = outcome.ok();
+        let mut report = self.report(failure.or_else(|| pause.clone().err()));
+        report.settled_ms = outcome.ok();
+        report.coverage.pause = (pause.unwrap_or(0), self.case.seed);
+        report
+    }
+
+    fn report(&mut self, failure: Option<Failure>) -> Report {
         let is_looked_at = failure.is_some() || self.net.recording.is_some();
         self.fired[FaultClass::CutRead as usize] = self.net.cut_reads;
         self.fired[FaultClass::CutWrite as usize] = self.net.cut_writes;
@@ -257,9 +273,16 @@ impl<'c> World<'c> {
             replicas: if is_looked_at { self.replicas() } else { Vec::new() },
             trace: std::mem::take(&mut self.trace),
             simulated_ms: self.net.now_us / 1000,
-            settled_ms,
+            settled_ms: None,
             fired: self.fired,
-            coverage: Coverage { behind, copied, answered, histories, pause, hooks },
+            coverage: Coverage {
+                behind,
+                copied,
+                answered,
+                histories: self.histories,
+                hooks,
+                ..Coverage::default()
+            },
             history: std::mem::take(&mut self.history),
             queued: std::mem::take(&mut self.queues.requests),
             parties: std::mem::take(&mut self.parties.history),
@@ -285,19 +308,27 @@ impl<'c> World<'c> {
 
     fn advance(&mut self, span_ms: u64) -> Result<(), Failure> {
         let until_us = self.net.now_us + span_ms * 1000;
-        let (mut at_us, mut spins) = (0, 0);
-        while let Some(event) = self.net.pop(until_us) {
-            spins = if at_us == self.net.now_us { spins + 1 } else { 0 };
-            at_us = self.net.now_us;
-            if spins > SPIN_MAX {
+        while let Some(event) = self.next_event(until_us)? {
+            self.handle(event);
+        }
+        Ok(())
+    }
+
+    /// Returns the next event that can be handled by `until_us`, and advances the clock to it, or to `until_us` if there
+    /// is none.
+    fn next_event(&mut self, until_us: u64) -> Result<Option<Event>, Failure> {
+        loop {
+            let before_us = self.net.now_us;
+            let Some(event) = self.net.pop(until_us) else { return Ok(None) };
+            self.spins = if before_us == self.net.now_us { self.spins + 1 } else { 0 };
+            if self.spins > SPIN_MAX {
                 let detail = "events without end and without time passing";
                 return Err(Failure::new(Kind::Liveness, "spin", detail));
             }
             if let Some(event) = self.unless_busy(event) {
-                self.handle(event);
+                return Ok(Some(event));
             }
         }
-        Ok(())
     }
 
     fn handle(&mut self, event: Event) {
@@ -411,7 +442,9 @@ impl<'c> World<'c> {
         if host.node.is_none() || host.incarnation != incarnation || host.phase != Phase::Serving {
             return self.net.close(end);
         }
-        self.open(node, end, node::Origin::Accepted(Addresses::UNKNOWN));
+        let mut addresses = Addresses::UNKNOWN;
+        addresses.to.set_port(self.net.ends[end].port);
+        self.open(node, end, node::Origin::Accepted(addresses));
         self.pump(end);
     }
 

@@ -3,10 +3,10 @@
 use super::{
     World,
     host::Host,
-    net::{Event, Net, Owner},
+    net::{EndId, Event, Owner},
 };
 use crate::{
-    case::{Fault, FaultClass, FaultKind, Way, When},
+    case::{Fault, FaultClass, FaultKind, Peers, Way, When},
     chance::Chance,
     trace::EventKind,
 };
@@ -17,6 +17,8 @@ use base::{probe::Hook, record::NodeId};
 const WINDOW_MIN: usize = 1000;
 /// The percentage of nodes that crash again while they ask others for the length of their log.
 const DIES_AGAIN_PERCENT: u64 = 30;
+/// The percentage of a node's links that break or stall in a fault that hits only some of them.
+const SOME_LINKS_PERCENT: u64 = 40;
 
 impl World<'_> {
     /// Handles a hook that a node has reached, and schedules the faults that it triggers.
@@ -24,24 +26,12 @@ impl World<'_> {
         let count = &mut self.passed[node][hook as usize];
         *count += 1;
         let count = *count;
-        if hook == Hook::DisasterStartEnded || (hook == Hook::Formed && self.forms_anew(node)) {
-            self.disaster_loss.on_disaster_start(self.net.now_us);
-            self.majority_evidence.forget();
+        let is_alone = self.case.cluster_size() == 1 || self.case.config.founders == Some(1);
+        if hook == Hook::DisasterStartBegun || is_alone {
+            self.raft_log(node).on_disaster_start();
         }
-        self.hosts[node].log_end_unknown &=
-            !matches!(hook, Hook::DisasterStartEnded | Hook::Recovered);
-        if hook == Hook::DisasterStartBegun
-            || self.hosts.len() == 1
-            || self.case.config.founders == Some(1)
-        {
-            self.raft_log.on_disaster_start();
-        }
-        if hook == Hook::Formed && self.forms_anew(node) {
-            self.raft_log.forget_all();
-        }
-        self.note_claim(self.check_informed(node, hook));
-        if hook == Hook::Recovered {
-            self.check_recovery(node);
+        if self.case.shards.is_none() {
+            self.check_hook(node, hook);
         }
         for (index, fault) in self.case.faults.iter().enumerate() {
             let When::OnNth { node: at, hook: name, nth } = &fault.when else { continue };
@@ -56,6 +46,24 @@ impl World<'_> {
         }
     }
 
+    /// Tells the oracles of a single cluster that a node has reached a hook.
+    fn check_hook(&mut self, node: usize, hook: Hook) {
+        let has_formed_anew = hook == Hook::Formed && self.forms_anew(node);
+        if hook == Hook::DisasterStartEnded || has_formed_anew {
+            self.disaster_loss.on_disaster_start(self.net.now_us);
+            self.majority_evidence.forget();
+        }
+        self.hosts[node].log_end_unknown &=
+            !matches!(hook, Hook::DisasterStartEnded | Hook::Recovered);
+        if has_formed_anew {
+            self.raft_log(node).forget_all();
+        }
+        self.note_claim(self.check_informed(node, hook));
+        if hook == Hook::Recovered {
+            self.check_recovery(node);
+        }
+    }
+
     /// Whether node 0 has just formed the cluster again after a loss: if all nodes forgot that it
     /// had formed, that is like a disaster recovery start.
     fn forms_anew(&self, node: usize) -> bool {
@@ -64,45 +72,44 @@ impl World<'_> {
     }
 
     pub(super) fn begin_fault(&mut self, index: usize) {
-        let fault = &self.case.faults[index];
+        let (kind, for_ms) = (self.fault_kinds[index], self.case.faults[index].for_ms);
         if self.quiet {
             return;
         }
         self.record(0, EventKind::FaultBegins, index as u32, &[]);
         self.with_recording(|recording, now_us| recording.on_fault(now_us, index));
-        self.fired[fault.kind.class() as usize] += 1;
+        self.fired[kind.class() as usize] += 1;
         self.faults_on += 1;
-        self.net.schedule(self.net.now_us + fault.for_ms * 1000, Event::End(index));
+        self.net.schedule(self.net.now_us + for_ms * 1000, Event::End(index));
         self.disturb_impostor();
-        self.strike(index, fault);
+        self.set_condition(kind, true);
+        self.inject(index, kind);
+        kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, kind));
     }
 
-    fn strike(&mut self, index: usize, fault: &Fault) {
-        match fault.kind {
+    /// Does what a fault does at its start, besides the condition that it sets.
+    fn inject(&mut self, index: usize, kind: FaultKind) {
+        match kind {
             FaultKind::Absence { node, runs: false } => self.go_down(node, true),
-            FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::block),
             FaultKind::BitRot { node } => self.rot(node),
             FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.go_down(node, false)),
+            FaultKind::BrokenLinks { node } => {
+                self.some_links(node).into_iter().for_each(|end| self.break_end(end));
+            }
             FaultKind::Busy { node } => self.be_busy(node, index),
-            FaultKind::ClockJump { node, by_ms } => self.let_clock_jump(node, by_ms),
-            FaultKind::ClocksSet { by_ms } => self.set_clocks(by_ms),
             FaultKind::Clone { node, elsewhere } => self.start_clone(index, node, elsewhere),
             FaultKind::ColdRestart { node } => {
                 self.hosts[node].cold_start = true;
                 self.go_down(node, true);
             }
             FaultKind::Command { node, command } => {
-                self.command(node, command.to_string(), fault.for_ms)
+                self.command(node, command.to_string(), self.case.faults[index].for_ms)
             }
             FaultKind::Death { node, fatal } => self.die(node, fatal),
-            FaultKind::DiskFull { node } => {
-                self.sync_if_idle(node);
-                self.hosts[node].drive.full += 1;
-            }
+            FaultKind::DiskFull { node } => self.sync_if_idle(node),
             FaultKind::FatalRequest { .. } => self.arm_fatal_request(index),
             FaultKind::ForeignDirectory { node, unnamed } => self.run_foreign(index, node, unnamed),
             FaultKind::HalfOpen { node, other } => self.cut(node, other, true),
-            FaultKind::Isolation { node, way } => self.isolate(node, way, Net::block),
             FaultKind::Kill { node } => {
                 self.note_away(node);
                 self.go_down(node, true);
@@ -112,51 +119,107 @@ impl World<'_> {
                 self.go_down(node, true);
                 self.relocate(node, index);
             }
-            FaultKind::NarrowLinks { node, bytes_per_ms } => {
-                self.net.narrow.push((node, bytes_per_ms));
-            }
-            FaultKind::OldSecret { node } => {
-                self.hosts[node].old_secrets += 1;
-                // Open links survive a change of the secret, in reality too. Cut them, as a restart of the process with
-                // that secret would.
+            // Open links survive a change of the secret, in reality too. Cut them, as a restart of the process with
+            // that secret would.
+            FaultKind::OldSecret { node } | FaultKind::Shield { node } => {
                 (0..self.hosts.len()).for_each(|other| self.cut(node, other, false));
-            }
-            FaultKind::OneWay { from, to } => self.net.block(from, to),
-            FaultKind::Partition { a, b } => {
-                self.net.block(a, b);
-                self.net.block(b, a);
             }
             FaultKind::Pause { node } => self.pause(node),
             FaultKind::PowerLoss { node } => self.go_down(node, false),
             FaultKind::Reset { a, b } => self.cut(a, b, false),
             FaultKind::SetBack { node } => self.take_snapshot(index, node),
-            FaultKind::Shield { node } => {
-                self.hosts[node].shields += 1;
-                (0..self.hosts.len()).for_each(|other| self.cut(node, other, false));
-            }
             FaultKind::ShorterLog { node, cut, .. } => self.shorten_log(node, cut),
-            FaultKind::SlowDisk { node, by_ms } => {
-                self.hosts[node].drive.slower_us += by_ms * 1000;
+            FaultKind::StalledLinks { node } => {
+                let ends = self.some_links(node);
+                ends.iter().for_each(|end| self.net.stall(*end));
+                self.stalled.insert(index, ends);
             }
-            FaultKind::SlowLink { a, b, by_ms } => self.net.slow_down(a, b, by_ms as i64 * 1000),
-            FaultKind::SlowReader { client } => self.sim_clients[client].ignores_replies = true,
             FaultKind::Stop { node } => self.stop(node),
             FaultKind::SyncFails { node } => self.fail_sync(node),
-            FaultKind::Unreadable { node } => self.hosts[node].drive.unreadable += 1,
             FaultKind::Wipe { node } => self.wipe(node),
+            _ => {}
         }
-        fault.kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, fault.kind));
+    }
+
+    /// Switches on or off the condition that holds for as long as a fault lasts, if the fault has one.
+    fn set_condition(&mut self, kind: FaultKind, is_on: bool) {
+        let step = if is_on { 1 } else { -1 };
+        let count = |faults: &mut u32| *faults = faults.saturating_add_signed(step as i32);
+        for (from, to) in self.held_directions(kind) {
+            if is_on { self.net.block(from, to) } else { self.net.unblock(from, to) }
+        }
+        match kind {
+            FaultKind::ClockJump { node, by_ms } => {
+                let host = &mut self.hosts[node];
+                host.offset_ms = host.base_offset_ms + if is_on { by_ms } else { 0 };
+            }
+            FaultKind::ClocksSet { by_ms } => self.set_clocks(step * by_ms),
+            FaultKind::DiskFull { node } => count(&mut self.hosts[node].drive.full),
+            FaultKind::LowDisk { node, whole_shard } => self.set_disk_low(node, whole_shard, is_on),
+            FaultKind::MemoryLimit { node, room } => self.limit_memory(node, is_on.then_some(room)),
+            FaultKind::NarrowLinks { node, bytes_per_ms } if is_on => {
+                self.net.narrow.push((node, bytes_per_ms))
+            }
+            FaultKind::NarrowLinks { node, bytes_per_ms } => {
+                self.net.narrow.retain(|narrow| *narrow != (node, bytes_per_ms));
+            }
+            FaultKind::OldSecret { node } => count(&mut self.hosts[node].old_secrets),
+            FaultKind::Shield { node } => count(&mut self.hosts[node].shields),
+            FaultKind::SlowDisk { node, by_ms } => {
+                let slower_us = &mut self.hosts[node].drive.slower_us;
+                *slower_us = slower_us.saturating_add_signed(step * by_ms as i64 * 1000);
+            }
+            FaultKind::SlowLink { a, b, by_ms } => {
+                self.net.slow_down(a, b, step * by_ms as i64 * 1000)
+            }
+            FaultKind::SlowReader { client } => self.sim_clients[client].ignores_replies = is_on,
+            FaultKind::Unreadable { node } => count(&mut self.hosts[node].drive.unreadable),
+            _ => {}
+        }
+    }
+
+    /// Returns the directions in which a fault holds messages back, as (from, to).
+    fn held_directions(&self, kind: FaultKind) -> Vec<(usize, usize)> {
+        let cluster = |node| self.case.cluster_of(node);
+        let all = Vec::from_iter(0..self.hosts.len());
+        let (near, far, way) = match kind {
+            FaultKind::Absence { node, runs: true } => (node..node + 1, all, Way::Both),
+            FaultKind::Isolation { node, way } => (node..node + 1, all, way),
+            FaultKind::OneWay { from, to } => (from..from + 1, vec![to], Way::Out),
+            FaultKind::PartialIsolation { node, from } => {
+                let is_meant =
+                    |other: &usize| cluster(node).contains(other) == (from == Peers::OwnShard);
+                (node..node + 1, all.into_iter().filter(is_meant).collect(), Way::Both)
+            }
+            FaultKind::Partition { a, b } => (a..a + 1, vec![b], Way::Both),
+            FaultKind::ShardPartition { a, b } => (cluster(a), cluster(b).collect(), Way::Both),
+            _ => return Vec::new(),
+        };
+        let (outward, inward) = way.blocks();
+        let mut directions = Vec::new();
+        for other in far.into_iter().filter(|other| !near.contains(other)) {
+            for node in near.clone() {
+                directions.extend(outward.then_some((node, other)));
+                directions.extend(inward.then_some((other, node)));
+            }
+        }
+        directions
+    }
+
+    /// Chooses some of the links between a node and other nodes. Returns both ends of each.
+    fn some_links(&self, node: usize) -> Vec<EndId> {
+        let mut chance = Chance::new(self.case.seed, "some links", self.net.now_us);
+        let own = self.hosts[node].ends().into_iter();
+        let own = own.filter(|end| {
+            self.net.caller(*end) < self.hosts.len() && chance.percent(SOME_LINKS_PERCENT)
+        });
+        own.flat_map(|end| [end, self.net.ends[end].other]).collect()
     }
 
     /// Starts a long turn. The fault is counted only if the node can begin a turn.
     fn be_busy(&mut self, node: usize, fault: usize) {
         let has_begun = self.begin_long_turn(node, fault, None);
         self.fired[FaultClass::Busy as usize] -= u64::from(!has_begun);
-    }
-
-    fn let_clock_jump(&mut self, node: usize, by_ms: i64) {
-        let host = &mut self.hosts[node];
-        host.offset_ms = host.base_offset_ms + by_ms;
     }
 
     fn pause(&mut self, node: usize) {
@@ -178,66 +241,39 @@ impl World<'_> {
         self.with_recording(|recording, now_us| recording.on_fault_over(now_us, index));
         self.faults_on -= 1;
         self.end_impostor_of(index);
-        match self.case.faults[index].kind {
-            FaultKind::Absence { node, runs: false } => self.come_up(node),
-            FaultKind::Absence { node, runs: true } => self.isolate(node, Way::Both, Net::unblock),
-            FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
-            FaultKind::Busy { node } => self.end_long_turn(node, index),
-            FaultKind::ClockJump { node, .. } => {
-                let host = &mut self.hosts[node];
-                host.offset_ms = host.base_offset_ms;
-            }
-            FaultKind::ClocksSet { by_ms } => self.set_clocks(-by_ms),
-            FaultKind::BitRot { .. }
-            | FaultKind::Clone { .. }
-            | FaultKind::Command { .. }
-            | FaultKind::Death { .. }
-            | FaultKind::HalfOpen { .. }
-            | FaultKind::Reset { .. }
-            | FaultKind::SyncFails { .. } => {}
-            FaultKind::DiskFull { node } => self.hosts[node].drive.full -= 1,
-            FaultKind::FatalRequest { .. } => self.end_fatal_request(index),
-            FaultKind::Isolation { node, way } => self.isolate(node, way, Net::unblock),
-            FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
-            FaultKind::ColdRestart { node }
+        let kind = self.fault_kinds[index];
+        self.set_condition(kind, false);
+        match kind {
+            FaultKind::Absence { node, runs: false }
+            | FaultKind::ColdRestart { node }
             | FaultKind::ForeignDirectory { node, .. }
             | FaultKind::Kill { node }
             | FaultKind::Move { node }
             | FaultKind::PowerLoss { node }
             | FaultKind::Stop { node }
             | FaultKind::Wipe { node } => self.come_up(node),
-            FaultKind::SetBack { node } => self.set_back(index, node),
-            FaultKind::ShorterLog { node, forgotten, .. } => self.end_shorter_log(node, forgotten),
-            FaultKind::NarrowLinks { node, bytes_per_ms } => {
-                self.net.narrow.retain(|narrow| *narrow != (node, bytes_per_ms));
-            }
-            FaultKind::OldSecret { node } => self.hosts[node].old_secrets -= 1,
-            FaultKind::Shield { node } => self.hosts[node].shields -= 1,
-            FaultKind::OneWay { from, to } => self.net.unblock(from, to),
-            FaultKind::Partition { a, b } => {
-                self.net.unblock(a, b);
-                self.net.unblock(b, a);
-            }
+            FaultKind::Blackout => (0..self.hosts.len()).for_each(|node| self.come_up(node)),
+            FaultKind::Busy { node } => self.end_long_turn(node, index),
+            FaultKind::FatalRequest { .. } => self.end_fatal_request(index),
+            FaultKind::Misdirected { node, .. } => self.restart_if_damaged(node),
             FaultKind::Pause { node } => {
                 self.back(node);
                 self.set_keepalive_paused(node, false);
                 self.continue_if_free(node);
             }
-            FaultKind::SlowDisk { node, by_ms } => {
-                self.hosts[node].drive.slower_us -= by_ms * 1000;
-            }
-            FaultKind::SlowLink { a, b, by_ms } => {
-                self.net.slow_down(a, b, -(by_ms as i64 * 1000));
-            }
+            FaultKind::SetBack { node } => self.set_back(index, node),
+            FaultKind::ShorterLog { node, forgotten, .. } => self.end_shorter_log(node, forgotten),
             FaultKind::SlowReader { client } => {
-                self.sim_clients[client].ignores_replies = false;
                 if let Some(end) = self.sim_clients[client].end() {
                     self.net.schedule(self.net.now_us, Event::Pump(end));
                 }
             }
-            FaultKind::Unreadable { node } => self.hosts[node].drive.unreadable -= 1,
+            FaultKind::StalledLinks { .. } => {
+                let ends = self.stalled.remove(&index).unwrap_or_default();
+                ends.into_iter().for_each(|end| self.net.unstall(end));
+            }
+            _ => {}
         }
-        let kind = self.case.faults[index].kind;
         kind.nodes().into_iter().for_each(|node| self.plan_trouble(node, kind));
     }
 
@@ -257,19 +293,6 @@ impl World<'_> {
         for host in &mut self.hosts {
             host.base_offset_ms += by_ms;
             host.offset_ms += by_ms;
-        }
-    }
-
-    /// Blocks or unblocks messages between a node and all others.
-    fn isolate(&mut self, node: usize, way: Way, change: fn(&mut Net, usize, usize)) {
-        let (out, into) = way.blocks();
-        for other in (0..self.hosts.len()).filter(|other| *other != node) {
-            if out {
-                change(&mut self.net, node, other);
-            }
-            if into {
-                change(&mut self.net, other, node);
-            }
         }
     }
 
@@ -331,7 +354,11 @@ impl World<'_> {
     fn can_spare(&self, node: usize, lacks: impl Fn(usize) -> bool) -> bool {
         let lacking = |side: &[usize]| side.iter().filter(|id| **id == node || lacks(**id)).count();
         let spares = |side: &Vec<usize>| !side.contains(&node) || lacking(side) <= side.len() / 2;
-        self.roster.exists(node) && self.roster.sides().iter().all(spares)
+        let sides = match self.case.shards {
+            Some(_) => vec![self.case.cluster_of(node).collect()],
+            None => self.roster.sides().to_vec(),
+        };
+        self.roster.exists(node) && sides.iter().all(spares)
     }
 
     /// Whether a node may lose data: the nodes that have lost data, including this one, must be less than a majority.
@@ -476,12 +503,16 @@ impl World<'_> {
             if !joins {
                 continue;
             }
-            self.net.vanish(end, true);
-            self.net.schedule(self.net.now_us, Event::Pump(end));
+            self.break_end(end);
             if !half {
-                self.net.vanish(other, true);
-                self.net.schedule(self.net.now_us, Event::Pump(other));
+                self.break_end(other);
             }
         }
+    }
+
+    /// Breaks a connection at one end. Data in flight to that end is lost.
+    fn break_end(&mut self, end: EndId) {
+        self.net.vanish(end, true);
+        self.net.schedule(self.net.now_us, Event::Pump(end));
     }
 }

@@ -180,6 +180,12 @@ pub(super) struct End {
     pub(super) unproved: bool,
     /// The route that the node at this end has dialed, if it has requested a keepalive connection alongside the link.
     pub(super) keepalive: Option<NodeId>,
+    /// The port at which this end was accepted, or 0 if the node need not know.
+    pub(super) port: u16,
+    /// Number of faults that hold back what is sent to this end.
+    stalls: u32,
+    /// Whether this end's receive window is closed, so that nothing can be sent to it.
+    pub(super) is_full: bool,
     /// Whether this end has ever been read from.
     pub(super) was_read: bool,
     /// Bytes that have arrived but have not been read.
@@ -293,6 +299,11 @@ impl Net {
         (first, first + 1)
     }
 
+    /// Returns the host of an end.
+    pub(super) fn place(&self, end: EndId) -> usize {
+        self.ends[end].place
+    }
+
     /// Returns the host at the other side of a connection. Nodes are numbered first, then clients.
     pub(super) fn caller(&self, end: EndId) -> usize {
         self.ends[self.ends[end].other].place
@@ -335,13 +346,42 @@ impl Net {
         }
         for end in 0..self.ends.len() {
             if self.ends[end].place == to && self.ends[self.ends[end].other].place == from {
-                let mut held = std::mem::take(&mut self.ends[end].held);
-                held.sort_by_key(|(number, _)| *number);
-                for (number, segment) in held {
-                    self.travel(end, number, segment);
-                }
+                self.release(end);
             }
         }
+    }
+
+    /// Holds back what is sent to one end.
+    pub(super) fn stall(&mut self, end: EndId) {
+        self.ends[end].stalls += 1;
+    }
+
+    pub(super) fn unstall(&mut self, end: EndId) {
+        self.ends[end].stalls -= 1;
+        self.release(end);
+    }
+
+    fn is_held(&self, to: EndId) -> bool {
+        self.ends[to].stalls > 0 || self.is_blocked(self.caller(to), self.ends[to].place)
+    }
+
+    /// Sends on the segments that were held back for an end, unless a fault still holds them.
+    fn release(&mut self, to: EndId) {
+        if self.is_held(to) {
+            return;
+        }
+        let mut held = std::mem::take(&mut self.ends[to].held);
+        held.sort_by_key(|(number, _)| *number);
+        for (number, segment) in held {
+            self.travel(to, number, segment);
+        }
+    }
+
+    /// Whether nothing more can arrive at this end. A client with TCP keepalive finds that out even if the other machine
+    /// has lost power.
+    pub(super) fn is_dead(&self, end: EndId) -> bool {
+        let End { closed, other, in_flight, .. } = self.ends[end];
+        closed || (self.ends[other].closed && in_flight == 0)
     }
 
     pub(super) fn slow_down(&mut self, a: usize, b: usize, by_us: i64) {
@@ -365,11 +405,12 @@ impl Net {
             return 0;
         }
         let to = &self.ends[self.ends[from].other];
-        let passes = !to.void && !self.is_blocked(self.ends[from].place, to.place);
+        let passes = !to.void && !self.is_held(self.ends[from].other);
         if self.ends[from].short && !passes {
             return 0;
         }
-        let room = self.window.saturating_sub(to.in_flight + to.inbox.len());
+        let window = if to.is_full { 0 } else { self.window };
+        let room = window.saturating_sub(to.in_flight + to.inbox.len());
         let most = self.cut(from).map_or(usize::MAX, |chop| chop.write_max);
         let taken = bytes.len().min(room).min(most);
         if taken < bytes.len() {
@@ -410,7 +451,7 @@ impl Net {
         if let (Some(recording), Segment::Bytes(bytes)) = (&mut self.recording, &segment) {
             recording.on_sent(self.now_us, to, number, bytes);
         }
-        if self.is_blocked(self.ends[from].place, self.ends[to].place) {
+        if self.is_held(to) {
             self.ends[to].held.push((number, segment));
         } else {
             self.travel(to, number, segment);
@@ -429,13 +470,12 @@ impl Net {
 
     /// Handles the arrival of a segment. Returns whether the end's owner has something new to handle.
     pub(super) fn arrive(&mut self, end: EndId, number: u64, segment: Segment) -> bool {
-        let (place, other) = (self.ends[end].place, self.ends[end].other);
-        if self.is_blocked(self.ends[other].place, place) {
+        if self.is_held(end) {
             self.ends[end].held.push((number, segment));
             return false;
         }
         // These bytes are never acknowledged, so they keep occupying the sender's window.
-        if self.ends[end].void || self.dark[place] {
+        if self.ends[end].void || self.dark[self.ends[end].place] {
             self.lose(end, number);
             return false;
         }

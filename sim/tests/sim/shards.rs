@@ -8,12 +8,15 @@ use sim::event_sim::shards::Idle;
 #[test]
 fn the_oracles_find_planted_bugs() {
     use base::probe::Flaw;
-    use sim::event_sim::shards::{Case, run};
+    use sim::{
+        case::Case,
+        runner::{Simulator, run_case},
+    };
     for (flaw, oracle) in [
         (Flaw::FinishesUncommitted, "owners"),
         (Flaw::KeepsOwnVersions, "versions"),
         (Flaw::SendsNoTail, "linear"),
-        (Flaw::IgnoresRounds, "commons"),
+        (Flaw::IgnoresRounds, "users"),
         (Flaw::HostsWhenFull, "room"),
         (Flaw::MovesWithoutExpiry, "levels"),
         (Flaw::RedirectsToFirst, "moved"),
@@ -21,7 +24,9 @@ fn the_oracles_find_planted_bugs() {
         (Flaw::ListensFromNow, "listeners"),
     ] {
         sim::batch::plant_flaw(Some(flaw));
-        let mut failures = (0..100).filter_map(|seed| run(&Case::draw(seed, None), false).failure);
+        let mut failures = (0..100).filter_map(|seed| {
+            run_case(&Case::draw_shards(seed, None), Simulator::Event, false).failure
+        });
         assert!(failures.any(|failure| failure.oracle == oracle), "{flaw:?}");
     }
 }

@@ -114,6 +114,7 @@ impl Config {
             window: chance.pick(&[64, 128, 1024]),
             chop: Chop::draw(seed, nodes, &mut chance),
             clock_offsets_ms: (0..nodes).map(|_| offset(&mut chance)).collect(),
+            clock_origins_ms: Vec::new(),
             clock_rates_ppm: draw_rates(seed, nodes),
             window_bytes: if tight { 200 } else { chance.pick(windows) },
             core,

@@ -73,8 +73,17 @@ impl Case {
         }
         let queues = queues::draw(ordinary, &config, &faults);
         let (why, parties) = (String::new(), messages::draw(ordinary, &config, &faults));
-        let mut case =
-            Self { version: VERSION, why, seed, config, workload, queues, parties, faults };
+        let mut case = Self {
+            version: VERSION,
+            why,
+            seed,
+            config,
+            workload,
+            queues,
+            parties,
+            shards: None,
+            faults,
+        };
         if !calm && !has_plot {
             case.add_slowness();
         }

@@ -20,6 +20,7 @@ mod scans;
 mod scenario;
 mod schedule;
 mod scripts;
+mod shards;
 mod sizes;
 mod style;
 mod unrelated;
@@ -61,7 +62,7 @@ impl Case {
         faults.retain(|fault| {
             let hooked = match fault.when {
                 When::OnNth { node, .. } => Some(node),
-                When::At(_) => None,
+                When::At(_) | When::OnStep { .. } => None,
             };
             fault.kind.nodes().into_iter().chain(hooked).all(|node| node < config.nodes)
         });
@@ -97,8 +98,17 @@ impl Case {
         let mut parties = messages::draw(seed, &config, &faults);
         parties.retain(|_| size.operations.is_none());
         let why = String::new();
-        let mut case =
-            Self { version: VERSION, why, seed, config, workload, queues, parties, faults };
+        let mut case = Self {
+            version: VERSION,
+            why,
+            seed,
+            config,
+            workload,
+            queues,
+            parties,
+            shards: None,
+            faults,
+        };
         // These calls add requests, so they are skipped if the number of requests is given.
         if size.operations.is_none() && is_slowed {
             case.adapt_to_slowness();
@@ -216,6 +226,7 @@ mod tests {
     fn every_class_of_faults_is_drawn() {
         let mut classes: Vec<FaultClass> = (0..400).flat_map(|s| Case::draw(s).classes()).collect();
         classes.extend((0..100).flat_map(|seed| Case::draw_members(seed).classes()));
+        classes.extend((0..100).flat_map(|seed| Case::draw_shards(seed, None).classes()));
         classes.sort_unstable();
         classes.dedup();
         assert_eq!(classes, FaultClass::ALL);

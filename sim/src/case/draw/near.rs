@@ -82,7 +82,7 @@ impl Case {
             match &mut fault.when {
                 When::At(at_ms) => *at_ms = shifted(*at_ms, self.config.start_ms),
                 When::OnNth { nth, .. } if percent > 5 => *nth = shifted(*nth, 1),
-                When::OnNth { .. } => {}
+                When::OnNth { .. } | When::OnStep { .. } => {}
             }
         }
         if percent > 5 {

@@ -26,7 +26,7 @@ impl World<'_> {
     /// Checks that a node has not gone back to a configuration older than one under which it has sent a message (M2).
     pub(super) fn check_spoken(&self, id: usize) -> Result<(), Failure> {
         let (epoch, spoken) = (self.roster.machines[id].epoch, self.roster.machines[id].spoken);
-        if epoch >= spoken || self.hosts[id].has_lost {
+        if epoch >= spoken || self.hosts[id].has_lost() {
             return Ok(());
         }
         Err(maps::failure(&format!("n{id} is back in epoch {epoch}, and has spoken in {spoken}")))

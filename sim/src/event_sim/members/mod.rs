@@ -1,7 +1,7 @@
 //! Tracks membership changes: which machine is which member, what address it has, and when it runs.
 //!
 //! The index of a host is its node id. Without membership changes the initial configuration stays in effect and lists
-//! all hosts.
+//! all hosts. With shards, ids start anew in each cluster, and only the addresses are tracked here.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use super::World;
 use crate::{
     case::{Case, FaultClass},
     chance::Chance,
-    node_config::{FIRST_PORT, address, first_map},
+    node_config::{FIRST_PORT, address, first_map, founder},
     oracle::maps::Maps,
 };
 use base::{
@@ -39,6 +39,8 @@ struct Machine {
     /// The address on which the machine listens. `None` before a configuration lists it, and once it is permanently
     /// gone.
     address: Option<MemberAddress>,
+    /// With shards, the membership with which the node starts while its disk is empty.
+    initial: Option<Members>,
     has_moved: bool,
     /// The epoch of the node's configuration after its last turn.
     epoch: u32,
@@ -57,12 +59,23 @@ struct Machine {
 
 impl Roster {
     pub(super) fn new(case: &Case) -> Self {
-        let first = first_map(case);
+        let first = first_map(case, 0);
         let mut machines = vec![Machine::default(); case.config.nodes];
         for (machine, member) in machines.iter_mut().zip(&first.members) {
             machine.address = Some(member.address.clone());
         }
-        Self { maps: Maps::new(first), machines, errands: Vec::new(), passes: BTreeMap::new() }
+        let mut roster =
+            Self { maps: Maps::new(first), machines, errands: Vec::new(), passes: BTreeMap::new() };
+        if case.shards.is_some() {
+            (0..case.config.nodes).for_each(|id| roster.install(id, founder(case, id)));
+        }
+        roster
+    }
+
+    /// Makes a machine the member of a shard that `members` describes.
+    pub(super) fn install(&mut self, id: usize, members: Members) {
+        self.machines[id].address = Some(members.address(members.me()).clone());
+        self.machines[id].initial = Some(members);
     }
 
     pub(super) fn exists(&self, id: usize) -> bool {
@@ -87,8 +100,10 @@ impl Roster {
         node.map().stage == Stage::Rescued && self.machines[id].epoch != node.map().epoch
     }
 
+    /// Returns the machine that listens at an address. Only the port counts, so a machine has several addresses.
     pub(super) fn host_at(&self, address: &MemberAddress) -> Option<usize> {
-        self.machines.iter().position(|machine| machine.address.as_ref() == Some(address))
+        let listens = |own: &MemberAddress| own.port() == address.port();
+        self.machines.iter().position(|machine| machine.address.as_ref().is_some_and(listens))
     }
 
     /// Returns `id` if that machine exists, otherwise an existing machine to use instead.
@@ -132,14 +147,19 @@ impl World<'_> {
     /// Determines the identity and the members of a starting node as the binary does: from its directory, from the list
     /// of founders, or by asking a member. Returns `None` if the node can't start now.
     pub(super) fn place_of(&mut self, id: usize) -> Option<Members> {
+        if let Some(initial) = &self.roster.machines[id].initial {
+            return match Home::read(&mut self.hosts[id].drive.copy()) {
+                Some(home) => Members::of(home.last_map()?, home.node),
+                None => Some(initial.clone()),
+            };
+        }
         let (me, first) = (NodeId(id as u16), self.roster.maps.first().clone());
         if !self.case.changes_members() {
             return Members::of(first, me);
         }
         let Machine { address, has_moved, .. } = self.roster.machines[id].clone();
-        let (own, mut medium) = (address?, self.hosts[id].drive.medium.clone());
-        medium.set_trouble(None);
-        if let Some(home) = Home::read(&mut medium) {
+        let own = address?;
+        if let Some(home) = Home::read(&mut self.hosts[id].drive.copy()) {
             let Some(mut members) = Members::of(home.last_map()?, me) else {
                 self.scrap(id);
                 return None;
@@ -216,7 +236,7 @@ impl World<'_> {
     }
 
     /// Turns a machine off permanently.
-    fn scrap(&mut self, id: usize) {
+    pub(super) fn scrap(&mut self, id: usize) {
         self.end_incarnation(id, id.is_multiple_of(2));
         self.roster.machines[id].address = None;
     }

@@ -5,10 +5,10 @@
 
 use super::{
     model::{Action, NAMES, Op, Reply, STRINGS, Tag},
-    requests::{Ending, Request},
-    setup::{Case, MS},
+    requests::{Outcome, Request},
+    setup::{MS, Setup},
 };
-use crate::oracle::Failure;
+use crate::oracle::{Failure, Histories};
 use data::check::{self, Budget, Operation, Verdict};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,7 +32,7 @@ pub(super) struct Span {
 
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// See [`Case::clocks_apart`].
+    /// See [`Setup::clocks_apart`].
     apart: u64,
     /// The requests, by database and tag.
     tags: BTreeMap<(u8, usize), Requests>,
@@ -53,12 +53,12 @@ struct Requests {
 }
 
 impl History {
-    pub(super) fn new(case: &Case) -> Self {
-        Self { apart: case.clocks_apart(), ..Self::default() }
+    pub(super) fn new(setup: &Setup) -> Self {
+        Self { apart: setup.clocks_apart, ..Self::default() }
     }
 
     /// Adds a finished request. The requests of a connection must be added in the order in which they were sent.
-    pub(super) fn add(&mut self, span: Span, request: &Request, ending: &Ending) {
+    pub(super) fn add(&mut self, span: Span, request: &Request, outcome: &Outcome) {
         for (at, (tag, action)) in request.parts.iter().enumerate() {
             let requests = self.tags.entry((span.db, *tag)).or_default();
             let Span { connection, start, .. } = span;
@@ -77,14 +77,14 @@ impl History {
                 outcome: None,
                 client: None,
             });
-            let (end, outcome) = match ending {
-                Ending::Answered(replies) => {
+            let (end, reply) = match outcome {
+                Outcome::Answered(replies) => {
                     op.fences = requests.doubts.remove(&connection).unwrap_or_default();
                     op.over_by = life.map_or(0, |(_, life)| span.end + life + self.apart);
                     op.start = start;
                     (Some(span.end), replies[at].clone())
                 }
-                Ending::InDoubt if action.may_write() => {
+                Outcome::InDoubt if action.may_write() => {
                     op.bit = 1_u128.checked_shl(requests.bits_given).unwrap_or_default();
                     requests.bits_given += 1;
                     requests.doubted += u32::from(*action != Action::Flush);
@@ -92,13 +92,13 @@ impl History {
                     (op.fences, *earlier) = (*earlier, *earlier | op.bit);
                     (None, None)
                 }
-                Ending::Aborted | Ending::InDoubt | Ending::Refused => continue,
+                Outcome::Aborted | Outcome::InDoubt | Outcome::Refused => continue,
             };
             requests.operations.push(Operation {
                 start,
                 end,
                 op,
-                outcome,
+                outcome: reply,
                 client: Some(connection),
             });
             expiry.into_iter().for_each(|expiry| requests.operations.push(expiry));
@@ -131,18 +131,18 @@ impl History {
         }
     }
 
-    /// Checks the whole history. Returns the number of tags whose check was undecided.
-    pub(super) fn check(&self, case: &Case) -> Result<u64, Failure> {
-        let mut undecided = 0;
+    /// Checks the whole history.
+    pub(super) fn check(&self, setup: &Setup) -> Result<Histories, Failure> {
+        let mut histories = Histories::default();
         for ((db, tag), Requests { operations, .. }) in &self.tags {
             match self.judge(operations) {
-                Verdict::Linearizable => {}
-                Verdict::Unknown => undecided += 1,
+                Verdict::Linearizable => histories += Histories::DECIDED,
+                Verdict::Unknown => histories += Histories::UNDECIDED,
                 Verdict::Violation(violation) => {
                     let all = operations.operations();
                     let stuck = violation.operations.first().and_then(|at| all[*at].end);
                     let detail = violation.reason + &last_before(all, stuck.unwrap_or(u64::MAX));
-                    return Err(Failure::of_key(ORACLE, *db, case.tags[*tag].as_bytes(), detail));
+                    return Err(Failure::of_key(ORACLE, *db, setup.tags[*tag].as_bytes(), detail));
                 }
             }
         }
@@ -150,12 +150,12 @@ impl History {
             let pairs = all.iter().flat_map(|first| all.iter().map(move |second| (first, second)));
             let mut falling = pairs.filter(|((a, old), (b, new))| a.end < b.start && new < old);
             if let Some(((first, old), (second, new))) = falling.next() {
-                let name = format!("{}{}", case.tags[*tag], NAMES[*key]);
+                let name = format!("{}{}", setup.tags[*tag], NAMES[*key]);
                 let detail = format!("{old} at {} us, and {new} at {} us", first.end, second.end);
                 return Err(Failure::of_key(ORACLE_VERSIONS, *db, name.as_bytes(), detail));
             }
         }
-        Ok(undecided)
+        Ok(histories)
     }
 }
 
@@ -221,7 +221,7 @@ mod tests {
             let end = if start == 0 { MS } else { start + 10 };
             let request = Request { form: Form::Plain, parts: vec![(0, action)] };
             let span = Span { connection, db: 0, start, end };
-            history.add(span, &request, &Ending::Answered(vec![Some(reply)]));
+            history.add(span, &request, &Outcome::Answered(vec![Some(reply)]));
         }
         matches!(history.judge(&history.tags[&(0, 0)].operations), Verdict::Linearizable)
     }

@@ -1,19 +1,22 @@
 //! Many shards without requests or faults: how many links a node has, and how many bytes go over them.
 
-use super::{
-    connection::Line,
-    net::Net,
-    observer::Watch,
-    setup::{MS, Pace},
-};
-use crate::oracle::{Failure, Kind};
-use harness::cluster::{Setup, Step};
 use std::io::{self, Write};
 
-const PACE: Pace = Pace { hop: MS, late: 0, torn: 0 };
-/// Timeout for all shards to join. The next constant is the interval at which that is checked.
-const PATIENCE: u64 = 60_000 * MS;
-const LOOK: u64 = 500 * MS;
+use super::{connection::Connection, observer::Observer, setup::MS};
+use crate::{
+    case::Case,
+    event_sim::{
+        World,
+        net::{Event, Segment},
+    },
+    node_config::FIRST_PORT,
+    oracle::{Failure, Kind},
+};
+
+/// Timeout for all shards to join.
+const TIMEOUT: u64 = 60_000 * MS;
+/// Interval at which it is checked whether all shards have joined.
+const POLL_INTERVAL_MS: u64 = 500;
 /// Duration of the measurement: four times the ping interval on an idle link to another shard's leader.
 const MEASURED: u64 = 1800 * MS;
 
@@ -29,26 +32,32 @@ pub struct Idle {
 impl Idle {
     /// Measures `shards` idle shards of `nodes` nodes each. Returns the result for followers, then that for leaders.
     pub fn measure(shards: usize, nodes: usize) -> Result<[Self; 2], Failure> {
-        let setup = Setup { nodes, clusters: shards, slots: 2 * shards as u32, ..Setup::default() };
-        let net = &mut Net::new(0, setup, PACE, false);
-        join(net, setup)?;
-        let mut all = vec![Self::default(); net.cluster.len()];
-        let kind = |from: usize, to: usize| usize::from(from / nodes != to / nodes);
-        let end = net.now() + MEASURED;
-        while net.now() < end {
-            net.round(end);
-            for step in &net.steps {
-                if let Step::Deliver { from: Some(from), to: Some(to), size, .. } = *step {
-                    [from, to]
-                        .into_iter()
-                        .for_each(|at| all[at].bytes[kind(from, to)] += size as u64);
-                }
+        let case = Case::idle_shards(shards, nodes);
+        let world = &mut World::new(&case, false, None);
+        join(world, shards)?;
+        let mut all = vec![Self::default(); case.config.nodes];
+        let group = |from: usize, to: usize| usize::from(from / nodes != to / nodes);
+        let until = world.now_us() + MEASURED;
+        while let Some(event) = world.next_event(until)? {
+            if let Event::Arrive(end, _, Segment::Bytes(bytes)) = &event
+                && let [from, to] = [world.net.caller(*end), world.net.place(*end)]
+                && from.max(to) < all.len()
+            {
+                [from, to]
+                    .into_iter()
+                    .for_each(|at| all[at].bytes[group(from, to)] += bytes.len() as u64);
             }
+            world.handle(event);
         }
-        net.cluster.wires().for_each(|(_, from, to)| all[from].links[kind(from, to)] += 1);
+        for (node, own) in all.iter_mut().enumerate() {
+            let others = world.hosts[node].ends().into_iter().map(|end| world.net.caller(end));
+            others
+                .filter(|other| *other < case.config.nodes)
+                .for_each(|other| own.links[group(node, other)] += 1);
+        }
         let mut most = [Self::default(); 2];
         for (node, own) in all.iter().enumerate() {
-            let most = &mut most[usize::from(net.cluster.leader_beside(node) == Some(node))];
+            let most = &mut most[usize::from(world.leader_of(node) == Some(node))];
             most.links = [0, 1].map(|at| most.links[at].max(own.links[at]));
             most.bytes = [0, 1].map(|at| most.bytes[at].max(own.bytes[at] * 1000 * MS / MEASURED));
         }
@@ -58,32 +67,27 @@ impl Idle {
 
 /// Adds all other clusters to the first as shards, and waits until the slots have moved and the last routing hints are
 /// sent.
-fn join(net: &mut Net, setup: Setup) -> Result<(), Failure> {
-    let mut watch = Watch::new(setup);
-    pass(net, &mut watch, 2 * LOOK)?;
-    let line = Line::open(net, 0, 0);
-    for cluster in 1..setup.clusters {
-        line.send(net, &format!("SHARDS ADD localhost:{}", 9000 + cluster * setup.nodes));
+fn join(world: &mut World<'_>, clusters: usize) -> Result<(), Failure> {
+    let mut observer = Observer::new(world.case);
+    world.advance(2 * POLL_INTERVAL_MS)?;
+    let connection = Connection::open(world, 0, 0);
+    for cluster in 1..clusters {
+        let port = usize::from(FIRST_PORT) + cluster * world.case.cluster_size();
+        connection.send(world, &format!("SHARDS ADD localhost:{port}"));
     }
-    while net.now() < PATIENCE {
-        pass(net, &mut watch, LOOK)?;
-        let listed = watch.plan().map_or(1, |plan| plan.shards.len());
-        if listed == setup.clusters && watch.unsettled(&net.cluster).is_none() {
-            return pass(net, &mut watch, LOOK);
+    while world.now_us() < TIMEOUT {
+        let until = world.now_us() + POLL_INTERVAL_MS * MS;
+        while let Some(event) = world.next_event(until)? {
+            world.handle(event);
+            observer.observe(world)?;
+        }
+        let listed = observer.plan().map_or(1, |plan| plan.shards.len());
+        if listed == clusters && observer.unsettled(world).is_none() {
+            return world.advance(POLL_INTERVAL_MS);
         }
     }
-    let detail =
-        watch.unsettled(&net.cluster).unwrap_or_else(|| "a cluster was refused".to_owned());
+    let detail = observer.unsettled(world).unwrap_or_else(|| "a cluster was refused".to_owned());
     Err(Failure::new(Kind::Liveness, "convergence", &detail))
-}
-
-fn pass(net: &mut Net, watch: &mut Watch, span: u64) -> Result<(), Failure> {
-    let end = net.now() + span;
-    while net.now() < end {
-        net.round(end);
-        watch.look(&net.cluster)?;
-    }
-    Ok(())
 }
 
 /// Prints the result of [`Idle::measure`], and returns an exit code.

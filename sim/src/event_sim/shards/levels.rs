@@ -1,21 +1,20 @@
-//! `Scribe` is the only client of database 1, or of database 2. It has at most one connection for each key, to any
+//! `LevelClient` is the only client of database 1, or of database 2. It has at most one connection for each key, to any
 //! node, so it knows which values each key may hold.
 
 use super::{
-    clients::Doors,
-    connection::Line,
-    net::Net,
+    clients::Context,
+    connection::Connection,
     register::{Register, Shown, Value},
-    setup::{Case, MS, Mood},
+    setup::{MS, Setup},
 };
-use crate::{chance::Chance, oracle::Failure};
+use crate::{case::Severity, chance::Chance, event_sim::World, oracle::Failure};
 use base::{
     record::{Db, Record},
     shards::Layout,
     slot::Slot,
 };
 use data::command::op::Answer;
-use harness::cluster::Cluster;
+
 use node::Node;
 use std::{collections::VecDeque, ops::Range};
 
@@ -37,9 +36,9 @@ enum Task {
 
 /// A connection and its pending requests.
 #[derive(Debug)]
-struct Visit {
+struct Session {
     number: u64,
-    line: Line,
+    connection: Connection,
     /// The keys that the requests affect: one key, or all keys for a flush.
     keys: Range<usize>,
     tasks: VecDeque<Task>,
@@ -47,38 +46,38 @@ struct Visit {
     /// Whether the node is not a voter and may lack data. If there is only one shard, it serves database 2
     /// nevertheless.
     is_at_learner: bool,
-    /// Number of disks that were lost before the connection was opened.
+    /// Number of data losses before the connection was opened.
     losses: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Scribe<'a> {
-    case: &'a Case,
+pub(super) struct LevelClient<'a> {
+    setup: &'a Setup,
     db: Db,
     chance: Chance,
     keys: [Register; KEYS],
-    visits: Vec<Visit>,
+    sessions: Vec<Session>,
     last_number: u64,
     /// The keys that remain to be read at the end of the run. `None` while the client still writes.
     unread: Option<Vec<usize>>,
     busy_until: u64,
     /// When the client sends its next request.
     pub(super) turn: u64,
-    /// Number of lost disks that the client has accounted for.
+    /// Number of data losses that the client has accounted for.
     losses: u64,
     /// Number of requests that succeeded. `agreed` counts how often the members have converged on a key.
     pub(super) answered: u64,
     pub(super) agreed: u64,
 }
 
-impl<'a> Scribe<'a> {
-    pub(super) fn new(case: &'a Case, db: Db) -> Self {
+impl<'a> LevelClient<'a> {
+    pub(super) fn new(setup: &'a Setup, db: Db) -> Self {
         Self {
-            case,
+            setup,
             db,
-            chance: Chance::new(case.seed, "shard scribe", db.number().into()),
+            chance: Chance::new(setup.seed, "shard levels", db.number().into()),
             keys: Default::default(),
-            visits: Vec::new(),
+            sessions: Vec::new(),
             last_number: 0,
             unread: None,
             busy_until: 0,
@@ -90,8 +89,8 @@ impl<'a> Scribe<'a> {
     }
 
     /// Makes the client send more often for a while, because slots of its database are moving or are about to.
-    pub(super) const fn stir(&mut self, now: u64) {
-        (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.case.pace.hop);
+    pub(super) const fn speed_up(&mut self, now: u64) {
+        (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.setup.hop);
     }
 
     /// Stops writing. From then on the client reads each key once, when the members agree on it. Returns a description
@@ -102,46 +101,57 @@ impl<'a> Scribe<'a> {
         (!unread.is_empty()).then(|| format!("the keys {unread:?} of {db:?} differ, or fail"))
     }
 
-    /// Like [`Scribe::run`], but sends no new requests unless `finish` has been called.
-    pub(super) fn look(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        self.run(net, if self.unread.is_some() { doors } else { Doors { open: &[], ..doors } })
+    /// Like [`LevelClient::run`], but sends no new requests unless `finish` has been called.
+    pub(super) fn drain(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        self.run(
+            world,
+            if self.unread.is_some() { context } else { Context { open: &[], ..context } },
+        )
     }
 
-    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        if std::mem::replace(&mut self.losses, doors.losses) != doors.losses {
+    pub(super) fn run(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        if std::mem::replace(&mut self.losses, context.losses) != context.losses {
             let unsure = self.keys.iter_mut().filter(|_| self.db == Db::EVENTUAL);
             unsure.for_each(Register::on_loss);
         }
-        let mut visits = std::mem::take(&mut self.visits);
-        visits.iter_mut().try_for_each(|visit| self.receive(net, doors, visit))?;
-        visits.retain(|visit| !visit.tasks.is_empty());
-        self.visits = visits;
-        if self.turn > net.now() || doors.open.is_empty() {
+        let mut sessions = std::mem::take(&mut self.sessions);
+        sessions.iter_mut().try_for_each(|session| self.receive(world, context, session))?;
+        sessions.retain(|session| !session.tasks.is_empty());
+        self.sessions = sessions;
+        if self.turn > world.now_us() || context.open.is_empty() {
             return Ok(());
         }
-        let is_busy = net.now() < self.busy_until || self.unread.is_some();
-        let pause = if is_busy { 6 * self.case.pace.hop } else { 100 * MS };
-        self.turn = net.now() + 1 + self.chance.below(pause);
-        let is_idle = |key: &usize| self.visits.iter().all(|visit| !visit.keys.contains(key));
+        let is_busy = world.now_us() < self.busy_until || self.unread.is_some();
+        let pause = if is_busy { 6 * self.setup.hop } else { 100 * MS };
+        self.turn = world.now_us() + 1 + self.chance.below(pause);
+        let is_idle = |key: &usize| self.sessions.iter().all(|session| !session.keys.contains(key));
         let mut idle = Vec::from_iter((0..KEYS).filter(is_idle));
-        idle.iter().try_for_each(|key| self.compare_members(net, *key))?;
+        idle.iter().try_for_each(|key| self.compare_members(world, *key))?;
         if let Some(unread) = &self.unread {
             let is_ready = |key: usize| self.db == Db::QUORUM || self.keys[key].is_agreed();
             idle.retain(|key| unread.contains(key) && is_ready(*key));
         }
-        let node = self.chance.pick(doors.open);
+        let node = self.chance.pick(context.open);
         // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
-        let is_of_first = |at: &Node| at.votes() && net.cluster.fellows(node).contains(&0);
+        let is_of_first = |at: &Node| at.votes() && world.case.cluster_of(node).contains(&0);
         let has_joined = |at: &Node| at.layout().is_some() || is_of_first(at);
-        if !idle.is_empty() && net.cluster.node(node).is_some_and(has_joined) {
-            self.ask(net, node, &idle);
+        if !idle.is_empty() && world.node(node).is_some_and(has_joined) {
+            self.ask(world, node, &idle);
         }
         Ok(())
     }
 
-    fn ask(&mut self, net: &mut Net, node: usize, idle: &[usize]) {
+    fn ask(&mut self, world: &mut World<'_>, node: usize, idle: &[usize]) {
         let key = self.chance.pick(idle);
-        let flushes = idle.len() == KEYS && self.chance.below(1000) < self.case.flushes;
+        let flushes = idle.len() == KEYS && self.chance.below(1000) < self.setup.shards.flushes;
         let (keys, tasks) = match self.unread {
             Some(_) => (key..key + 1, VecDeque::from([Task::Read])),
             None if flushes => (0..KEYS, VecDeque::from([Task::Flush])),
@@ -150,7 +160,7 @@ impl<'a> Scribe<'a> {
                 (key..key + 1, (0..count).map(|_| self.task()).collect())
             }
         };
-        let (line, db) = (Line::open(net, node, self.db.number()), self.db.number());
+        let (connection, db) = (Connection::open(world, node, self.db.number()), self.db.number());
         for task in &tasks {
             let command = match task {
                 Task::Delete => format!("DEL q{key}"),
@@ -159,15 +169,15 @@ impl<'a> Scribe<'a> {
                 Task::Set(number, None) => format!("SET q{key} {number}"),
                 Task::Set(number, Some(life)) => format!("SET q{key} {number} PX {life}"),
             };
-            net.tell(format_args!("scribe {db} on n{node} sends {command}"));
-            line.send(net, &command);
+            world.log(format_args!("the client of database {db} on n{node} sends {command}"));
+            connection.send(world, &command);
         }
         self.last_number += 1;
-        let (number, start) = (self.last_number, net.now());
-        let is_at_learner = !net.cluster.node(node).is_some_and(Node::votes);
-        self.visits.push(Visit {
+        let (number, start) = (self.last_number, world.now_us());
+        let is_at_learner = !world.node(node).is_some_and(Node::votes);
+        self.sessions.push(Session {
             number,
-            line,
+            connection,
             keys,
             tasks,
             start,
@@ -188,33 +198,36 @@ impl<'a> Scribe<'a> {
 
     fn receive(
         &mut self,
-        net: &mut Net,
-        doors: Doors<'_>,
-        visit: &mut Visit,
+        world: &mut World<'_>,
+        context: Context<'_>,
+        session: &mut Session,
     ) -> Result<(), Failure> {
-        let mut answers = visit.line.poll(net).into_iter();
-        let (node, is_closed) = (visit.line.node, visit.line.is_closed(net));
-        while let Some(task) = visit.tasks.pop_front_if(|_| answers.len() > 0 || is_closed) {
+        let mut answers = session.connection.poll(world).into_iter();
+        let (node, is_closed) = (session.connection.node, session.connection.is_closed(world));
+        while let Some(task) = session.tasks.pop_front_if(|_| answers.len() > 0 || is_closed) {
             let (answer, db) = (answers.next(), self.db.number());
-            net.tell(format_args!("scribe {db} on n{node} gets {answer:?} for {task:?}"));
+            world.log(format_args!(
+                "the client of database {db} on n{node} gets {answer:?} for {task:?}"
+            ));
             // Errors are checked only in runs without faults, because a write that was on its way to a leader that
             // fails is in doubt. A slow flush that a move has overtaken is in doubt even there.
             let is_slow_flush =
-                matches!(task, Task::Flush) && visit.start + FLUSH_HOLD <= net.now();
-            if let (Some(Answer::Error(error)), Mood::Quiet) = (&answer, self.case.mood)
+                matches!(task, Task::Flush) && session.start + FLUSH_HOLD <= world.now_us();
+            if let (Some(Answer::Error(error)), Severity::Healthy) =
+                (&answer, self.setup.shards.severity)
                 && !(is_slow_flush && error.contains("slots have moved"))
             {
-                doors.excuse(node, visit.start, error)?;
+                context.excuse(node, session.start, error)?;
             }
-            for key in visit.keys.clone() {
-                self.on_answer(net, (visit, key), task, answer.as_ref()).map_err(|why| {
+            for key in session.keys.clone() {
+                self.on_answer(world, session, key, task, answer.as_ref()).map_err(|why| {
                     let detail = format!("{task:?} at n{node} is answered {answer:?}: {why}");
                     self.failure(key, &detail)
                 })?;
             }
         }
-        if visit.tasks.is_empty() {
-            visit.line.leave(net);
+        if session.tasks.is_empty() {
+            session.connection.leave(world);
         }
         Ok(())
     }
@@ -222,16 +235,19 @@ impl<'a> Scribe<'a> {
     /// Checks the reply to a task, and updates the register of `key`. `answer` is `None` if the connection broke.
     fn on_answer(
         &mut self,
-        net: &Net,
-        (visit, key): (&Visit, usize),
+        world: &World<'_>,
+        session: &Session,
+        key: usize,
         task: Task,
         answer: Option<&Answer<'_>>,
     ) -> Result<(), &'static str> {
         let begins = |code| matches!(answer, Some(Answer::Error(text)) if text.starts_with(code));
-        let (span, is_quorum) = ((visit.start, net.now()), self.db == Db::QUORUM);
+        let (span, is_quorum) = ((session.start, world.now_us()), self.db == Db::QUORUM);
         let (value, register) = (self.value_of(task, span), &mut self.keys[key]);
         let shown = match (task, answer) {
-            _ if ["LOADING", "NOREPLICAS", "OOM"].into_iter().any(begins) => return Ok(()),
+            _ if ["LOADING", "MISCONF", "NOREPLICAS", "OOM"].into_iter().any(begins) => {
+                return Ok(());
+            }
             (Task::Read, None) => return Ok(()),
             (Task::Read, Some(Answer::Nil)) | (Task::Delete, Some(Answer::Integer(0))) => {
                 Some(Shown::Absent)
@@ -249,8 +265,9 @@ impl<'a> Scribe<'a> {
             }
             _ => return Err("that does not fit"),
         };
-        let layout = net.cluster.node(visit.line.node).and_then(Node::layout);
-        let may_lag = !is_quorum && visit.is_at_learner && !layout.is_some_and(Layout::is_sharded);
+        let layout = world.node(session.connection.node).and_then(Node::layout);
+        let may_lag =
+            !is_quorum && session.is_at_learner && !layout.is_some_and(Layout::is_sharded);
         if !may_lag && shown.is_some_and(|shown| !register.allows(shown, span)) {
             return Err("no write explains it");
         }
@@ -259,8 +276,8 @@ impl<'a> Scribe<'a> {
             // A member deletes only a value that it has, and that has not expired by its clock.
             (_, Some(Shown::Absent)) if !is_quorum || register.may_have_expired(span.1) => {}
             _ if is_quorum => register.add_of_quorum(value),
-            _ if may_lag || visit.losses != self.losses => register.add_in_doubt(value),
-            _ => register.add_eventual(value, visit.number),
+            _ if may_lag || session.losses != self.losses => register.add_in_doubt(value),
+            _ => register.add_eventual(value, session.number),
         }
         self.answered += 1;
         Ok(())
@@ -269,7 +286,7 @@ impl<'a> Scribe<'a> {
     /// Returns the value that a task writes if it runs at some time from `start` to `end`.
     fn value_of(&self, task: Task, (start, end): (u64, u64)) -> Value {
         // Add a millisecond, because clocks count whole milliseconds.
-        let apart = self.case.clocks_apart() + MS;
+        let apart = self.setup.clocks_apart + MS;
         match task {
             Task::Set(number, Some(life)) => Value {
                 number: Some(number),
@@ -283,22 +300,21 @@ impl<'a> Scribe<'a> {
 
     /// If all members have the same record of `key` in database 2, checks that they may agree on it. The key must have
     /// no pending requests.
-    fn compare_members(&mut self, net: &Net, key: usize) -> Result<(), Failure> {
-        let firsts = (0..net.cluster.len()).step_by(self.case.setup.nodes);
+    fn compare_members(&mut self, world: &World<'_>, key: usize) -> Result<(), Failure> {
+        let firsts = (0..world.hosts.len()).step_by(self.setup.shards.size);
         let mut firsts = firsts.filter(|_| self.db == Db::EVENTUAL);
         let name = format!("q{key}");
-        let Some(record) = firsts.find_map(|first| agreed(&net.cluster, first, name.as_bytes()))
-        else {
+        let Some(record) = firsts.find_map(|first| agreed(world, first, name.as_bytes())) else {
             return Ok(());
         };
         let value = record.and_then(|record| record.value);
         let is_freed = value.is_none() && record.is_some_and(|it| it.expires_at_ms.is_some());
         let number = value.and_then(|text| String::from_utf8_lossy(text).parse().ok());
         if !self.keys[key].is_agreed() {
-            net.tell(format_args!("the members agree that {name} is {number:?}"));
+            world.log(format_args!("the members agree that {name} is {number:?}"));
             self.agreed += 1;
         }
-        let (register, now) = (&mut self.keys[key], net.now());
+        let (register, now) = (&mut self.keys[key], world.now_us());
         let may =
             if is_freed { register.agree_on_expired(now) } else { register.agree(number, now) };
         may.then_some(()).ok_or_else(|| self.failure(key, &format!("all members have {number:?}")))
@@ -312,9 +328,9 @@ impl<'a> Scribe<'a> {
 
 /// Returns the record of `key` in database 2, if the cluster whose first node is `first` serves the key and all its
 /// members have the same record on disk. The inner option is `None` if none of them has a record.
-fn agreed<'c>(cluster: &'c Cluster, first: usize, key: &[u8]) -> Option<Option<Record<'c>>> {
+fn agreed<'w>(world: &'w World<'_>, first: usize, key: &[u8]) -> Option<Option<Record<'w>>> {
     let copy = |number: usize| {
-        let node = cluster.node(number)?;
+        let node = world.node(number)?;
         let (store, map) = (node.store(), node.map());
         let serves = match node.layout() {
             Some(own) => own.holding.levels.serves(own.me, Slot::of(key, store.slots()).0),
@@ -325,5 +341,5 @@ fn agreed<'c>(cluster: &'c Cluster, first: usize, key: &[u8]) -> Option<Option<R
         (serves && is_member && node.is_durable()).then_some(copy)
     };
     let own = copy(first)?;
-    cluster.fellows(first).all(|other| copy(other) == Some(own)).then_some(own.0)
+    world.case.cluster_of(first).all(|other| copy(other) == Some(own)).then_some(own.0)
 }

@@ -1,80 +1,88 @@
-//! `Steward` replaces members of shards, one at a time and mostly while slots move. A new member has a different
-//! address than the old one.
+//! The client that replaces members of shards, one at a time and mostly while slots move. A new member runs on the host
+//! of the old one, at another address.
 
-use super::{
-    connection::Line,
-    faults::Faults,
-    net::Net,
-    setup::{Case, MS, Mood},
-};
-use crate::chance::Chance;
 use base::{
-    members::{Map, MemberAddress},
+    members::{Map, MemberAddress, Members},
     record::NodeId,
 };
 use node::Node;
 
-/// Interval at which the progress of a change is checked. The next constant is the interval at which its command is
-/// repeated.
-const LOOK: u64 = 10 * MS;
-const REPEAT: u64 = 300 * MS;
+use super::{
+    connection::Connection,
+    faults::Faults,
+    setup::{MS, Setup},
+};
+use crate::{case::Severity, chance::Chance, event_sim::World, node_config::address};
+
+/// Interval at which the progress of a replacement is checked.
+const POLL_INTERVAL: u64 = 10 * MS;
+/// Interval at which a command is repeated.
+const RETRY_INTERVAL: u64 = 300 * MS;
 /// Time after which a removed member is shut down, if it has not stopped by itself.
-const PATIENCE: u64 = 1000 * MS;
+const STOP_TIMEOUT: u64 = 1000 * MS;
 /// Percentage of the steps of a move that start a replacement.
-const AIM: u64 = 5;
-
-#[derive(Clone, Debug)]
-enum Stage {
-    Removing,
-    /// Since this time the other members use a configuration without the old member.
-    Removed(u64),
-    /// Waiting until the configuration lists the successor at this address.
-    Listing(MemberAddress),
-    Joining,
-}
+const STEPS_PERCENT: u64 = 5;
+/// The difference between the port of a member and that of its successor.
+const PORT_STEP: u16 = 2000;
 
 #[derive(Debug)]
-struct Change {
-    node: usize,
-    id: NodeId,
-    /// Whether the member dies and loses its disk before it is replaced.
-    is_dead: bool,
-    stage: Stage,
-    /// The connection of the last command. `asks_at` is when the command is repeated.
-    line: Option<Line>,
-    asks_at: u64,
-}
-
-#[derive(Debug)]
-pub(super) struct Steward<'a> {
-    case: &'a Case,
+pub(super) struct Replacements<'a> {
+    setup: &'a Setup,
     chance: Chance,
-    change: Option<Change>,
+    current: Option<Replacement>,
     /// The member that was replaced last.
     last: Option<usize>,
-    looks_at: u64,
+    polls_at: u64,
     /// Number of completed replacements.
     pub(super) done: u64,
 }
 
-impl<'a> Steward<'a> {
-    pub(super) const fn new(case: &'a Case) -> Self {
-        let chance = Chance::new(case.seed, "shard steward", 0);
-        Self { case, chance, change: None, last: None, looks_at: 0, done: 0 }
+#[derive(Debug)]
+struct Replacement {
+    node: usize,
+    id: NodeId,
+    successor: MemberAddress,
+    /// Whether the member dies and loses its disk before it is replaced.
+    is_dead: bool,
+    stage: Stage,
+    /// The connection of the last command. `retries_at` is when the command is repeated.
+    connection: Option<Connection>,
+    retries_at: u64,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Stage {
+    Removing,
+    /// Since this time the other members use a configuration without the old member.
+    Removed(u64),
+    /// Waiting until the configuration lists the successor.
+    Adding,
+    Joining,
+}
+
+impl<'a> Replacements<'a> {
+    pub(super) const fn new(setup: &'a Setup) -> Self {
+        let chance = Chance::new(setup.seed, "shard members", 0);
+        Self { setup, chance, current: None, last: None, polls_at: 0, done: 0 }
     }
 
     pub(super) const fn next_turn(&self) -> u64 {
-        if self.change.is_some() { self.looks_at } else { u64::MAX }
+        if self.current.is_some() { self.polls_at } else { u64::MAX }
     }
 
     pub(super) fn unfinished(&self) -> Option<String> {
-        self.change.as_ref().map(|it| format!("n{} is not replaced: {:?}", it.node, it.stage))
+        self.current.as_ref().map(|it| format!("n{} is not replaced: {:?}", it.node, it.stage))
     }
 
     /// Called when `leader` has taken a step of a move. Sometimes starts a replacement.
-    pub(super) fn on_sighting(&mut self, net: &mut Net, faults: &mut Faults<'_>, leader: usize) {
-        if self.change.is_some() || self.done >= self.case.replacements || !self.chance.percent(AIM)
-        {
+    pub(super) fn on_progress(
+        &mut self,
+        world: &mut World<'_>,
+        faults: &mut Faults,
+        leader: usize,
+    ) {
+        let may_begin = self.current.is_none() && self.done < self.setup.shards.replacements;
+        if !may_begin || !self.chance.percent(STEPS_PERCENT) {
             return;
         }
         // Often choose the next member of the same shard, so that eventually none of the shard's original addresses is
@@ -83,84 +91,90 @@ impl<'a> Steward<'a> {
             Some(last) => (last, 1),
             None => (leader, self.chance.pick(&[0, 0, 1, 2])),
         };
-        let fellows = net.cluster.fellows(beside);
-        let node = fellows.start + (beside + ahead) % fellows.len();
-        let Some(id) = net.cluster.node(node).map(|at| at.members().me()) else { return };
-        if !faults.begin_change(net, node) {
+        let cluster = world.case.cluster_of(beside);
+        let node = cluster.start + (beside + ahead) % cluster.len();
+        let Some(own) = world.node(node).map(|node| node.members().own()) else { return };
+        let (id, successor) = (own.id, address(own.address.port() + PORT_STEP));
+        if !faults.begin_replacement(world, node) {
             return;
         }
-        let is_dead = self.case.mood == Mood::Rough && self.chance.percent(40);
-        net.tell(format_args!("n{node} is to be replaced{}", if is_dead { ", dead" } else { "" }));
-        let mut stage = Stage::Removing;
-        if is_dead && faults.vacate(net, node, true) {
-            stage = Stage::Listing(net.cluster.make_way(node));
+        let is_dead = self.setup.shards.severity == Severity::Severe && self.chance.percent(40);
+        world.log(format_args!("n{node} is to be replaced{}", if is_dead { ", dead" } else { "" }));
+        if is_dead {
+            world.scrap(node);
+            world.hosts[node].lose();
         }
-        self.change = Some(Change { node, id, is_dead, stage, line: None, asks_at: 0 });
+        let stage = if is_dead { Stage::Adding } else { Stage::Removing };
+        self.current = Some(Replacement {
+            node,
+            id,
+            successor,
+            is_dead,
+            stage,
+            connection: None,
+            retries_at: 0,
+        });
     }
 
-    pub(super) fn run(&mut self, net: &mut Net, faults: &mut Faults<'_>) {
-        let now = net.now();
-        let Some(change) = self.change.as_mut().filter(|_| self.looks_at <= now) else { return };
-        self.looks_at = now + LOOK;
-        let (node, id) = (change.node, change.id);
-        let others = Vec::from_iter(net.cluster.fellows(node).filter(|at| *at != node));
-        let maps = others.iter().filter_map(|at| net.cluster.node(*at)).map(Node::map);
+    pub(super) fn run(&mut self, world: &mut World<'_>, faults: &mut Faults) {
+        let now = world.now_us();
+        let Some(current) = self.current.as_mut().filter(|_| self.polls_at <= now) else { return };
+        self.polls_at = now + POLL_INTERVAL;
+        let (node, id, successor) = (current.node, current.id, current.successor.clone());
+        let others = Vec::from_iter(world.case.cluster_of(node).filter(|at| *at != node));
+        let maps = others.iter().filter_map(|at| world.node(*at)).map(Node::map);
         let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
         let asked = self.chance.pick(&others);
-        match change.stage.clone() {
-            Stage::Removing if map.get(id).is_none() => change.stage = Stage::Removed(now),
-            Stage::Removing => change.ask(net, asked, &format!("MEMBERS REMOVE {}", id.0)),
-            Stage::Removed(since) => {
-                // The operating system still delivers what a process wrote before its exit.
-                let has_stopped = net.cluster.node(node).is_none_or(Node::is_drained)
-                    && since + 20 * self.case.pace.hop <= now;
-                if (has_stopped || since + PATIENCE <= now) && faults.vacate(net, node, false) {
-                    (change.stage, change.asks_at) =
-                        (Stage::Listing(net.cluster.make_way(node)), 0);
-                }
+        match current.stage {
+            Stage::Removing if map.get(id).is_none() => current.stage = Stage::Removed(now),
+            Stage::Removing => current.ask(world, asked, &format!("MEMBERS REMOVE {}", id.0)),
+            Stage::Removed(since) if world.node(node).is_none() || since + STOP_TIMEOUT <= now => {
+                world.scrap(node);
+                current.stage = Stage::Adding;
+                current.retries_at = 0;
             }
-            Stage::Listing(address) if map.at(&address).is_some() => {
-                net.tell(format_args!("n{node} joins at {address}"));
-                net.cluster.join(node, map, &address);
-                net.cluster.wake(node);
-                faults.on_joined();
-                change.stage = Stage::Joining;
+            Stage::Adding if let Some(members) = Members::joining(map.clone(), &successor) => {
+                world.log(format_args!("n{node} joins at {successor}"));
+                world.install(node, members);
+                current.stage = Stage::Joining;
             }
-            Stage::Listing(address) if change.is_dead => {
-                change.ask(net, asked, &format!("MEMBERS REPLACE {} {address} DEAD", id.0));
+            Stage::Adding if current.is_dead => {
+                current.ask(world, asked, &format!("MEMBERS REPLACE {} {successor} DEAD", id.0));
             }
-            Stage::Listing(address) => change.ask(net, asked, &format!("MEMBERS ADD {address}")),
-            Stage::Joining if is_complete(net, node, &map) => {
-                net.tell(format_args!("n{node} is replaced"));
-                faults.end_change(now);
-                (self.change, self.last, self.done) = (None, Some(node), self.done + 1);
+            Stage::Adding => current.ask(world, asked, &format!("MEMBERS ADD {successor}")),
+            Stage::Joining if is_complete(world, node, &map) => {
+                world.log(format_args!("n{node} is replaced"));
+                faults.end_replacement(now);
+                self.current = None;
+                self.last = Some(node);
+                self.done += 1;
             }
-            Stage::Joining => {}
+            Stage::Joining | Stage::Removed(_) => {}
         }
     }
 }
 
-impl Change {
-    fn ask(&mut self, net: &mut Net, node: usize, command: &str) {
-        if net.now() < self.asks_at {
+impl Replacement {
+    fn ask(&mut self, world: &mut World<'_>, node: usize, command: &str) {
+        if world.now_us() < self.retries_at {
             return;
         }
-        if let Some(mut line) = self.line.take() {
-            let answers = line.poll(net);
-            net.tell(format_args!("the steward has got {answers:?}"));
-            line.leave(net);
+        if let Some(mut connection) = self.connection.take() {
+            let answers = connection.poll(world);
+            world.log(format_args!("the last membership command was answered {answers:?}"));
+            connection.leave(world);
         }
-        net.tell(format_args!("the steward on n{node} sends {command}"));
-        let line = Line::open(net, node, 0);
-        line.send(net, command);
-        (self.line, self.asks_at) = (Some(line), net.now() + REPEAT);
+        world.log(format_args!("the operator on n{node} sends {command}"));
+        let connection = Connection::open(world, node, 0);
+        connection.send(world, command);
+        self.connection = Some(connection);
+        self.retries_at = world.now_us() + RETRY_INTERVAL;
     }
 }
 
 /// Returns whether all members of this node's cluster vote and use the configuration `map`, and no change is in
 /// progress in it.
-fn is_complete(net: &Net, node: usize, map: &Map) -> bool {
+fn is_complete(world: &World<'_>, node: usize, map: &Map) -> bool {
     let follows = |at: &Node| at.votes() && at.map().epoch == map.epoch;
-    !map.is_changing()
-        && net.cluster.fellows(node).all(|at| net.cluster.node(at).is_some_and(follows))
+    !map.is_changing() && world.case.cluster_of(node).all(|at| world.node(at).is_some_and(follows))
 }

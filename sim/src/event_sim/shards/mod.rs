@@ -1,40 +1,35 @@
-//! Simulates several shards, between which slots move while clients send requests and faults occur
-//! (`docs/simulator.md#shards`).
+//! The clients and the oracles of a case with several shards, between which slots move (`docs/simulator.md#shards`).
 //!
-//! This simulator drives the [cluster in memory](harness::cluster). It shares only its random numbers and its failure
-//! type with the simulators of a single cluster. A *tag* is a key prefix with a hash tag, so the keys of a tag are in
-//! one slot.
+//! The nodes run on the hosts, the network and the disks of the event simulator, with its faults. Unlike the clients of
+//! a single cluster, these clients react to the run: they send most of their requests while slots move. Times are in
+//! microseconds. A *tag* is a key prefix with a hash tag, so the keys of a tag are in one slot.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `setup` | what a seed draws before the run |
-//! | `net` | the simulated time, and the order of events |
-//! | `clocks` | the skew between the nodes' clocks |
-//! | `connection` | one connection of a client |
-//! | `model` | what requests do to the keys of one tag |
-//! | `requests` | how requests are drawn and encoded, and how their replies are parsed |
-//! | `history` | what clients saw, and its oracles |
-//! | `clients` | the clients that send those requests |
-//! | `redirects` | the slot maps of clients in cluster mode, and the oracles for `MOVED` |
-//! | `scans` | keys that never change, and the client that lists them |
-//! | `register` | the values that one key of database 1 or 2 may hold |
-//! | `levels` | the client of database 1 or 2 |
-//! | `users` | the client that creates users and loads scripts |
-//! | `pubsub` | subscribers, and clients that cache keys |
-//! | `observer` | observation of the shard state (layout) of all nodes, and its oracles |
+//! | `run` | the phases of one run |
+//! | `setup` | what the clients need to know of the case |
+//! | `cluster` | how this folder sees and replaces the nodes |
+//! | `observer` | the shard state (layout) of all nodes, the steps of moves, and the oracle for the owners of slots |
+//! | `faults` | which of the case's faults may begin, and which errors they excuse |
+//! | `capacity` | the oracle for shards without memory or disk space |
 //! | `operator` | the client that adds and removes shards |
 //! | `members` | the client that replaces members of shards |
-//! | `capacity` | shards that are out of memory |
-//! | `faults` | which faults occur, and when |
-//! | `run` | all of these together: one run |
-//! | `batch` | many runs, and what they print |
-//! | `shrink` | smaller cases that fail with the same oracle |
+//! | `connection` | one connection of a client |
+//! | `clients` | the clients of the strong databases |
+//! | `requests` | how their requests are drawn and encoded, and how the replies are parsed |
+//! | `model` | what those requests do to the keys of one tag |
+//! | `history` | what those clients saw, and its oracles |
+//! | `redirects` | the slot maps of clients in cluster mode, and the oracles for `MOVED` |
+//! | `scans` | the client that lists keys |
+//! | `levels` | the client of database 1 or 2 |
+//! | `register` | the values that one key of database 1 or 2 may hold |
+//! | `users` | the client that creates users and loads scripts |
+//! | `pubsub` | subscribers, clients that cache keys, keyspace events and eviction |
 //! | `idle` | many shards without requests or faults |
 
-mod batch;
 mod capacity;
 mod clients;
-mod clocks;
+mod cluster;
 mod connection;
 mod faults;
 mod history;
@@ -42,7 +37,6 @@ mod idle;
 mod levels;
 mod members;
 mod model;
-mod net;
 mod observer;
 mod operator;
 mod pubsub;
@@ -52,10 +46,8 @@ mod requests;
 mod run;
 mod scans;
 mod setup;
-mod shrink;
 mod users;
 
-pub use batch::{Batch, describe, describe_shrunk};
+pub use cluster::print_requests;
 pub use idle::{Idle, report_idle};
-pub use run::{Outcome, run};
-pub use setup::Case;
+pub use run::run;

@@ -1,57 +1,37 @@
 //! Observes the layout (the logged shard state) of all nodes. It detects the steps of moves, checks that no two shards
-//! contradict each other (S1 to S3), and tells whether every slot is where the plan assigns it.
+//! contradict each other and that no removed shard owns a slot of any database (S1 to S3), and tells whether every slot
+//! is where the plan assigns it.
 
-use crate::oracle::{Failure, Kind};
+use crate::{
+    case::{Case, MoveStep},
+    event_sim::World,
+    oracle::{Failure, Kind},
+};
 use base::{
-    shards::{Layout, Phase, Plan, ShardId, SlotSet},
     record::{Db, Version},
+    shards::{Layout, Owner, Phase, Plan, ShardId, SlotSet},
     slot::Slot,
 };
 use data::store::strong::StrongDb;
-use harness::cluster::{Cluster, Setup};
+
 use node::Node;
 use raft::{Position, Term};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A step that a leader has just taken. A step that is only logged, and not committed, may still be lost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Moment {
-    Elected,
-    PlanLogged,
-    PlanCommitted,
-    /// The leader has received the first keys of an incoming slot.
-    Copying,
-    ReleaseLogged,
-    ReleaseCommitted,
-    OwnerLogged,
-    OwnerCommitted,
-    DropLogged,
-    DropCommitted,
-    /// A move of databases 1 and 2 has started, and the shard's members stop serving the slots.
-    FreezeCommitted,
-    /// The outcome of a move of databases 1 and 2 is logged: which shard gets the slots.
-    VerdictLogged,
-}
+/// The steps for a new plan, a release, a new owner and a drop.
+const LOGGED: [MoveStep; 4] =
+    [MoveStep::PlanLogged, MoveStep::ReleaseLogged, MoveStep::OwnerLogged, MoveStep::DropLogged];
+const COMMITTED: [MoveStep; 4] = [
+    MoveStep::PlanCommitted,
+    MoveStep::ReleaseCommitted,
+    MoveStep::OwnerCommitted,
+    MoveStep::DropCommitted,
+];
 
-impl Moment {
-    const LOGGED: [Self; 4] =
-        [Self::PlanLogged, Self::ReleaseLogged, Self::OwnerLogged, Self::DropLogged];
-    const COMMITTED: [Self; 4] =
-        [Self::PlanCommitted, Self::ReleaseCommitted, Self::OwnerCommitted, Self::DropCommitted];
-
-    pub(super) fn all() -> impl Iterator<Item = Self> {
-        let others = [Self::Elected, Self::Copying, Self::FreezeCommitted, Self::VerdictLogged];
-        others.into_iter().chain(Self::LOGGED).chain(Self::COMMITTED)
-    }
-
-    pub(super) const fn is_of_levels(self) -> bool {
-        matches!(self, Self::FreezeCommitted | Self::VerdictLogged)
-    }
-}
-
+/// A step that a leader has just taken.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Sighting {
-    pub(super) moment: Moment,
+pub(super) struct Progress {
+    pub(super) step: MoveStep,
     pub(super) leader: usize,
     /// One of the slots that move. `other` is a node of the other shard in that move.
     pub(super) slot: Option<u32>,
@@ -69,6 +49,8 @@ struct Claim {
 /// The state of a node when it was last observed.
 #[derive(Debug, Default)]
 struct Seen {
+    /// Number of turns that the node had taken.
+    turns: u64,
     progress: (Version, Option<Position>, Option<Term>),
     logged: Option<Layout>,
     committed: Option<Layout>,
@@ -77,10 +59,14 @@ struct Seen {
 }
 
 #[derive(Debug)]
-pub(super) struct Watch {
-    setup: Setup,
+pub(super) struct Observer {
+    /// Number of nodes in each cluster.
+    size: usize,
+    slots: u32,
     nodes: Vec<Seen>,
     claims: BTreeMap<ShardId, Vec<Claim>>,
+    /// For each slot, the owner of its keys in databases 1 and 2 with the highest epoch that any shard has committed.
+    level_owners: Vec<Owner>,
     /// All committed plans, by number.
     plans: BTreeMap<u64, Plan>,
     /// The cluster of each current or former shard. `named` has each shard with every slot that any committed layout
@@ -93,17 +79,20 @@ pub(super) struct Watch {
     pub(super) moves: u64,
 }
 
-impl Watch {
-    pub(super) fn new(setup: Setup) -> Self {
-        let first = vec![Claim { is_own: true, ..Claim::default() }; setup.slots as usize];
+impl Observer {
+    pub(super) fn new(case: &Case) -> Self {
+        let (size, nodes, slots) = (case.cluster_size(), case.config.nodes, case.config.slots);
+        let first = vec![Claim { is_own: true, ..Claim::default() }; slots as usize];
         Self {
-            setup,
-            nodes: (0..setup.nodes * setup.clusters).map(|_| Seen::default()).collect(),
+            size,
+            slots,
+            nodes: (0..nodes).map(|_| Seen::default()).collect(),
             claims: BTreeMap::from([(ShardId::FIRST, first)]),
+            level_owners: vec![Owner { shard: ShardId::FIRST, epoch: 0 }; slots as usize],
             plans: BTreeMap::new(),
             homes: BTreeMap::from([(ShardId::FIRST, 0)]),
             named: BTreeSet::new(),
-            shards: (0..setup.clusters).map(|at| (at == 0).then_some(ShardId::FIRST)).collect(),
+            shards: (0..nodes / size).map(|at| (at == 0).then_some(ShardId::FIRST)).collect(),
             moves: 0,
         }
     }
@@ -119,7 +108,7 @@ impl Watch {
         self.plan().is_none_or(|plan| {
             let is_there = |slot| self.serves(plan.targets.of(slot).shard, slot);
             plan.shards.iter().all(|shard| shard.phase == Phase::Active)
-                && (0..self.setup.slots).all(is_there)
+                && (0..self.slots).all(is_there)
         })
     }
 
@@ -137,21 +126,23 @@ impl Watch {
     /// The first node of the shard that serves a slot.
     pub(super) fn owner(&self, slot: u32) -> Option<usize> {
         let (_, cluster) = self.homes.iter().find(|(shard, _)| self.serves(**shard, slot))?;
-        Some(cluster * self.setup.nodes)
+        Some(cluster * self.size)
     }
 
     /// Returns whether this node's cluster has ever owned `slot`.
     pub(super) fn has_owned(&self, node: usize, slot: u32) -> bool {
-        let mut shards = self.homes.iter().filter(|(_, at)| **at == node / self.setup.nodes);
+        let mut shards = self.homes.iter().filter(|(_, at)| **at == node / self.size);
         shards.any(|(shard, _)| self.named.contains(&(*shard, slot)))
     }
 
     /// Inspects each node whose state has changed, and checks the ownership of slots. Returns the steps that leaders
     /// have taken since the last call.
-    pub(super) fn look(&mut self, cluster: &Cluster) -> Result<Vec<Sighting>, Failure> {
-        let (mut sightings, mut has_news) = (Vec::new(), false);
+    pub(super) fn observe(&mut self, world: &World<'_>) -> Result<Vec<Progress>, Failure> {
+        let (mut taken, mut has_changed) = (Vec::new(), false);
         for number in 0..self.nodes.len() {
-            let Some(node) = cluster.node(number) else { continue };
+            let turns = world.hosts[number].all_turns;
+            let has_run = std::mem::replace(&mut self.nodes[number].turns, turns) != turns;
+            let Some(node) = world.node(number).filter(|_| has_run) else { continue };
             let (tables, leads) = (&node.store().strong, node.raft().leads());
             let progress = (tables.version(), node.raft_applied(), leads);
             let seen = &mut self.nodes[number];
@@ -159,64 +150,82 @@ impl Watch {
             if before == progress {
                 continue;
             }
-            let mut moments =
-                Vec::from_iter((before.2 != leads).then_some((Moment::Elected, None)));
+            let mut steps =
+                Vec::from_iter((before.2 != leads).then_some((MoveStep::Elected, None)));
             if seen.logged.as_ref() != tables.layout() {
                 let old = std::mem::replace(&mut seen.logged, tables.layout().cloned());
-                moments.extend(change(old.as_ref(), tables.layout(), Moment::LOGGED));
+                steps.extend(change(old.as_ref(), tables.layout(), LOGGED));
                 let ended = moving(old.as_ref()).filter(|_| moving(tables.layout()).is_none());
-                moments.extend(ended.map(|slot| (Moment::VerdictLogged, Some(slot))));
+                steps.extend(ended.map(|slot| (MoveStep::OutcomeLogged, Some(slot))));
             }
             if leads.is_some() {
                 let old = std::mem::replace(&mut seen.foreign, foreign_slot(node));
-                let is_new = moments.is_empty() && old.is_none() && seen.foreign.is_some();
-                moments.extend(is_new.then_some((Moment::Copying, seen.foreign)));
+                let is_new = steps.is_empty() && old.is_none() && seen.foreign.is_some();
+                steps.extend(is_new.then_some((MoveStep::Copying, seen.foreign)));
             }
             if seen.committed.as_ref() != node.layout() {
                 let old = std::mem::replace(&mut seen.committed, node.layout().cloned());
-                moments.extend(change(old.as_ref(), node.layout(), Moment::COMMITTED));
+                steps.extend(change(old.as_ref(), node.layout(), COMMITTED));
                 let begun = moving(node.layout()).filter(|_| moving(old.as_ref()).is_none());
-                moments.extend(begun.map(|slot| (Moment::FreezeCommitted, Some(slot))));
+                steps.extend(begun.map(|slot| (MoveStep::FreezeCommitted, Some(slot))));
                 if let Some(layout) = node.layout() {
-                    has_news |= self.on_committed(number, layout)?;
+                    has_changed |= self.on_committed(number, layout)?;
                 }
             }
-            for (moment, slot) in moments.into_iter().filter(|_| leads.is_some()) {
-                self.moves += u64::from(moment == Moment::OwnerCommitted);
-                let other = slot.and_then(|slot| self.other_party(tables.layout()?, slot));
-                sightings.push(Sighting { moment, leader: number, slot, other });
+            for (step, slot) in steps.into_iter().filter(|_| leads.is_some()) {
+                self.moves += u64::from(step == MoveStep::OwnerCommitted);
+                let other = slot.and_then(|slot| self.other_shard(tables.layout()?, slot));
+                taken.push(Progress { step, leader: number, slot, other });
             }
         }
-        if has_news {
-            (0..self.setup.slots).try_for_each(|slot| self.check(slot))?;
+        if has_changed {
+            (0..self.slots).try_for_each(|slot| self.check(slot))?;
         }
-        Ok(sightings)
+        Ok(taken)
     }
 
     /// Records a layout that `node` has committed. Returns whether it contains a plan or claim that no node had shown
     /// before.
     fn on_committed(&mut self, node: usize, layout: &Layout) -> Result<bool, Failure> {
         let Layout { me, holding, plan, .. } = layout;
-        self.shards[node / self.setup.nodes] = Some(*me);
-        self.homes.insert(*me, node / self.setup.nodes);
-        self.named.extend((0..self.setup.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
-        let mut is_news = !self.plans.contains_key(&plan.number);
+        self.shards[node / self.size] = Some(*me);
+        self.homes.insert(*me, node / self.size);
+        self.named.extend((0..self.slots).map(|slot| (holding.owners.of(slot).shard, slot)));
+        let mut has_changed = !self.plans.contains_key(&plan.number);
         if self.plans.entry(plan.number).or_insert_with(|| plan.clone()) != plan {
             let detail = format!("n{node} has another plan {} than other nodes", plan.number);
             return Err(Failure::new(Kind::Safety, "owners", &detail));
         }
-        let none = || vec![Claim::default(); self.setup.slots as usize];
+        let none = || vec![Claim::default(); self.slots as usize];
         for (known, slot) in self.claims.entry(*me).or_insert_with(none).iter_mut().zip(0..) {
             let (owner, release) = (holding.owners.of(slot), holding.released.as_ref());
             let released_to = release.filter(|_| holding.has_released(slot)).map(|it| it.to.shard);
             let claim = Claim { epoch: owner.epoch, released_to, is_own: owner.shard == *me };
-            is_news |= claim > *known;
+            has_changed |= claim > *known;
             *known = claim.max(*known);
         }
-        Ok(is_news)
+        for (known, slot) in self.level_owners.iter_mut().zip(0..) {
+            let owner = holding.levels.owners.of(slot);
+            if owner.epoch > known.epoch {
+                *known = owner;
+                has_changed = true;
+            }
+        }
+        Ok(has_changed)
+    }
+
+    fn is_removed(&self, shard: ShardId) -> bool {
+        self.plan().is_some_and(|plan| plan.get(shard).is_none())
     }
 
     fn check(&self, slot: u32) -> Result<(), Failure> {
+        let Owner { shard, epoch } = self.level_owners[slot as usize];
+        if self.is_removed(shard) {
+            let detail = format!(
+                "shard {shard} is removed, and owns slot {slot} of databases 1 and 2 in epoch {epoch}"
+            );
+            return Err(Failure::new(Kind::Safety, "owners", &detail));
+        }
         let serving = Vec::from_iter(self.claims.keys().filter(|shard| self.serves(**shard, slot)));
         let claims = || self.claims.iter().map(|(shard, claims)| (claims[slot as usize], *shard));
         let Some((last, owner)) = claims().filter(|(claim, _)| claim.is_own).max() else {
@@ -228,8 +237,7 @@ impl Watch {
                 || Failure::new(Kind::Safety, "owners", &format!("no shard owns slot {slot}"));
             return is_logged.then_some(()).ok_or_else(lost);
         };
-        let is_removed =
-            |shard: &ShardId| self.plan().is_some_and(|plan| plan.get(*shard).is_none());
+        let is_removed = |shard: &ShardId| self.is_removed(*shard);
         let detail = if serving.len() > 1 {
             format!("slot {slot} is served by {serving:?}")
         } else if let Some(shard) = [owner].into_iter().chain(last.released_to).find(is_removed) {
@@ -242,7 +250,7 @@ impl Watch {
 
     /// Returns the first node of the other shard in a move of `slot`: the one that gives the slot to the shard of
     /// `own`, or takes it from that shard.
-    fn other_party(&self, own: &Layout, slot: u32) -> Option<usize> {
+    fn other_shard(&self, own: &Layout, slot: u32) -> Option<usize> {
         let others = self.claims.iter().filter(|(shard, _)| **shard != own.me);
         let owners = others.map(|(shard, claims)| (claims[slot as usize], *shard));
         let owner = owners.filter(|(claim, _)| claim.is_own).max().map(|(_, shard)| shard);
@@ -250,20 +258,20 @@ impl Watch {
         let moving = own.holding.levels.moving.as_ref().filter(|it| it.slots.contains(&slot));
         let taker = moving.map(|moving| moving.to.shard).filter(|shard| *shard != own.me);
         let shard = release.map(|release| release.to.shard).or(taker).or(owner)?;
-        Some(self.shards.iter().position(|is| *is == Some(shard))? * self.setup.nodes)
+        Some(self.shards.iter().position(|is| *is == Some(shard))? * self.size)
     }
 
     /// Describes how the shards differ from the state that they must reach once faults and commands have ended. Returns
     /// `None` if they are in that state.
-    pub(super) fn unsettled(&self, cluster: &Cluster) -> Option<String> {
+    pub(super) fn unsettled(&self, world: &World<'_>) -> Option<String> {
         let plan = self.plan()?;
         if !self.is_balanced() {
             return Some(format!("the plan is not reached: {plan:?}"));
         }
         (0..self.nodes.len()).find_map(|number| {
-            let listed = plan.get(self.shards[number / self.setup.nodes]?)?;
+            let listed = plan.get(self.shards[number / self.size]?)?;
             let (node, first) =
-                (cluster.node(number)?, cluster.node(cluster.fellows(number).start)?);
+                (world.node(number)?, world.node(world.case.cluster_of(number).start)?);
             let why = match node.layout() {
                 None => "no layout".to_owned(),
                 Some(own) if own.plan != *plan => format!("plan {}", own.plan.number),
@@ -284,7 +292,7 @@ impl Watch {
                 }
                 _ if let Some(slot) = foreign_slot(node) => format!("keys of slot {slot}"),
                 _ if node.store().strong.digest() != first.store().strong.digest() => {
-                    "other keys than its fellow members".to_owned()
+                    "other keys than the first member of its shard".to_owned()
                 }
                 Some(_) => return None,
             };
@@ -293,13 +301,13 @@ impl Watch {
     }
 }
 
-/// Returns the step that leads from layout `old` to `new`, and a slot that it affects. The array holds the moments to
+/// Returns the step that leads from layout `old` to `new`, and a slot that it affects. The array holds the steps to
 /// return for a new plan, a release, a new owner and a drop.
 fn change(
     old: Option<&Layout>,
     new: Option<&Layout>,
-    [planned, released, owned, dropped]: [Moment; 4],
-) -> Option<(Moment, Option<u32>)> {
+    [planned, released, owned, dropped]: [MoveStep; 4],
+) -> Option<(MoveStep, Option<u32>)> {
     let (Some(old), new) = (old, new?) else { return Some((planned, None)) };
     let gained = new.served().without(&old.served()).iter().next();
     match (&old.holding.released, &new.holding.released) {

@@ -2,21 +2,23 @@
 //! previous one has ended. A removed cluster gets empty disks, and can be added again.
 
 use super::{
-    connection::Line,
-    net::Net,
-    observer::Watch,
-    setup::{Case, MS, Mood},
+    connection::Connection,
+    observer::Observer,
+    setup::{MS, Setup},
 };
 use crate::{
+    case::Severity,
     chance::Chance,
+    event_sim::World,
+    node_config::FIRST_PORT,
     oracle::{Failure, Kind},
 };
 use base::shards::ShardId;
 use data::command::op::Answer;
 
 /// Interval at which the operator checks whether the plan is reached. The next constant is its timeout for that.
-const LOOK: u64 = 10 * MS;
-const PATIENCE: u64 = 2000 * MS;
+const POLL_INTERVAL: u64 = 10 * MS;
+const TIMEOUT: u64 = 2000 * MS;
 /// Interval between SHARDS reports. A refused move stays in the report for a second.
 const REPORT: u64 = 250 * MS;
 /// How long a removed shard keeps running, because requests may still be on their way to it.
@@ -24,7 +26,7 @@ const GRACE: u64 = 200 * MS;
 
 #[derive(Debug)]
 pub(super) struct Operator<'a> {
-    case: &'a Case,
+    setup: &'a Setup,
     chance: Chance,
     /// Number of commands that remain to be sent.
     pub(super) left: u64,
@@ -32,58 +34,63 @@ pub(super) struct Operator<'a> {
     pub(super) turn: u64,
     /// The deadline for the last command, and its connection until the reply arrives. Up to the deadline the operator
     /// waits for the reply, and then for the plan to be reached.
-    awaited: Option<(u64, Option<Line>)>,
+    awaited: Option<(u64, Option<Connection>)>,
     /// For each cluster, when the operator first saw that it was removed.
     removed_at: Vec<Option<u64>>,
     /// The connection on which SHARDS was sent. `reports_at` is when its reply is read.
-    reporter: Option<Line>,
+    reporter: Option<Connection>,
     reports_at: u64,
 }
 
 impl<'a> Operator<'a> {
-    pub(super) fn new(case: &'a Case) -> Self {
-        let (chance, left) = (Chance::new(case.seed, "shard operator", 0), case.commands);
+    pub(super) fn new(setup: &'a Setup) -> Self {
+        let (chance, left) = (Chance::new(setup.seed, "shard operator", 0), setup.shards.commands);
         Self {
-            case,
+            setup,
             chance,
             left,
             turn: 0,
             awaited: None,
-            removed_at: vec![None; case.setup.clusters],
+            removed_at: vec![None; setup.clusters],
             reporter: None,
             reports_at: 0,
         }
     }
 
     /// Sends the next command if one is due. `open` lists the nodes that may receive it.
-    pub(super) fn run(&mut self, net: &mut Net, watch: &Watch, open: &[usize]) {
-        if net.now() < self.turn {
+    pub(super) fn run(&mut self, world: &mut World<'_>, observer: &Observer, open: &[usize]) {
+        if world.now_us() < self.turn {
             return;
         }
-        self.turn = net.now() + LOOK;
-        if let Some((until, line)) = &mut self.awaited {
-            line.take_if(|line| !line.poll(net).is_empty() || line.is_closed(net));
-            let is_stopped = watch.plan().is_some_and(|plan| plan.is_stopped);
-            if net.now() < *until && (line.is_some() || !(watch.is_balanced() || is_stopped)) {
+        self.turn = world.now_us() + POLL_INTERVAL;
+        if let Some((until, connection)) = &mut self.awaited {
+            connection.take_if(|connection| {
+                !connection.poll(world).is_empty() || connection.is_closed(world)
+            });
+            let is_stopped = observer.plan().is_some_and(|plan| plan.is_stopped);
+            if world.now_us() < *until
+                && (connection.is_some() || !(observer.is_balanced() || is_stopped))
+            {
                 return;
             }
         }
-        let Some(command) = self.command(watch).filter(|_| self.left > 0 && !open.is_empty())
+        let Some(command) = self.command(observer).filter(|_| self.left > 0 && !open.is_empty())
         else {
             return;
         };
-        let line = Line::open(net, self.chance.pick(open), 0);
-        net.tell(format_args!("the operator on n{} sends {command}", line.node));
-        line.send(net, &command);
-        let is_hasty = self.chance.percent(50);
-        let patience = if is_hasty { self.chance.below(80 * self.case.pace.hop) } else { PATIENCE };
-        (self.left, self.awaited) = (self.left - 1, Some((net.now() + patience, Some(line))));
+        let connection = Connection::open(world, self.chance.pick(open), 0);
+        world.log(format_args!("the operator on n{} sends {command}", connection.node));
+        connection.send(world, &command);
+        let is_early = self.chance.percent(50);
+        let timeout = if is_early { self.chance.below(80 * self.setup.hop) } else { TIMEOUT };
+        (self.left, self.awaited) =
+            (self.left - 1, Some((world.now_us() + timeout, Some(connection))));
     }
 
-    fn command(&mut self, watch: &Watch) -> Option<String> {
-        let (nodes, plan) = (self.case.setup.nodes, watch.plan());
+    fn command(&mut self, observer: &Observer) -> Option<String> {
+        let (nodes, plan) = (self.setup.shards.size, observer.plan());
         let spare =
-            Vec::from_iter((0..watch.shards.len()).filter(|at| watch.shards[*at].is_none()));
+            Vec::from_iter((0..observer.shards.len()).filter(|at| observer.shards[*at].is_none()));
         let listed = plan.into_iter().flat_map(|plan| &plan.shards).map(|shard| shard.id);
         let listed = Vec::from_iter(listed.filter(|id| *id != ShardId::FIRST));
         let is_stopped = plan.is_some_and(|plan| plan.is_stopped);
@@ -96,13 +103,14 @@ impl<'a> Operator<'a> {
             2 if self.chance.percent(30) => {
                 format!(
                     "SHARDS ADD 127.0.0.2:{}",
-                    9000 + self.chance.below((watch.shards.len() * nodes) as u64)
+                    usize::from(FIRST_PORT)
+                        + self.chance.below((observer.shards.len() * nodes) as u64) as usize
                 )
             }
             drawn if !spare.is_empty() && (drawn < 7 || listed.is_empty()) => {
                 let node =
                     self.chance.pick(&spare) * nodes + self.chance.below(nodes as u64) as usize;
-                format!("SHARDS ADD localhost:{}", 9000 + node)
+                format!("SHARDS ADD localhost:{}", usize::from(FIRST_PORT) + node)
             }
             _ if listed.is_empty() => return None,
             _ => format!("SHARDS REMOVE {}", self.chance.pick(&listed)),
@@ -111,36 +119,41 @@ impl<'a> Operator<'a> {
 
     /// Periodically sends SHARDS to a node, and fails if the report shows a move that was refused without cause. A
     /// change that does not fit its key only delays a move, so no other oracle would notice it. A deposed leader may
-    /// get the same refusal, so rough cases skip this check.
-    pub(super) fn check_report(&mut self, net: &mut Net, open: &[usize]) -> Result<(), Failure> {
-        if let Some(mut line) = self.reporter.take_if(|_| self.reports_at <= net.now()) {
-            line.leave(net);
+    /// get the same refusal, so severe cases skip this check.
+    pub(super) fn check_report(
+        &mut self,
+        world: &mut World<'_>,
+        open: &[usize],
+    ) -> Result<(), Failure> {
+        if let Some(mut connection) = self.reporter.take_if(|_| self.reports_at <= world.now_us()) {
+            connection.leave(world);
             // A move of databases 1 and 2 waits for a member that a fault has hit, or that is joining.
-            let may_lack_members = self.case.mood != Mood::Quiet || self.case.replacements > 0;
-            let is_excused = |line: &str| {
-                (may_lack_members && line.contains("all members of both"))
-                    || (self.case.shortages > 0 && line.contains("it has no room"))
+            let may_lack_members = self.setup.shards.severity != Severity::Healthy
+                || self.setup.shards.replacements > 0;
+            let is_excused = |text: &str| {
+                (may_lack_members && text.contains("all members of both"))
+                    || (self.setup.has_full_shards && text.contains("it has no room"))
             };
-            if let Some(Answer::Bulk(report)) = line.poll(net).pop()
+            if let Some(Answer::Bulk(report)) = connection.poll(world).pop()
                 && let report = String::from_utf8_lossy(&report)
-                && report.lines().any(|line| line.contains("takes no slots") && !is_excused(line))
+                && report.lines().any(|text| text.contains("takes no slots") && !is_excused(text))
             {
                 return Err(Failure::new(Kind::Liveness, "errors", &report));
             }
         }
-        if self.reporter.is_none() && self.case.mood != Mood::Rough {
-            let line = Line::open(net, self.chance.pick(open), 0);
-            line.send(net, "SHARDS");
-            (self.reporter, self.reports_at) = (Some(line), net.now() + REPORT);
+        if self.reporter.is_none() && self.setup.shards.severity != Severity::Severe {
+            let connection = Connection::open(world, self.chance.pick(open), 0);
+            connection.send(world, "SHARDS");
+            (self.reporter, self.reports_at) = (Some(connection), world.now_us() + REPORT);
         }
         Ok(())
     }
 
     /// Returns a cluster that was removed at least `GRACE` ago, and can get empty disks.
-    pub(super) fn used_up(&mut self, now: u64, watch: &Watch) -> Option<usize> {
-        let plan = watch.plan().filter(|_| self.left > 0)?;
-        (0..watch.shards.len()).find(|at| {
-            let is_removed = watch.shards[*at].is_some_and(|shard| plan.get(shard).is_none());
+    pub(super) fn removed_cluster(&mut self, now: u64, observer: &Observer) -> Option<usize> {
+        let plan = observer.plan().filter(|_| self.left > 0)?;
+        (0..observer.shards.len()).find(|at| {
+            let is_removed = observer.shards[*at].is_some_and(|shard| plan.get(shard).is_none());
             let since = &mut self.removed_at[*at];
             *since = is_removed.then(|| since.unwrap_or(now));
             since.is_some_and(|since| since + GRACE <= now)

@@ -37,7 +37,7 @@ pub(super) enum Shown {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Standing {
+enum Status {
     /// Acknowledged on the connection with this number.
     Acknowledged(u64),
     Agreed,
@@ -47,12 +47,12 @@ enum Standing {
 
 #[derive(Clone, Debug)]
 pub(super) struct Register {
-    values: Vec<(Value, Standing)>,
+    values: Vec<(Value, Status)>,
 }
 
 impl Default for Register {
     fn default() -> Self {
-        Self { values: vec![(Value::ABSENT, Standing::Agreed)] }
+        Self { values: vec![(Value::ABSENT, Status::Agreed)] }
     }
 }
 
@@ -71,25 +71,25 @@ impl Register {
     }
 
     pub(super) fn is_agreed(&self) -> bool {
-        self.values.iter().all(|(_, standing)| *standing == Standing::Agreed)
+        self.values.iter().all(|(_, status)| *status == Status::Agreed)
     }
 
     pub(super) fn add_in_doubt(&mut self, value: Value) {
-        self.values.push((value, Standing::InDoubt));
+        self.values.push((value, Status::InDoubt));
     }
 
     /// Adds an acknowledged write of database 1, which a majority has.
     pub(super) fn add_of_quorum(&mut self, value: Value) {
-        self.values.retain(|(_, standing)| *standing == Standing::InDoubt);
-        self.values.push((value, Standing::Agreed));
+        self.values.retain(|(_, status)| *status == Status::InDoubt);
+        self.values.push((value, Status::Agreed));
     }
 
     /// Adds an acknowledged write of database 2, which perhaps only one member has.
     pub(super) fn add_eventual(&mut self, value: Value, connection: u64) {
-        let own = Standing::Acknowledged(connection);
-        for (_, standing) in &mut self.values {
-            if [Standing::Agreed, own].contains(standing) {
-                *standing = Standing::Replaced;
+        let own = Status::Acknowledged(connection);
+        for (_, status) in &mut self.values {
+            if [Status::Agreed, own].contains(status) {
+                *status = Status::Replaced;
             }
         }
         self.values.push((value, own));
@@ -98,29 +98,28 @@ impl Register {
     /// Called when a disk is lost. It may have held the only copy of a write, so all writes that are not agreed become
     /// in doubt.
     pub(super) fn on_loss(&mut self) {
-        let unsure = self.values.iter_mut().filter(|(_, standing)| *standing != Standing::Agreed);
-        unsure.for_each(|(_, standing)| *standing = Standing::InDoubt);
+        let unsure = self.values.iter_mut().filter(|(_, status)| *status != Status::Agreed);
+        unsure.for_each(|(_, status)| *status = Status::InDoubt);
     }
 
     /// Records that the members agree on a value that they have freed because it has expired. Returns whether that is
     /// allowed. The value stays in the register, because a restart brings it back from the disk.
     pub(super) fn agree_on_expired(&mut self, now: u64) -> bool {
-        let fits = |(value, standing): &&(Value, Standing)| {
-            *standing != Standing::Replaced && value.lasts <= now
-        };
-        let left = self.values.iter().filter(fits).map(|(value, _)| (*value, Standing::Agreed));
+        let fits =
+            |(value, status): &&(Value, Status)| *status != Status::Replaced && value.lasts <= now;
+        let left = self.values.iter().filter(fits).map(|(value, _)| (*value, Status::Agreed));
         let left = Some(Vec::from_iter(left)).filter(|left| !left.is_empty());
         left.map(|left| self.values = left).is_some()
     }
 
     /// Records that the members agree on the value `number`, or on none. Returns whether that is allowed.
     pub(super) fn agree(&mut self, number: Option<u64>, now: u64) -> bool {
-        let mut left = self.values.iter().filter(|(_, standing)| *standing != Standing::Replaced);
+        let mut left = self.values.iter().filter(|(_, status)| *status != Status::Replaced);
         let found = left.find_map(|(value, _)| match number {
             Some(_) => (value.number == number).then_some(*value),
             None => value.may_be_absent(now).then_some(Value::ABSENT),
         });
-        found.map(|value| self.values = vec![(value, Standing::Agreed)]).is_some()
+        found.map(|value| self.values = vec![(value, Status::Agreed)]).is_some()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     model::{Action, COUNTER, LISTS, NAMES, PIECE_SIZE, Reply, STRINGS},
-    setup::Case,
+    setup::Setup,
 };
 use crate::chance::Chance;
 use data::command::{op::Answer, script};
@@ -23,8 +23,8 @@ const SCRIPT: &str = "local\treplies,words={},{}\t\
     end\t\
     return\treplies";
 /// Errors after which a request has had no effect.
-const REFUSALS: [&str; 7] =
-    ["CLUSTERDOWN", "EXECABORT", "LOADING", "MOVED", "NOREPLICAS", "NOSCRIPT", "OOM"];
+const REFUSALS: [&str; 8] =
+    ["CLUSTERDOWN", "EXECABORT", "LOADING", "MISCONF", "MOVED", "NOREPLICAS", "NOSCRIPT", "OOM"];
 
 #[derive(Clone, Debug)]
 pub(super) struct Request {
@@ -50,7 +50,7 @@ pub(super) enum Form {
 
 /// The outcome of a request.
 #[derive(Clone, Debug)]
-pub(super) enum Ending {
+pub(super) enum Outcome {
     /// The reply for each part, or `None` where the request's reply does not reveal it.
     Answered(Vec<Option<Reply>>),
     /// A watched key has changed.
@@ -63,7 +63,7 @@ pub(super) enum Ending {
 /// Draws requests.
 #[derive(Debug)]
 pub(super) struct Source<'a> {
-    case: &'a Case,
+    setup: &'a Setup,
     chance: Chance,
     last_number: u32,
     /// For each slot that clients use, the index of the current tag.
@@ -71,28 +71,28 @@ pub(super) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(case: &'a Case) -> Self {
-        let chance = Chance::new(case.seed, "shard requests", 0);
-        Self { case, chance, last_number: COUNT_MAX, current: (0..case.used_slots).collect() }
+    pub(super) fn new(setup: &'a Setup) -> Self {
+        let chance = Chance::new(setup.seed, "shard requests", 0);
+        Self { setup, chance, last_number: COUNT_MAX, current: (0..setup.used_slots).collect() }
     }
 
     /// Makes later requests use the successor of this tag, if it has one.
     pub(super) fn retire(&mut self, tag: usize) {
-        let (slot, next) = (tag % self.case.used_slots, tag + self.case.used_slots);
-        if next < self.case.tags.len() {
+        let (slot, next) = (tag % self.setup.used_slots, tag + self.setup.used_slots);
+        if next < self.setup.tags.len() {
             self.current[slot] = self.current[slot].max(next);
         }
     }
 
     /// Returns the indexes of all tags that have been in use so far.
     pub(super) fn used(&self) -> impl Iterator<Item = usize> {
-        (0..self.case.tags.len()).filter(|tag| *tag <= self.current[tag % self.case.used_slots])
+        (0..self.setup.tags.len()).filter(|tag| *tag <= self.current[tag % self.setup.used_slots])
     }
 
     /// Draws a request. If `hot` names a tag, half of the requests are for its slot.
     pub(super) fn any(&mut self, hot: Option<usize>) -> Request {
-        let (tags, tag) = (self.case.tags.len(), self.tag(hot));
-        if self.chance.below(1000) < self.case.flushes {
+        let (tags, tag) = (self.setup.tags.len(), self.tag(hot));
+        if self.chance.below(1000) < self.setup.shards.flushes {
             let parts = (0..tags).map(|tag| (tag, Action::Flush)).collect();
             return Request { form: Form::Flush, parts };
         }
@@ -109,13 +109,14 @@ impl<'a> Source<'a> {
                 let set = Action::Set(key, self.numbers(1).start, None);
                 (Form::Watched(key), Action::Multi(vec![Action::Get(key), set]))
             }
-            27..30 => {
+            // An eviction would look like an early expiry. Without such keys, the model shows that no other key is evicted.
+            27..30 if !self.setup.evicts => {
                 let life = self.chance.pick(&[3, 20, 200, 1000]);
                 (Form::Plain, Action::Set(key, self.numbers(1).start, Some(life)))
             }
             30..32 => (Form::Plain, Action::BlockingPop(self.chance.pick(&LISTS), 10)),
             32..40 => (Form::Plain, Action::Version(self.chance.pick(&[key, COUNTER]))),
-            40..55 if self.case.has_scripts => {
+            40..55 if self.setup.shards.has_scripts => {
                 let all = (0..self.chance.between(1, 3)).map(|_| self.action()).collect();
                 (self.chance.pick(&[Form::Eval, Form::EvalSha]), Action::Multi(all))
             }
@@ -174,7 +175,7 @@ impl<'a> Source<'a> {
 
     /// Draws an MGET, MSET or DEL of one string key from each of several tags.
     fn split(&mut self, first: usize, form: Form) -> Request {
-        let (tags, count) = (self.case.used_slots, self.chance.between(2, 4) as usize);
+        let (tags, count) = (self.setup.used_slots, self.chance.between(2, 4) as usize);
         let part = |ahead| {
             let key = self.chance.pick(&STRINGS);
             let action = match form {
@@ -213,9 +214,10 @@ impl Request {
     }
 
     /// Returns the commands to send for the request. Each command gets one reply.
-    pub(super) fn commands(&self, case: &Case) -> Vec<String> {
-        let written =
-            |(tag, action): &(usize, Action)| command(&case.tags[*tag], action, case.width);
+    pub(super) fn commands(&self, setup: &Setup) -> Vec<String> {
+        let written = |(tag, action): &(usize, Action)| {
+            command(&setup.tags[*tag], action, setup.shards.element_size)
+        };
         // A multi-key command takes the arguments of the single-key commands, one after the other.
         let joined = |name: &str| {
             let all = self.parts.iter().map(written);
@@ -226,7 +228,7 @@ impl Request {
             (Form::Flush, _) => return vec!["FLUSHDB".to_owned()],
             (Form::MGet, _) => return joined("MGET"),
             (Form::MSet, _) => return joined("MSET"),
-            (_, (tag, Action::Multi(all))) => (&case.tags[*tag], all),
+            (_, (tag, Action::Multi(all))) => (&setup.tags[*tag], all),
             (_, part) => return vec![written(part)],
         };
         if matches!(self.form, Form::Eval | Form::EvalSha) {
@@ -235,28 +237,29 @@ impl Request {
                 _ => format!("EVALSHA {}", script::hex(&script::hash(SCRIPT.as_bytes()))),
             };
             let keys = NAMES.map(|name| format!("{tag}{name}")).join(" ");
-            let add = |words, one| format!("{words} {} ;", command(tag, one, case.width));
+            let add =
+                |words, one| format!("{words} {} ;", command(tag, one, setup.shards.element_size));
             return vec![all.iter().fold(format!("{head} {} {keys}", NAMES.len()), add)];
         }
         let mut commands = Vec::new();
         if let Form::Watched(key) = self.form {
             commands.extend(["WATCH", "GET"].map(|name| format!("{name} {tag}{}", NAMES[key])));
         }
-        let queued = all.iter().map(|one| command(tag, one, case.width));
+        let queued = all.iter().map(|one| command(tag, one, setup.shards.element_size));
         commands.extend(["MULTI".to_owned()].into_iter().chain(queued).chain(["EXEC".to_owned()]));
         commands
     }
 
     /// Returns the outcome of the request, given the replies to its commands. An error explains why those replies are
     /// impossible.
-    pub(super) fn ending(&self, answers: &[Answer<'_>]) -> Result<Ending, &'static str> {
+    pub(super) fn outcome(&self, answers: &[Answer<'_>]) -> Result<Outcome, &'static str> {
         const ODD: &str = "the reply does not fit the request";
         let (last, first) = (answers.last().ok_or(ODD)?, &self.parts[0].1);
         let is = |code: &str| matches!(last, Answer::Error(error) if error.starts_with(code));
         let replies = match (self.form, last) {
-            _ if is("INDOUBT") => return Ok(Ending::InDoubt),
-            _ if REFUSALS.into_iter().any(is) => return Ok(Ending::Refused),
-            (Form::Watched(_), Answer::Nil) => return Ok(Ending::Aborted),
+            _ if is("INDOUBT") => return Ok(Outcome::InDoubt),
+            _ if REFUSALS.into_iter().any(is) => return Ok(Outcome::Refused),
+            (Form::Watched(_), Answer::Nil) => return Ok(Outcome::Aborted),
             (Form::Watched(_), Answer::List(all))
                 if !matches!(answers[1], Answer::Error(_)) && all.first() != Some(&answers[1]) =>
             {
@@ -276,12 +279,12 @@ impl Request {
             }
             _ => return Err(ODD),
         };
-        Ok(Ending::Answered(replies))
+        Ok(Outcome::Answered(replies))
     }
 }
 
-/// Formats the command for an action on one of a tag's keys. `width` is the size of a list element in bytes.
-fn command(tag: &str, action: &Action, width: usize) -> String {
+/// Formats the command for an action on one of a tag's keys. `element_size` is the size of a list element in bytes.
+fn command(tag: &str, action: &Action, element_size: usize) -> String {
     let key = |key: usize| format!("{tag}{}", NAMES[key]);
     let piece = |number: u32, size: usize| {
         let end = format!("{number};");
@@ -297,7 +300,7 @@ fn command(tag: &str, action: &Action, width: usize) -> String {
         Action::Pop(at) => format!("LPOP {}", key(at)),
         Action::Push(at, ref numbers) => {
             numbers.clone().fold(format!("RPUSH {}", key(at)), |words, number| {
-                words + " " + &piece(number, width)
+                words + " " + &piece(number, element_size)
             })
         }
         Action::Range(at) => format!("LRANGE {} 0 -1", key(at)),

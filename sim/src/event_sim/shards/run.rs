@@ -1,299 +1,257 @@
-//! One run: the clusters bootstrap, the operator changes the shards while faults occur, and finally all shards must
-//! converge and serve requests.
+//! One run with shards: the first cluster bootstraps, the operator changes the shards while faults occur, and finally
+//! all shards must converge and serve requests.
+//!
+//! A run consists of rounds. In each, the event simulator runs until something happens that a client may react to, and
+//! then the clients poll their connections and send what is due.
+
+use base::{record::Db, shards::Plan};
+use data::messages::Events;
+use node::Node;
 
 use super::{
-    capacity::Quota,
-    clients::{Clients, Doors},
-    clocks::Clocks,
-    connection::Line,
+    capacity::Capacity,
+    clients::{Clients, Context},
+    connection::Connection,
     faults::Faults,
-    levels::Scribe,
-    members::Steward,
+    levels::LevelClient,
+    members::Replacements,
     model::Action,
-    net::Net,
-    observer::{Moment, Sighting, Watch},
+    observer::{Observer, Progress},
     operator::Operator,
-    pubsub::Listeners,
-    redirects::Survey,
+    pubsub::{ENABLE_KEYSPACE_EVENTS, PubSub},
+    redirects::SlotMapCheck,
     requests::Request,
-    scans::{self, Archive},
-    setup::{Case, Fault, MS},
-    users::Warden,
+    scans::{self, ScanClient},
+    setup::{MS, Setup},
+    users::UserClient,
 };
 use crate::{
+    case::{Case, MoveStep, Shards},
+    event_sim::{World, net::Event},
     oracle::{Failure, Kind},
-    runner::caught,
+    report::Report,
 };
-use base::{record::Db, shards::Plan};
-use std::collections::BTreeMap;
 
 /// Maximum duration of the main phase. After it the operator sends no command, and no fault starts.
 const SPAN_MAX: u64 = 8000 * MS;
 /// Timeout for each stage at the end of a run. The shards may wait 10 s for a cluster that is to join.
-const PATIENCE: u64 = 15_000 * MS;
+const TIMEOUT: u64 = 15_000 * MS;
 /// Interval at which the end of a run checks whether a stage is complete.
-const LOOK: u64 = 50 * MS;
-/// How long the client for users and scripts (`Warden`) runs at the end.
-const CALM_SPAN: u64 = 600 * MS;
+const POLL_INTERVAL: u64 = 50 * MS;
+/// Maximum duration of a round outside the main phase.
+const ROUND_MAX: u64 = 10 * MS;
+/// How long the client for users and scripts runs at the end.
+const USERS_SPAN: u64 = 600 * MS;
 
-#[derive(Clone, Debug, Default)]
-pub struct Outcome {
-    pub failure: Option<Failure>,
-    /// Hash of the run. Two runs of a case have the same hash.
-    pub hash: u64,
-    pub(super) simulated_ms: u64,
-    pub(super) answered: u64,
-    pub(super) failed: u64,
-    pub(super) listings: u64,
-    pub(super) moves: u64,
-    /// Counts of the events that occur only in some cases, by description.
-    pub(super) seen: BTreeMap<&'static str, u64>,
-    /// Number of histories that were too long to check.
-    pub(super) undecided: u64,
-    pub(super) struck: BTreeMap<Fault, u64>,
-    pub(super) aimed: BTreeMap<Moment, u64>,
-}
-
-struct World<'a> {
-    case: &'a Case,
-    net: Net,
-    watch: Watch,
-    clients: Clients<'a>,
-    archive: Archive,
-    scribes: [Scribe<'a>; 2],
-    warden: Warden<'a>,
-    listeners: Listeners<'a>,
+struct Run<'a> {
+    setup: &'a Setup,
+    world: World<'a>,
+    observer: Observer,
+    faults: Faults,
+    capacity: Capacity,
     operator: Operator<'a>,
-    steward: Steward<'a>,
-    quota: Quota<'a>,
-    clocks: Clocks,
-    faults: Faults<'a>,
+    replacements: Replacements<'a>,
+    clients: Clients<'a>,
+    scans: ScanClient,
+    levels: [LevelClient<'a>; 2],
+    users: UserClient<'a>,
+    pubsub: PubSub<'a>,
     /// The nodes of clusters that are or were shards.
     open: Vec<usize>,
+    /// How often a node may have lost data, as of the last round.
+    losses: u64,
 }
 
-/// Runs a case. With `is_loud` it prints its events on stderr.
-pub fn run(case: &Case, is_loud: bool) -> Outcome {
-    let outcome = caught(|| {
-        let mut net = Net::new(case.seed, case.setup, case.pace, is_loud);
-        let mut world = World {
-            case,
-            clocks: Clocks::new(case, &mut net),
-            net,
-            watch: Watch::new(case.setup),
-            clients: Clients::new(case),
-            archive: Archive::new(case.seed),
-            scribes: [Db::QUORUM, Db::EVENTUAL].map(|db| Scribe::new(case, db)),
-            warden: Warden::new(case),
-            listeners: Listeners::new(case),
-            operator: Operator::new(case),
-            steward: Steward::new(case),
-            quota: Quota::new(case, scans::slots(case.setup.slots)),
-            faults: Faults::new(case),
-            open: Vec::from_iter(0..case.setup.nodes),
-        };
-        let ran = world.begin().and_then(|()| world.work()).and_then(|()| world.end());
-        let ran = world.faults.failure.take().map_or(ran, Err);
-        world.clients.abandon(world.net.now());
-        // Check the history even after a failure: a safety violation may be the reason why the run did not finish.
-        let checked = world.clients.history.check(case);
-        Outcome {
-            undecided: checked.as_ref().copied().unwrap_or_default(),
-            failure: checked.and(ran).err(),
-            hash: world.net.hash,
-            simulated_ms: world.net.now() / MS,
-            answered: world.clients.answered,
-            failed: world.clients.failed,
-            listings: world.archive.done,
-            moves: world.watch.moves,
-            seen: BTreeMap::from([
-                ("agreements in database 2", world.scribes[1].agreed),
-                ("checks of users and scripts", world.warden.checked),
-                ("full shards", world.quota.times),
-                ("invalidations", world.listeners.caches.invalidations),
-                ("messages", world.listeners.subscribers.messages),
-                ("subscriptions in transactions", world.listeners.subscribers.transactions),
-                ("members replaced", world.steward.done),
-                ("redirects", world.clients.redirected),
-                ("replies in database 1", world.scribes[0].answered),
-                ("replies in database 2", world.scribes[1].answered),
-            ]),
-            struck: world.faults.struck,
-            aimed: world.faults.aimed,
-        }
-    });
-    outcome.unwrap_or_else(|failure| Outcome { failure: Some(failure), ..Outcome::default() })
+/// Runs a case, whose part about shards is `shards`. With `events` the trace keeps its events, not only their hash.
+pub fn run(case: &Case, shards: &Shards, events: bool) -> Report {
+    let setup = &Setup::new(case, shards);
+    let mut run = Run {
+        setup,
+        world: World::new(case, events, None),
+        observer: Observer::new(case),
+        faults: Faults::new(shards.severity, case.config.nodes),
+        capacity: Capacity::new(setup, scans::slots(setup.slots)),
+        operator: Operator::new(setup),
+        replacements: Replacements::new(setup),
+        clients: Clients::new(setup),
+        scans: ScanClient::new(case.seed),
+        levels: [Db::QUORUM, Db::EVENTUAL].map(|db| LevelClient::new(setup, db)),
+        users: UserClient::new(setup),
+        pubsub: PubSub::new(setup),
+        open: Vec::from_iter(0..shards.size),
+        losses: 0,
+    };
+    let ended = run.begin().and_then(|()| run.work()).and_then(|()| run.end());
+    run.report(ended)
 }
 
-macro_rules! doors {
-    ($world:ident) => {
-        Doors {
-            open: &$world.open,
-            excused_until: &$world.faults.excused_until,
-            calm_from: $world.faults.calm_from(),
-            losses: $world.faults.losses,
-            power_losses: &$world.faults.power_losses,
-            quota: &$world.quota,
-            watch: &$world.watch,
+/// Borrows the [`Context`] of a run, and leaves its other fields free.
+macro_rules! context {
+    ($run:ident) => {
+        Context {
+            open: &$run.open,
+            excused_until: &$run.faults.excused_until,
+            stable_from: $run.faults.stable_from(),
+            losses: $run.losses,
+            capacity: &$run.capacity,
+            observer: &$run.observer,
         }
     };
 }
 
-impl World<'_> {
-    /// Waits until the first cluster has bootstrapped, and writes the archive's keys to it.
+impl Run<'_> {
+    /// Waits until the first cluster has bootstrapped, and writes the keys that are listed later.
     fn begin(&mut self) -> Result<(), Failure> {
-        self.wait_for("service", |world| {
-            let serves = |at: &usize| {
-                world.net.cluster.node(*at).is_some_and(|it| it.raft_applied().is_some())
-            };
-            (!world.open.iter().all(serves)).then(|| "the first cluster does not form".to_owned())
-        })?;
-        self.run_archive()
-    }
-
-    fn work(&mut self) -> Result<(), Failure> {
-        let end = self.net.now() + SPAN_MAX;
-        while self.net.now() < end && (self.operator.left > 0 || !self.is_at_rest()) {
-            let turns = [
-                self.clients.next_turn(),
-                self.archive.turn,
-                self.scribes[0].turn,
-                self.scribes[1].turn,
-                self.warden.next_turn(),
-                self.listeners.turn,
-                self.operator.turn,
-                self.steward.next_turn(),
-                self.quota.next_turn(),
-            ];
-            self.net.round(turns.into_iter().fold(self.faults.next_turn(), u64::min));
-            let now = self.net.now();
-            let mut has_faults = false;
-            for sighting in self.watch.look(&self.net.cluster)? {
-                self.on_sighting(&sighting);
-                has_faults |= self.faults.on_sighting(&mut self.net, &sighting);
-                self.list_open();
-            }
-            if has_faults
-                | self.faults.strike_blindly(&mut self.net)
-                | self.faults.run(&mut self.net)
-            {
-                self.clients.stir(now, None);
-            }
-            if let Some(cluster) = self.operator.used_up(now, &self.watch)
-                && self.faults.renew(&mut self.net, cluster)
-            {
-                self.watch.shards[cluster] = None;
-                self.list_open();
-            }
-            self.clocks.run(&mut self.net);
-            self.steward.run(&mut self.net, &mut self.faults);
-            self.quota.run(&mut self.net, &self.watch)?;
-            self.operator.run(&mut self.net, &self.watch, &self.open);
-            self.clients.receive(&mut self.net, doors!(self))?;
-            self.operator.check_report(&mut self.net, &self.open)?;
-            self.clients.send(&mut self.net, doors!(self));
-            self.archive.run(&mut self.net, doors!(self))?;
-            for scribe in &mut self.scribes {
-                scribe.run(&mut self.net, doors!(self))?;
-            }
-            self.warden.run(&mut self.net, doors!(self))?;
-            self.listeners.run(&mut self.net, doors!(self))?;
+        self.wait_for_all("the first cluster does not form", |node| node.raft_applied().is_some())?;
+        self.finish_scan()?;
+        if self.setup.shards.has_keyspace_events {
+            Connection::open(&mut self.world, 0, 0).send(&mut self.world, ENABLE_KEYSPACE_EVENTS);
+            self.wait_for_all("keyspace events stay off", |node| {
+                node.settings().events != Events::NONE
+            })?;
         }
         Ok(())
     }
 
-    fn on_sighting(&mut self, sighting @ Sighting { moment, leader, slot, .. }: &Sighting) {
-        self.net.tell(format_args!("{sighting:?}"));
-        let now = self.net.now();
-        if moment.is_of_levels() || *moment == Moment::PlanCommitted {
-            self.scribes.iter_mut().for_each(|scribe| scribe.stir(now));
-        }
-        if !moment.is_of_levels() {
-            let tag = (0..self.case.used_slots).find(|tag| *slot == Some(self.case.slot_of(*tag)));
-            if tag.is_some() || slot.is_none() {
-                self.clients.stir(now, tag);
+    fn work(&mut self) -> Result<(), Failure> {
+        let end = self.world.now_us() + SPAN_MAX;
+        self.faults.is_enabled = true;
+        while self.world.now_us() < end && (self.operator.left > 0 || !self.is_at_rest()) {
+            let turns = [
+                self.clients.next_turn(),
+                self.scans.turn,
+                self.levels[0].turn,
+                self.levels[1].turn,
+                self.users.next_turn(),
+                self.pubsub.turn,
+                self.operator.turn,
+                self.replacements.next_turn(),
+            ];
+            for progress in self.advance(turns.into_iter().fold(end, u64::min))? {
+                self.on_progress(&progress);
             }
-            self.archive.stir(now);
-            self.listeners.stir(now);
+            if let Some(cluster) =
+                self.operator.removed_cluster(self.world.now_us(), &self.observer)
+                && self.faults.renew(&mut self.world, cluster * self.setup.shards.size)
+            {
+                self.observer.shards[cluster] = None;
+                self.list_open();
+            }
+            let (world, context) = (&mut self.world, context!(self));
+            self.operator.run(world, &self.observer, &self.open);
+            self.clients.receive(world, context)?;
+            self.operator.check_report(world, &self.open)?;
+            self.clients.send(world, context);
+            self.scans.run(world, context)?;
+            self.levels.iter_mut().try_for_each(|client| client.run(world, context))?;
+            self.users.run(world, context)?;
+            self.pubsub.run(world, context)?;
         }
-        self.steward.on_sighting(&mut self.net, &mut self.faults, *leader);
-        self.quota.on_sighting(&self.net, &self.watch, *leader);
+        self.faults.is_enabled = false;
+        Ok(())
+    }
+
+    /// Triggers faults, and makes clients send more, when a leader has taken a step.
+    fn on_progress(&mut self, progress: &Progress) {
+        let (Progress { step, leader, slot, .. }, now) = (*progress, self.world.now_us());
+        if step.is_of_levels() || step == MoveStep::PlanCommitted {
+            self.levels.iter_mut().for_each(|client| client.speed_up(now));
+        }
+        if !step.is_of_levels() {
+            let tag = (0..self.setup.used_slots).find(|tag| slot == Some(self.setup.slot_of(*tag)));
+            if tag.is_some() || slot.is_none() {
+                self.clients.speed_up(now, tag);
+            }
+            self.scans.speed_up(now);
+            self.pubsub.speed_up(now);
+        }
+        self.replacements.on_progress(&mut self.world, &mut self.faults, leader);
+        self.faults.on_progress(&mut self.world, progress);
+        self.list_open();
     }
 
     fn is_at_rest(&self) -> bool {
-        self.watch.plan().is_some_and(|plan| plan.is_stopped) || self.watch.is_balanced()
+        self.observer.plan().is_some_and(|plan| plan.is_stopped) || self.observer.is_balanced()
     }
 
     fn list_open(&mut self) {
-        let is_open = |node: &usize| self.watch.shards[node / self.case.setup.nodes].is_some();
-        self.open = (0..self.net.cluster.len()).filter(is_open).collect();
+        let is_open = |node: &usize| self.observer.shards[node / self.setup.shards.size].is_some();
+        self.open = (0..self.world.hosts.len()).filter(is_open).collect();
     }
 
-    fn end(&mut self) -> Result<(), Failure> {
-        self.net.tell(format_args!("no more faults begin"));
-        self.wait_for("workload", |world| {
-            (!world.faults.is_over() || !world.quota.is_over()).then(|| "a fault lasts".to_owned())
+    /// Runs the final phase. Returns how many milliseconds the shards needed to converge after the last fault.
+    fn end(&mut self) -> Result<u64, Failure> {
+        self.world.log(format_args!("no more faults begin"));
+        self.wait_for("workload", |run| {
+            (run.world.faults_on > 0).then(|| "a fault lasts".to_owned())
         })?;
-        self.wait_for("completion", |world| world.steward.unfinished())?;
-        self.wait_for("service", |world| {
-            world.clients.feed(&mut world.net, 0);
-            world.clients.unanswered()
+        let quiet_at = self.world.now_us();
+        self.wait_for("completion", |run| run.replacements.unfinished())?;
+        self.wait_for("service", |run| {
+            run.clients.feed(&mut run.world, 0);
+            run.clients.unanswered()
         })?;
         self.settle()?;
-        self.list_open();
-        self.net.tell(format_args!("all nodes must serve"));
+        let settled_ms = (self.world.now_us() - quiet_at) / MS;
+        self.world.log(format_args!("all nodes must serve"));
         for node in self.open.clone() {
             self.wait_for("service", Self::serving(node))?;
         }
         // Members differ in a value until the slowest clock of their shard says that it has expired.
-        let lag = self.case.skew.map_or(0, |skew| skew.within_ms * MS);
-        self.wait_longer_for(("service", lag), |world| {
-            world.scribes.iter_mut().filter_map(Scribe::finish).last()
+        self.wait_for_longer("service", self.clock_lag(), |run| {
+            run.levels.iter_mut().filter_map(LevelClient::finish).last()
         })?;
-        self.wait_for("listeners", |world| world.listeners.finish(&mut world.net))?;
-        self.archive.read_next();
-        self.run_archive()?;
+        self.wait_for("listeners", |run| run.pubsub.finish(&mut run.world))?;
+        self.wait_for("keyspace", |run| run.pubsub.keyspace.finish(&mut run.world))?;
+        self.scans.read_next();
+        self.finish_scan()?;
         // A late command of the operator may have changed the plan again.
         self.settle()?;
-        self.list_open();
-        for node in self.open.clone().into_iter().filter(|_| self.case.setup.has_cluster_ports) {
-            self.wait_for("moved", Self::surveyed(node))?;
+        for node in self.open.clone().into_iter().filter(|_| self.setup.shards.has_cluster_ports) {
+            self.wait_for("moved", Self::redirecting(node))?;
         }
-        self.run_warden()?;
-        for node in self.warden.members() {
-            self.wait_for("commons", |world| {
-                world.warden.audit(&mut world.net, doors!(world), node)
-            })?;
+        self.run_users()?;
+        for node in self.users.members() {
+            self.wait_for("users", |run| run.users.audit(&mut run.world, context!(run), node))?;
         }
-        let nodes = (0..self.net.cluster.len()).filter_map(|node| self.net.cluster.node(node));
+        let nodes = (0..self.world.hosts.len()).filter_map(|node| self.world.node(node));
         nodes.for_each(|node| node.store().strong.check());
-        Ok(())
+        Ok(settled_ms)
+    }
+
+    /// Returns the largest difference between the wall clocks of one shard, once the faults have ended.
+    fn clock_lag(&self) -> u64 {
+        let shards = self.world.case.config.clock_offsets_ms.chunks(self.setup.shards.size);
+        let lag = |offsets: &[i64]| Some(offsets.iter().max()?.abs_diff(*offsets.iter().min()?));
+        shards.filter_map(lag).max().unwrap_or(0) * MS
     }
 
     fn settle(&mut self) -> Result<(), Failure> {
-        self.wait_for("convergence", |world| {
-            if world.watch.plan().is_some_and(|plan| plan.is_stopped) {
-                Line::open(&mut world.net, 0, 0).send(&mut world.net, "SHARDS BALANCE 0");
+        self.wait_for("convergence", |run| {
+            if run.observer.plan().is_some_and(|plan| plan.is_stopped) {
+                Connection::open(&mut run.world, 0, 0).send(&mut run.world, "SHARDS BALANCE 0");
             }
-            world.watch.unsettled(&world.net.cluster)
-        })
+            run.observer.unsettled(&run.world)
+        })?;
+        self.list_open();
+        Ok(())
     }
 
     /// Returns a stage for `wait_for` in which `node` must write a key of each slot in use. Node 0 must also read all
     /// keys.
     fn serving(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
         let mut failed_before = None;
-        move |world| {
-            let (clients, tags) = (&mut world.clients, 0..world.case.used_slots);
+        move |run| {
+            let (clients, tags) = (&mut run.clients, 0..run.setup.used_slots);
             if let Some(open) = clients.unanswered() {
                 return Some(open);
             } else if failed_before.replace(clients.failed) == Some(clients.failed) {
                 return None;
             }
-            for db in &world.case.databases {
+            for db in &run.setup.shards.databases {
                 let writes = tags.clone().map(|tag| Request::plain(tag, Action::Increment));
                 let reads = if node == 0 { clients.readings() } else { Vec::new() };
-                clients.ask(&mut world.net, (node, *db), writes.chain(reads).collect());
+                clients.ask(&mut run.world, node, *db, writes.chain(reads).collect());
             }
             Some(format!("n{node} fails requests"))
         }
@@ -301,87 +259,177 @@ impl World<'_> {
 
     /// Returns a stage for `wait_for` in which the cluster port of `node` must redirect clients to the leader of each
     /// slot's owner.
-    fn surveyed(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
-        let (mut open, mut why) = (None::<Survey>, format!("n{node} does not answer"));
-        move |world| {
-            let (net, case) = (&mut world.net, world.case);
-            if let Some(result) = open.as_mut().and_then(|it| it.poll(net, case, &world.watch)) {
-                (why, open) = (result.err()?, None);
+    fn redirecting(node: usize) -> impl FnMut(&mut Self) -> Option<String> {
+        let (mut check, mut why) = (None::<SlotMapCheck>, format!("n{node} does not answer"));
+        move |run| {
+            let (world, setup) = (&mut run.world, run.setup);
+            if let Some(result) = check.as_mut().and_then(|it| it.poll(world, setup, &run.observer))
+            {
+                why = result.err()?;
+                check = None;
             }
-            open.get_or_insert_with(|| Survey::begin(net, case, node));
+            check.get_or_insert_with(|| SlotMapCheck::begin(world, setup, node));
             Some(why.clone())
         }
     }
 
     /// Runs the client for users and scripts for a while after all faults have stopped having an effect, because only
     /// then must each change be visible at once.
-    fn run_warden(&mut self) -> Result<(), Failure> {
-        if !self.case.has_scripts || !self.watch.plan().is_some_and(Plan::has_several) {
+    fn run_users(&mut self) -> Result<(), Failure> {
+        if !self.setup.shards.has_scripts || !self.observer.plan().is_some_and(Plan::has_several) {
             return Ok(());
         }
-        let begin = self.faults.calm_from().max(self.net.now());
-        while self.net.now() < begin + CALM_SPAN {
-            if self.net.now() >= begin {
-                self.warden.run(&mut self.net, doors!(self))?;
+        let begin = self.faults.stable_from().max(self.world.now_us());
+        while self.world.now_us() < begin + USERS_SPAN {
+            if self.world.now_us() >= begin {
+                self.users.run(&mut self.world, context!(self))?;
             }
-            self.round(self.warden.next_turn().clamp(begin, begin + CALM_SPAN))?;
+            self.drain(self.users.next_turn().clamp(begin, begin + USERS_SPAN))?;
         }
         Ok(())
     }
 
-    /// Runs until the archive's client has completed its next task.
-    fn run_archive(&mut self) -> Result<(), Failure> {
-        let (done, end) = (self.archive.done, self.net.now() + PATIENCE);
-        while self.archive.done == done {
-            if self.net.now() >= end {
-                return Err(Failure::new(Kind::Liveness, "service", "the archive is not served"));
+    /// Runs until the scanning client has completed its next task.
+    fn finish_scan(&mut self) -> Result<(), Failure> {
+        let (done, end) = (self.scans.done, self.world.now_us() + TIMEOUT);
+        while self.scans.done == done {
+            if self.world.now_us() >= end {
+                return Err(Failure::new(
+                    Kind::Liveness,
+                    "service",
+                    "the listed keys are not served",
+                ));
             }
-            self.archive.run(&mut self.net, doors!(self))?;
-            self.round(self.archive.turn)?;
+            self.drain(self.scans.turn)?;
+            self.scans.run(&mut self.world, context!(self))?;
         }
         Ok(())
     }
 
-    /// Runs until `lacking` returns `None`. If that does not happen within `PATIENCE`, `oracle` fails.
+    /// Runs until `holds` is true for all nodes that clients may use.
+    fn wait_for_all(&mut self, why: &str, holds: fn(&Node) -> bool) -> Result<(), Failure> {
+        self.wait_for("service", |run| {
+            let all_hold = run.open.iter().all(|id| run.world.node(*id).is_some_and(holds));
+            (!all_hold).then(|| why.to_owned())
+        })
+    }
+
+    /// Runs until `unfinished` returns `None`. If that does not happen within `TIMEOUT`, `oracle` fails.
     fn wait_for(
         &mut self,
         oracle: &'static str,
-        lacking: impl FnMut(&mut Self) -> Option<String>,
+        unfinished: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        self.wait_longer_for((oracle, 0), lacking)
+        self.wait_for_longer(oracle, 0, unfinished)
     }
 
-    fn wait_longer_for(
+    fn wait_for_longer(
         &mut self,
-        (oracle, more): (&'static str, u64),
-        mut lacking: impl FnMut(&mut Self) -> Option<String>,
+        oracle: &'static str,
+        extra: u64,
+        mut unfinished: impl FnMut(&mut Self) -> Option<String>,
     ) -> Result<(), Failure> {
-        let (end, waited_ms) = (self.net.now() + PATIENCE + more, (PATIENCE + more) / MS);
-        while let Some(detail) = lacking(self) {
-            if self.net.now() >= end {
-                return Err(Failure::new(Kind::Liveness, oracle, &detail).after(waited_ms));
+        let end = self.world.now_us() + TIMEOUT + extra;
+        while let Some(detail) = unfinished(self) {
+            if self.world.now_us() >= end {
+                return Err(
+                    Failure::new(Kind::Liveness, oracle, &detail).after((TIMEOUT + extra) / MS)
+                );
             }
-            let next = self.net.now() + LOOK;
-            while self.net.now() < next {
-                self.round(next)?;
+            let next = self.world.now_us() + POLL_INTERVAL;
+            while self.world.now_us() < next {
+                self.drain(next)?;
             }
         }
         Ok(())
     }
 
-    /// Runs one round in which no new fault, command or ordinary client request starts.
-    fn round(&mut self, limit: u64) -> Result<(), Failure> {
-        self.net.round(limit.min(self.faults.next_frame()));
-        for sighting in self.watch.look(&self.net.cluster)? {
-            self.net.tell(format_args!("{sighting:?}"));
+    /// Runs one round in which no command of the operator and no ordinary request starts.
+    fn drain(&mut self, limit: u64) -> Result<(), Failure> {
+        self.advance(limit.min(self.world.now_us() + ROUND_MAX))?;
+        let (world, context) = (&mut self.world, context!(self));
+        self.levels.iter_mut().try_for_each(|client| client.drain(world, context))?;
+        self.pubsub.receive(world, context)?;
+        self.clients.receive(world, context)
+    }
+
+    /// Handles events until the time `limit`, until a leader takes a step, or until shortly after a fault or something
+    /// for a client has come. Returns the steps that leaders have taken.
+    fn advance(&mut self, limit: u64) -> Result<Vec<Progress>, Failure> {
+        let reaction = self.setup.hop / 4;
+        let (mut until, mut taken) = (limit.max(self.world.now_us() + reaction), Vec::new());
+        while taken.is_empty()
+            && let Some(event) = self.world.next_event(until)?
+        {
+            if self.handle(event)? {
+                until = until.min(self.world.now_us() + reaction);
+            }
+            taken = self.observer.observe(&self.world)?;
         }
-        self.faults.run(&mut self.net);
-        self.steward.run(&mut self.net, &mut self.faults);
-        self.quota.run(&mut self.net, &self.watch)?;
-        for scribe in &mut self.scribes {
-            scribe.look(&mut self.net, doors!(self))?;
+        taken.iter().for_each(|progress| self.world.log(format_args!("{progress:?}")));
+        self.replacements.run(&mut self.world, &mut self.faults);
+        self.losses = self.world.losses();
+        self.world.check_hosts()?;
+        self.world.false_claim.take().map_or(Ok(()), Err)?;
+        self.capacity.check_slots(&self.observer)?;
+        Ok(taken)
+    }
+
+    /// Handles one event. Returns whether clients should react to it.
+    fn handle(&mut self, event: Event) -> Result<bool, Failure> {
+        let (now, world) = (self.world.now_us(), &mut self.world);
+        match event {
+            Event::Begin(index) if self.faults.begin(world, index) => {
+                self.capacity.on_fault_begun(world, &self.observer, world.fault_kinds[index]);
+                self.clients.speed_up(now, None);
+            }
+            Event::Begin(_) => {}
+            Event::End(index) => {
+                self.faults.end(world, index)?;
+                self.capacity.on_fault_ended(now, world.fault_kinds[index]);
+                self.clients.speed_up(now, None);
+            }
+            Event::Arrive(end, ..) if world.net.place(end) == world.host_of_visits() => {
+                world.handle(event)
+            }
+            _ => {
+                world.handle(event);
+                return Ok(false);
+            }
         }
-        self.listeners.receive(&mut self.net, doors!(self))?;
-        self.clients.receive(&mut self.net, doors!(self))
+        Ok(true)
+    }
+
+    fn report(mut self, ended: Result<u64, Failure>) -> Report {
+        self.clients.abandon(self.world.now_us());
+        // Check the history even after a failure: a safety violation may be the reason why the run did not finish.
+        let checked = self.clients.history.check(self.setup);
+        self.world.histories = checked.clone().unwrap_or_default();
+        let settled_ms = checked.and(ended);
+        let mut report = self.world.report(settled_ms.clone().err());
+        report.settled_ms = settled_ms.ok();
+        report.coverage.answered = self.clients.answered;
+        let counts = [
+            ("agreements in database 2", self.levels[1].agreed),
+            ("checks of users and scripts", self.users.checked),
+            ("events of evictions", self.pubsub.keyspace.evictions),
+            ("failed or lost requests", self.clients.failed),
+            ("invalidations", self.pubsub.caches.invalidations),
+            ("keyspace events", self.pubsub.keyspace.events),
+            ("listings of keys", self.scans.done),
+            ("members replaced", self.replacements.done),
+            ("messages", self.pubsub.subscribers.messages),
+            ("moves of slots", self.observer.moves),
+            ("redirects", self.clients.redirected),
+            ("replies in database 1", self.levels[0].answered),
+            ("replies in database 2", self.levels[1].answered),
+            ("subscriptions in transactions", self.pubsub.subscribers.transactions),
+        ];
+        report.coverage.seen.extend(counts.map(|(what, count)| (what.to_owned(), count)));
+        for step in MoveStep::ALL {
+            let count = self.faults.triggered.get(&step).copied().unwrap_or(0);
+            report.coverage.seen.insert(format!("faults at {step:?}"), count);
+        }
+        report
     }
 }

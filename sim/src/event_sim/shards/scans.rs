@@ -1,15 +1,16 @@
-//! The archive: keys that are written before the first shard is added and never change, and the client that lists them.
+//! A client that writes some keys before the first shard is added, and then lists them while their slots move.
 
-use super::{clients::Doors, connection::Line, net::Net, setup::MS};
+use super::{clients::Context, connection::Connection, setup::MS};
 use crate::{
     chance::Chance,
+    event_sim::World,
     oracle::{Failure, Kind},
 };
 use base::slot::Slot;
 use data::command::op::Answer;
 use std::collections::BTreeSet;
 
-/// The database of the archive. No other client uses it.
+/// The database of these keys. No other client uses it.
 const DB: u8 = 7;
 const KEYS: usize = 24;
 
@@ -24,9 +25,9 @@ enum Task {
 }
 
 #[derive(Debug)]
-pub(super) struct Archive {
+pub(super) struct ScanClient {
     chance: Chance,
-    line: Option<Line>,
+    connection: Option<Connection>,
     /// The current task, which is retried until it succeeds. A scan may continue at any node.
     task: Task,
     asked_at: Option<u64>,
@@ -36,29 +37,34 @@ pub(super) struct Archive {
     pub(super) done: u64,
 }
 
-impl Archive {
+impl ScanClient {
     pub(super) const fn new(seed: u64) -> Self {
-        let chance = Chance::new(seed, "shard archive", 0);
-        Self { chance, line: None, task: Task::Write, asked_at: None, turn: 0, done: 0 }
+        let chance = Chance::new(seed, "shard scans", 0);
+        Self { chance, connection: None, task: Task::Write, asked_at: None, turn: 0, done: 0 }
     }
 
     /// Makes the client send its next request at once, because slots are moving.
-    pub(super) fn stir(&mut self, now: u64) {
+    pub(super) fn speed_up(&mut self, now: u64) {
         self.turn = self.turn.min(now);
     }
 
     /// Drops the current task, so that the next request reads all values.
     pub(super) fn read_next(&mut self) {
-        (self.task, self.line, self.asked_at, self.turn) = (Task::Read, None, None, 0);
+        (self.task, self.connection, self.asked_at, self.turn) = (Task::Read, None, None, 0);
     }
 
-    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        if let Some(line) = &mut self.line {
-            let (node, answer, is_closed) = (line.node, line.poll(net).pop(), line.is_closed(net));
+    pub(super) fn run(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        if let Some(connection) = &mut self.connection {
+            let (node, answer, is_closed) =
+                (connection.node, connection.poll(world).pop(), connection.is_closed(world));
             match (answer, self.asked_at) {
                 (Some(Answer::Error(error)), Some(start)) => {
-                    (self.asked_at, self.line) = (None, None);
-                    doors.excuse(node, start, &error)?;
+                    (self.asked_at, self.connection) = (None, None);
+                    context.excuse(node, start, &error)?;
                 }
                 (Some(answer), _) => {
                     self.asked_at = None;
@@ -66,40 +72,40 @@ impl Archive {
                         Failure::new(Kind::Safety, "scan", &format!("at n{node}: {why}"))
                     })?;
                 }
-                (None, _) if is_closed => (self.asked_at, self.line) = (None, None),
+                (None, _) if is_closed => (self.asked_at, self.connection) = (None, None),
                 (None, _) => {}
             }
         }
-        if self.turn <= net.now() {
-            self.turn = net.now() + 1 + self.chance.below(300 * MS);
-            if self.asked_at.is_none() && !doors.open.is_empty() {
-                self.ask(net, doors);
+        if self.turn <= world.now_us() {
+            self.turn = world.now_us() + 1 + self.chance.below(300 * MS);
+            if self.asked_at.is_none() && !context.open.is_empty() {
+                self.ask(world, context);
             }
         }
         Ok(())
     }
 
-    fn ask(&mut self, net: &mut Net, doors: Doors<'_>) {
-        let node = self.chance.pick(doors.open);
+    fn ask(&mut self, world: &mut World<'_>, context: Context<'_>) {
+        let node = self.chance.pick(context.open);
         // A node that can't reach a majority lists its local data. A node that has a layout has all keys that were
         // written before that layout.
-        let is_current = net.cluster.node(node).is_some_and(|node| node.layout().is_some());
+        let is_current = world.node(node).is_some_and(|node| node.layout().is_some());
         let command = match &self.task {
             Task::Read => names().fold("MGET".to_owned(), |words, key| words + " " + &key),
             Task::Write => {
                 names().fold("MSET".to_owned(), |words, key| format!("{words} {key} {key}"))
             }
-            _ if self.line.is_none() && !is_current => return,
+            _ if self.connection.is_none() && !is_current => return,
             Task::Count => "DBSIZE".to_owned(),
             Task::List => "KEYS *".to_owned(),
             Task::Scan(cursor, _) => {
                 format!("SCAN {cursor} COUNT {}", self.chance.pick(&[2, 5, 10]))
             }
         };
-        let line = self.line.get_or_insert_with(|| Line::open(net, node, DB));
-        net.tell(format_args!("the archivist on n{} sends {command:.24}", line.node));
-        line.send(net, &command);
-        self.asked_at = Some(net.now());
+        let connection = self.connection.get_or_insert_with(|| Connection::open(world, node, DB));
+        world.log(format_args!("the scanning client on n{} sends {command:.24}", connection.node));
+        connection.send(world, &command);
+        self.asked_at = Some(world.now_us());
     }
 
     fn on_answer(&mut self, answer: &Answer<'_>) -> Result<(), String> {
@@ -132,17 +138,17 @@ impl Archive {
             2 => Task::Read,
             _ => Task::Scan("0".to_owned(), BTreeSet::new()),
         };
-        (self.done, self.line) = (self.done + 1, None);
+        (self.done, self.connection) = (self.done + 1, None);
         Ok(())
     }
 }
 
-/// Returns the slots of the archive's keys, in a database with `count` slots.
+/// Returns the slots of the client's keys, in a database with `count` slots.
 pub(super) fn slots(count: u32) -> Vec<u32> {
     names().map(|name| Slot::of(name.as_bytes(), count).0).collect()
 }
 
-/// Returns the names of the archive's keys. The value of each key is its name.
+/// Returns the names of the client's keys. The value of each key is its name.
 fn names() -> impl Iterator<Item = String> {
     (0..KEYS).map(|number| format!("k{number:02}"))
 }

@@ -1,24 +1,24 @@
-//! `Warden` is a client that creates users and loads scripts at one node, and uses them at others. It has one
+//! `UserClient` is a client that creates users and loads scripts at one node, and uses them at others. It has one
 //! connection at a time.
 //!
 //! Each user is created once and deleted once, and each script is loaded once. A node must show a change as soon as it
 //! can be expected to have it: at once if no fault was in effect, and otherwise after a while without faults.
 
 use super::{
-    clients::Doors,
-    connection::Line,
-    net::Net,
-    setup::{Case, MS},
+    clients::Context,
+    connection::Connection,
+    setup::{MS, Setup},
 };
 use crate::{
     chance::Chance,
+    event_sim::World,
     oracle::{Failure, Kind},
 };
 use base::shards::{Layout, Phase};
 use data::command::{op::Answer, script};
 use node::Node;
 
-const ORACLE: &str = "commons";
+const ORACLE: &str = "users";
 /// Maximum number of users and scripts in one run.
 const ITEMS_MAX: usize = 60;
 /// Without a fault, a change reaches all nodes within this time. A node that has joined reaches the first shard within
@@ -44,7 +44,7 @@ struct Item {
     node: usize,
 }
 
-/// What the client does on one connection. A variant's field is an index into `Warden::items`.
+/// What the client does on one connection. A variant's field is an index into `UserClient::items`.
 #[derive(Clone, Copy, Debug)]
 enum Task {
     Add(usize),
@@ -56,32 +56,31 @@ enum Task {
 }
 
 #[derive(Debug)]
-struct Visit {
-    line: Line,
+struct Session {
+    connection: Connection,
     task: Task,
     start: u64,
     commands: usize,
     answers: Vec<Answer<'static>>,
-    /// The node's count in `Warden::losses` when the connection was opened.
+    /// The number of data losses when the connection was opened.
     losses: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Warden<'a> {
-    case: &'a Case,
+pub(super) struct UserClient<'a> {
+    setup: &'a Setup,
     chance: Chance,
     items: Vec<Item>,
-    visit: Option<Visit>,
+    session: Option<Session>,
     /// The item that was just changed.
     fresh: Option<usize>,
     /// For each node that is a member of a shard: the shard's id, whether there are several shards, and since when both
     /// have been so.
-    standing: Vec<Option<(u16, bool, u64)>>,
+    status: Vec<Option<(u16, bool, u64)>>,
     /// Whether a SCRIPT FLUSH may have run. It may reach a node after a script that was loaded later.
     has_loose_flush: bool,
-    /// For each node, the number of faults that may have lost its changes: disks lost anywhere, plus its own power
-    /// failures.
-    losses: Vec<u64>,
+    /// Number of data losses that the client has accounted for.
+    losses: u64,
     /// When the client starts its next task.
     turn: u64,
     /// Number of successful checks that a node has or lacks an item.
@@ -96,45 +95,49 @@ fn hash(number: usize) -> String {
     script::hex(&script::hash(text(number).as_bytes()))
 }
 
-impl<'a> Warden<'a> {
-    pub(super) fn new(case: &'a Case) -> Self {
+impl<'a> UserClient<'a> {
+    pub(super) fn new(setup: &'a Setup) -> Self {
         Self {
-            case,
-            chance: Chance::new(case.seed, "shard warden", 0),
+            setup,
+            chance: Chance::new(setup.seed, "shard users", 0),
             items: Vec::new(),
-            visit: None,
+            session: None,
             fresh: None,
-            standing: vec![None; case.setup.nodes * case.setup.clusters],
+            status: vec![None; setup.shards.size * setup.clusters],
             has_loose_flush: false,
-            losses: vec![0; case.setup.nodes * case.setup.clusters],
-            turn: if case.has_scripts { 0 } else { u64::MAX },
+            losses: 0,
+            turn: if setup.shards.has_scripts { 0 } else { u64::MAX },
             checked: 0,
         }
     }
 
     pub(super) const fn next_turn(&self) -> u64 {
-        if self.visit.is_some() { u64::MAX } else { self.turn }
+        if self.session.is_some() { u64::MAX } else { self.turn }
     }
 
     /// Processes the replies, and starts the next task if it is due.
-    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        self.receive(net, doors)?;
-        if self.visit.is_some() || self.turn > net.now() {
+    pub(super) fn run(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        self.receive(world, context)?;
+        if self.session.is_some() || self.turn > world.now_us() {
             return Ok(());
         }
         let nodes = self.members();
         if nodes.is_empty() {
-            self.turn = net.now() + SPREAD;
+            self.turn = world.now_us() + SPREAD;
         } else {
             let (node, task) = (self.chance.pick(&nodes), self.task());
-            self.ask(net, node, task);
+            self.ask(world, node, task);
         }
         Ok(())
     }
 
     /// The nodes of the shards that are not removed.
     pub(super) fn members(&self) -> Vec<usize> {
-        (0..self.standing.len()).filter(|node| self.standing[*node].is_some()).collect()
+        (0..self.status.len()).filter(|node| self.status[*node].is_some()).collect()
     }
 
     fn task(&mut self) -> Task {
@@ -152,13 +155,13 @@ impl<'a> Warden<'a> {
             (None, 8..14) if is_user && self.items[any].exists == Some(true) => {
                 Task::DeleteUser(any)
             }
-            (None, 14) if self.case.flushes > 0 => Task::FlushScripts,
+            (None, 14) if self.setup.shards.flushes > 0 => Task::FlushScripts,
             (None, 15..18) if any < self.items.len() => Task::Use(any),
             (None, _) => Task::List,
         }
     }
 
-    fn ask(&mut self, net: &mut Net, node: usize, task: Task) {
+    fn ask(&mut self, world: &mut World<'_>, node: usize, task: Task) {
         let is_script = |number: usize| self.items[number].sort == Sort::Script;
         let commands = match task {
             Task::Add(n) if is_script(n) => vec![format!("SCRIPT LOAD {}", text(n))],
@@ -174,21 +177,22 @@ impl<'a> Warden<'a> {
                 vec![format!("AUTH u{n} p{n}"), format!("GET u{n}:a"), "GET other".to_owned()]
             }
         };
-        let line = Line::open(net, node, 0);
-        net.tell(format_args!("the warden on n{node} sends {:.40}", commands[0]));
-        commands.iter().for_each(|command| line.send(net, command));
-        let (start, commands, losses) = (net.now(), commands.len(), self.losses[node]);
-        self.visit = Some(Visit { line, task, start, commands, answers: Vec::new(), losses });
+        let connection = Connection::open(world, node, 0);
+        world.log(format_args!("the client for users on n{node} sends {:.40}", commands[0]));
+        commands.iter().for_each(|command| connection.send(world, command));
+        let (start, commands, losses) = (world.now_us(), commands.len(), self.losses);
+        self.session =
+            Some(Session { connection, task, start, commands, answers: Vec::new(), losses });
     }
 
-    fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        let Some(visit) = self.poll(net, doors) else { return Ok(()) };
+    fn receive(&mut self, world: &mut World<'_>, context: Context<'_>) -> Result<(), Failure> {
+        let Some(session) = self.poll(world, context) else { return Ok(()) };
         let pause = if self.fresh.is_some() { 0 } else { self.chance.below(100 * MS) };
-        self.turn = net.now() + pause;
+        self.turn = world.now_us() + pause;
         let wrong = |why: String| Failure::new(Kind::Safety, ORACLE, &why);
-        for (number, exists) in self.shown(&visit).map_err(wrong)? {
-            if self.is_due(&self.items[number], &visit, doors) {
-                self.compare(&visit, number, exists).map_err(wrong)?;
+        for (number, exists) in self.shown(&session).map_err(wrong)? {
+            if self.is_due(&self.items[number], &session, context) {
+                self.compare(&session, number, exists).map_err(wrong)?;
             }
         }
         Ok(())
@@ -196,90 +200,91 @@ impl<'a> Warden<'a> {
 
     /// Checks at the end of a run that `node` has all changes. Returns why that is not established yet, or `None` once
     /// it is.
-    pub(super) fn audit(&mut self, net: &mut Net, doors: Doors<'_>, node: usize) -> Option<String> {
-        let is_meant = |it: &Visit| it.line.node == node && matches!(it.task, Task::List);
+    pub(super) fn audit(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+        node: usize,
+    ) -> Option<String> {
+        let is_meant = |it: &Session| it.connection.node == node && matches!(it.task, Task::List);
         let mut why = format!("n{node} lists no users");
-        if let Some(visit) = self.poll(net, doors).filter(is_meant)
-            && let Ok(shown) = self.shown(&visit)
+        if let Some(session) = self.poll(world, context).filter(is_meant)
+            && let Ok(shown) = self.shown(&session)
             && shown.len() == self.items.len()
         {
             let mut shown = shown.into_iter();
-            why = shown.try_for_each(|(at, exists)| self.compare(&visit, at, exists)).err()?;
+            why = shown.try_for_each(|(at, exists)| self.compare(&session, at, exists)).err()?;
         }
-        if self.visit.is_none() {
-            self.ask(net, node, Task::List);
+        if self.session.is_none() {
+            self.ask(world, node, Task::List);
         }
         Some(why)
     }
 
     /// Returns the current task with its replies if it has finished, and records the change that it made.
-    fn poll(&mut self, net: &mut Net, doors: Doors<'_>) -> Option<Visit> {
-        self.case.has_scripts.then_some(())?;
-        self.follow(net, doors);
-        let mut visit = self.visit.take_if(|visit| {
-            visit.answers.extend(visit.line.poll(net));
-            visit.answers.len() >= visit.commands || visit.line.is_closed(net)
+    fn poll(&mut self, world: &mut World<'_>, context: Context<'_>) -> Option<Session> {
+        self.setup.shards.has_scripts.then_some(())?;
+        self.follow(world, context);
+        let mut session = self.session.take_if(|session| {
+            session.answers.extend(session.connection.poll(world));
+            session.answers.len() >= session.commands || session.connection.is_closed(world)
         })?;
-        visit.line.leave(net);
-        net.tell(format_args!("the warden gets {:?}", visit.answers));
-        self.note_change(net, &visit, doors);
-        Some(visit)
+        session.connection.leave(world);
+        world.log(format_args!("the client for users gets {:?}", session.answers));
+        self.note_change(world, &session, context);
+        Some(session)
     }
 
     /// Updates which nodes are members of shards, and marks the items that a lost disk or a power failure may have
     /// lost.
-    fn follow(&mut self, net: &Net, doors: Doors<'_>) {
-        for (number, known) in self.standing.iter_mut().enumerate() {
+    fn follow(&mut self, world: &World<'_>, context: Context<'_>) {
+        for (number, known) in self.status.iter_mut().enumerate() {
             let is_listed = |own: &&Layout| {
-                let listed = doors.watch.plan().and_then(|plan| plan.get(own.me));
+                let listed = context.observer.plan().and_then(|plan| plan.get(own.me));
                 listed.is_some_and(|shard| shard.phase != Phase::Joining)
             };
-            let present = net.cluster.node(number).filter(|it| it.votes()).and_then(|node| {
-                match node.layout() {
-                    None => (number < self.case.setup.nodes).then_some((0, false)),
+            let present =
+                world.node(number).filter(|it| it.votes()).and_then(|node| match node.layout() {
+                    None => (number < self.setup.shards.size).then_some((0, false)),
                     own => own.filter(is_listed).map(|own| (own.me.0, own.plan.has_several())),
-                }
-            });
+                });
             if present != known.map(|(shard, has_several, _)| (shard, has_several)) {
-                *known = present.map(|(shard, has_several)| (shard, has_several, net.now()));
+                *known = present.map(|(shard, has_several)| (shard, has_several, world.now_us()));
             }
         }
-        let losses = |node: usize| doors.losses + doors.power_losses[node];
+        let has_lost = std::mem::replace(&mut self.losses, context.losses) != context.losses;
         for item in self.items.iter_mut().filter(|it| !it.is_confirmed) {
-            let is_gone = doors.watch.shards[item.node / self.case.setup.nodes].is_none();
-            if self.losses[item.node] != losses(item.node) || (item.sort == Sort::Script && is_gone)
-            {
+            let is_gone = context.observer.shards[item.node / self.setup.shards.size].is_none();
+            if has_lost || (item.sort == Sort::Script && is_gone) {
                 item.exists = None;
             }
         }
-        self.losses.iter_mut().enumerate().for_each(|(node, known)| *known = losses(node));
     }
 
     /// Returns whether, at `time`, the node had been a member of one of several shards for a while, and no fault has
     /// had an effect since.
-    fn is_calm(&self, node: usize, time: u64, doors: Doors<'_>) -> bool {
+    fn is_stable(&self, node: usize, time: u64, context: Context<'_>) -> bool {
         let is_settled =
             |(_, has_several, since): (u16, bool, u64)| has_several && since + SPREAD <= time;
-        doors.calm_from <= time && self.standing[node].is_some_and(is_settled)
+        context.stable_from <= time && self.status[node].is_some_and(is_settled)
     }
 
-    fn note_change(&mut self, net: &Net, visit: &Visit, doors: Doors<'_>) {
-        let (answer, changed) = (visit.answers.first(), (visit.start, net.now()));
+    fn note_change(&mut self, world: &World<'_>, session: &Session, context: Context<'_>) {
+        let (answer, changed) = (session.answers.first(), (session.start, world.now_us()));
         // A member that is leaving does not pass a script on to the others.
         let stays = |node: &Node| !node.is_removed() && node.members().own().stays();
-        let node = visit.line.node;
-        let is_kept =
-            visit.losses == self.losses[node] && net.cluster.node(node).is_some_and(stays);
+        let node = session.connection.node;
+        let is_kept = session.losses == self.losses && world.node(node).is_some_and(stays);
         let is_done = matches!(answer, Some(Answer::Bulk(_) | Answer::Integer(1) | Answer::Ok));
         let is_refused = matches!(answer, Some(Answer::Error(it)) if !it.starts_with("INDOUBT"));
-        let nodes = (0..self.case.setup.nodes).chain([node]);
+        let nodes = (0..self.setup.shards.size).chain([node]);
         let is_confirmed =
-            is_done && nodes.into_iter().all(|at| self.is_calm(at, changed.0, doors));
+            is_done && nodes.into_iter().all(|at| self.is_stable(at, changed.0, context));
         let change = |item: &mut Item, exists: bool, is_sure: bool| {
             let exists = (is_sure && is_kept).then_some(exists);
             *item = Item { exists, changed, is_confirmed, node, ..*item };
         };
-        match visit.task {
+        match session.task {
             Task::List | Task::Use(_) => {}
             Task::Add(number) => {
                 let item = &mut self.items[number];
@@ -304,11 +309,13 @@ impl<'a> Warden<'a> {
     /// Returns what the replies reveal, as (item index, whether the item exists).
     fn shown(
         &self,
-        Visit { task, answers, line, .. }: &Visit,
+        Session { task, answers, connection, .. }: &Session,
     ) -> Result<Vec<(usize, bool)>, String> {
         let begins = |answer: &Answer<'_>, code: &str| matches!(answer, Answer::Error(it) if it.starts_with(code));
         let has_failed = |answer: &Answer<'_>| {
-            ["INDOUBT", "LOADING", "NOREPLICAS", "OOM"].iter().any(|code| begins(answer, code))
+            ["INDOUBT", "LOADING", "MISCONF", "NOREPLICAS", "OOM"]
+                .iter()
+                .any(|code| begins(answer, code))
         };
         Ok(match (*task, &answers[..]) {
             (Task::List, [Answer::List(users), Answer::List(scripts)]) => {
@@ -329,7 +336,7 @@ impl<'a> Warden<'a> {
                 if !(*own == Answer::Nil || has_failed(own)) || !begins(other, "NOPERM") {
                     return Err(format!(
                         "u{number} has other rules at n{}: {answers:?}",
-                        line.node
+                        connection.node
                     ));
                 }
                 vec![(number, true)]
@@ -340,26 +347,26 @@ impl<'a> Warden<'a> {
                 vec![(number, false)]
             }
             (Task::Use(_), [first, ..]) if *first != Answer::Ok && !has_failed(first) => {
-                return Err(format!("{task:?} at n{} is answered {answers:?}", line.node));
+                return Err(format!("{task:?} at n{} is answered {answers:?}", connection.node));
             }
             _ => Vec::new(),
         })
     }
 
-    /// Returns whether the node that answered `visit` was required to have the item's last change.
-    fn is_due(&self, item: &Item, visit: &Visit, doors: Doors<'_>) -> bool {
-        let (node, (sent, answered)) = (visit.line.node, item.changed);
+    /// Returns whether the node that answered `session` was required to have the item's last change.
+    fn is_due(&self, item: &Item, session: &Session, context: Context<'_>) -> bool {
+        let (node, (sent, answered)) = (session.connection.node, item.changed);
         let has_settled =
-            |(.., since): (u16, bool, u64)| since.max(answered) + SPREAD <= visit.start;
-        (item.is_confirmed && self.is_calm(node, sent, doors))
-            || (doors.calm_from <= visit.start && self.standing[node].is_some_and(has_settled))
+            |(.., since): (u16, bool, u64)| since.max(answered) + SPREAD <= session.start;
+        (item.is_confirmed && self.is_stable(node, sent, context))
+            || (context.stable_from <= session.start && self.status[node].is_some_and(has_settled))
     }
 
-    fn compare(&mut self, visit: &Visit, number: usize, exists: bool) -> Result<(), String> {
+    fn compare(&mut self, session: &Session, number: usize, exists: bool) -> Result<(), String> {
         let item = &self.items[number];
         if item.exists == Some(!exists) {
-            let (node, verb) = (visit.line.node, if exists { "has" } else { "lacks" });
-            return Err(format!("at {} us n{node} {verb} item {number}: {item:?}", visit.start));
+            let (node, verb) = (session.connection.node, if exists { "has" } else { "lacks" });
+            return Err(format!("at {} us n{node} {verb} item {number}: {item:?}", session.start));
         }
         self.checked += u64::from(item.exists.is_some());
         Ok(())

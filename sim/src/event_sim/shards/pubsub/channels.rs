@@ -15,7 +15,7 @@ pub(super) enum Sort {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum Outcome {
     /// The message was acknowledged. The field is the time at which it was sent.
     Acknowledged(u64),
     Refused,
@@ -27,35 +27,39 @@ pub(super) struct Channel {
     pub(super) name: String,
     pub(super) sort: Sort,
     /// The outcome of each message. Message `n` is at index `n - 1`.
-    pub(super) fates: Vec<Fate>,
+    pub(super) outcomes: Vec<Outcome>,
 }
 
 /// What a subscriber has received on one channel.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Heard {
+pub(super) struct Received {
     /// The value of the counter that the subscribing transaction read, if any.
     pub(super) read: Option<u64>,
     numbers: Vec<u64>,
 }
 
 impl Channel {
-    pub(super) fn set(&mut self, number: u64, fate: Fate) {
-        self.fates.resize(self.fates.len().max(number as usize), Fate::Unknown);
-        self.fates[number as usize - 1] = fate;
+    pub(super) fn set(&mut self, number: u64, outcome: Outcome) {
+        self.outcomes.resize(self.outcomes.len().max(number as usize), Outcome::Unknown);
+        self.outcomes[number as usize - 1] = outcome;
     }
 
-    fn fate(&self, number: u64) -> Option<Fate> {
-        self.fates.get((number as usize).checked_sub(1)?).copied()
+    fn outcome(&self, number: u64) -> Option<Outcome> {
+        self.outcomes.get((number as usize).checked_sub(1)?).copied()
     }
 
     /// Returns the numbers of the acknowledged messages that were sent after `since`.
     fn due(&self, since: u64) -> impl Iterator<Item = u64> {
-        let is_due = move |fate: &Fate| matches!(fate, Fate::Acknowledged(at) if *at > since);
-        (1..).zip(&self.fates).filter(move |(_, fate)| is_due(fate)).map(|(number, _)| number)
+        let is_due =
+            move |outcome: &Outcome| matches!(outcome, Outcome::Acknowledged(at) if *at > since);
+        (1..)
+            .zip(&self.outcomes)
+            .filter(move |(_, outcome)| is_due(outcome))
+            .map(|(number, _)| number)
     }
 }
 
-impl Heard {
+impl Received {
     pub(super) fn add(&mut self, number: u64) {
         self.numbers.push(number);
     }
@@ -67,14 +71,14 @@ impl Heard {
         if let Some(twice) = numbers.iter().find(|number| !seen.insert(**number)) {
             return Err(format!("{twice} has come twice"));
         } else if let Some(void) =
-            numbers.iter().find(|it| channel.fate(**it) == Some(Fate::Refused))
+            numbers.iter().find(|it| channel.outcome(**it) == Some(Outcome::Refused))
         {
             return Err(format!("{void} has come although it was refused"));
         }
         // A message in doubt may take effect after the next one, which uses another connection.
         let is_sure = |number: &u64| {
             channel.sort == Sort::Counted
-                || matches!(channel.fate(*number), Some(Fate::Acknowledged(_)))
+                || matches!(channel.outcome(*number), Some(Outcome::Acknowledged(_)))
         };
         let sure = Vec::from_iter(read.iter().chain(numbers).copied().filter(is_sure));
         match sure.windows(2).find(|pair| channel.sort != Sort::Loose && pair[0] >= pair[1]) {
@@ -85,7 +89,7 @@ impl Heard {
 
     /// Returns the first missing message that a later one has overtaken. A node may notice the gap late, but must then
     /// disconnect the subscriber.
-    pub(super) fn hole(&self, channel: &Channel, since: u64) -> Option<u64> {
+    pub(super) fn gap(&self, channel: &Channel, since: u64) -> Option<u64> {
         let counts = Vec::from_iter(self.read.iter().chain(&self.numbers).copied());
         let skips = |pair: &&[u64]| channel.sort == Sort::Counted && pair[0] + 1 != pair[1];
         let last = self.numbers.iter().max().filter(|_| channel.sort != Sort::Loose);
@@ -105,11 +109,12 @@ mod tests {
     use super::*;
 
     fn holds(sort: Sort, read: Option<u64>, numbers: &[u64]) -> bool {
-        let sent = Fate::Acknowledged;
-        let fates = vec![sent(1), sent(20), Fate::Unknown, sent(40), sent(50), Fate::Refused];
-        let heard = Heard { read, numbers: numbers.to_vec() };
-        let channel = &Channel { name: String::new(), sort, fates };
-        heard.check(channel).is_ok() && heard.hole(channel, 10).is_none()
+        let sent = Outcome::Acknowledged;
+        let outcomes =
+            vec![sent(1), sent(20), Outcome::Unknown, sent(40), sent(50), Outcome::Refused];
+        let received = Received { read, numbers: numbers.to_vec() };
+        let channel = &Channel { name: String::new(), sort, outcomes };
+        received.check(channel).is_ok() && received.gap(channel, 10).is_none()
     }
 
     #[test]

@@ -2,23 +2,24 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `ear` | one RESP3 connection |
 //! | `channels` | the published messages, and the oracle for what one subscriber has received |
 //! | `subscribers` | publishers and subscribers |
 //! | `caches` | clients with CLIENT TRACKING, and their oracle |
+//! | `keyspace` | subscribers of keyspace events, and the oracles for those events and for eviction |
 
 mod caches;
 mod channels;
-mod ear;
+mod keyspace;
 mod subscribers;
 
 use super::{
-    clients::Doors,
-    net::Net,
-    setup::{Case, MS},
+    clients::Context,
+    setup::{MS, Setup},
 };
-use crate::{chance::Chance, oracle::Failure};
+use crate::{chance::Chance, event_sim::World, oracle::Failure};
 use caches::Caches;
+pub(super) use keyspace::ENABLE_KEYSPACE_EVENTS;
+use keyspace::Keyspace;
 use subscribers::Subscribers;
 
 /// Maximum number of actions in one run.
@@ -28,73 +29,94 @@ const BUSY_HOPS: u64 = 10;
 const PAUSE_MAX: u64 = 60 * MS;
 
 #[derive(Debug)]
-pub(super) struct Listeners<'a> {
-    case: &'a Case,
+pub(super) struct PubSub<'a> {
+    setup: &'a Setup,
     chance: Chance,
     pub(super) subscribers: Subscribers,
     pub(super) caches: Caches,
+    pub(super) keyspace: Keyspace<'a>,
     acts: u64,
     busy_until: u64,
-    /// When the clients act next.
+    /// When the clients act next, or `u64::MAX` if the case has none of them.
     pub(super) turn: u64,
     /// Whether the final messages and writes have been sent.
     is_ending: bool,
 }
 
-impl<'a> Listeners<'a> {
-    pub(super) fn new(case: &'a Case) -> Self {
+impl<'a> PubSub<'a> {
+    pub(super) fn new(setup: &'a Setup) -> Self {
         Self {
-            case,
-            chance: Chance::new(case.seed, "shard listeners", 0),
-            subscribers: Subscribers::new(case),
-            caches: Caches::new(case),
+            setup,
+            chance: Chance::new(setup.seed, "shard pubsub", 0),
+            subscribers: Subscribers::new(setup),
+            caches: Caches::new(setup),
+            keyspace: Keyspace::new(setup),
             acts: 0,
             busy_until: 0,
-            turn: if case.has_listeners { 0 } else { u64::MAX },
+            turn: if setup.shards.has_pubsub || setup.shards.has_keyspace_events {
+                0
+            } else {
+                u64::MAX
+            },
             is_ending: false,
         }
     }
 
     /// Makes the clients act more often for a while, because a leader was elected or slots are moving.
-    pub(super) fn stir(&mut self, now: u64) {
-        if self.case.has_listeners {
-            (self.turn, self.busy_until) = (now, now + BUSY_HOPS * self.case.pace.hop);
+    pub(super) fn speed_up(&mut self, now: u64) {
+        if self.turn != u64::MAX {
+            self.turn = now;
+            self.busy_until = now + BUSY_HOPS * self.setup.hop;
         }
     }
 
-    pub(super) fn run(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        self.receive(net, doors)?;
-        if self.turn > net.now() {
+    pub(super) fn run(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        self.receive(world, context)?;
+        if self.turn > world.now_us() {
             return Ok(());
         }
-        let pause = if net.now() < self.busy_until { 2 * self.case.pace.hop } else { PAUSE_MAX };
-        self.turn = net.now() + 1 + self.chance.below(pause);
-        let node = self.chance.pick(doors.open);
+        let pause = if world.now_us() < self.busy_until { 2 * self.setup.hop } else { PAUSE_MAX };
+        self.turn = world.now_us() + 1 + self.chance.below(pause);
+        let node = self.chance.pick(context.open);
         // A member that has not yet learned that its cluster has joined still acts as a separate cluster.
-        let has_joined = net.cluster.node(node).is_some_and(|at| at.layout().is_some());
+        let has_joined = world.node(node).is_some_and(|at| at.layout().is_some());
         // Actions become less likely as the run approaches `ACTS_MAX`.
-        if (has_joined || node < self.case.setup.nodes) && self.chance.below(ACTS_MAX) >= self.acts
+        if (has_joined || node < self.setup.shards.size) && self.chance.below(ACTS_MAX) >= self.acts
         {
             self.acts += 1;
-            self.subscribers.act(net, &mut self.chance, node);
-            self.caches.act(net, &mut self.chance, node);
+            if self.setup.shards.has_pubsub {
+                self.subscribers.act(world, &mut self.chance, node);
+                self.caches.act(world, &mut self.chance, node);
+            }
+            if self.setup.shards.has_keyspace_events {
+                self.keyspace.act(world, &mut self.chance, node);
+            }
         }
         Ok(())
     }
 
-    pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        self.subscribers.receive(net, doors)?;
-        self.caches.receive(net, doors)
+    pub(super) fn receive(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        self.subscribers.receive(world, context)?;
+        self.keyspace.receive(world)?;
+        self.caches.receive(world, context)
     }
 
     /// Ends the workload. The first call publishes a last message on each channel and writes each key once more.
     /// Returns a description of what the clients have not received yet, or `None` once they have everything.
-    pub(super) fn finish(&mut self, net: &mut Net) -> Option<String> {
-        if self.case.has_listeners && !std::mem::replace(&mut self.is_ending, true) {
-            self.subscribers.publish_all(net, 0);
-            self.caches.write_all(net, 0);
+    pub(super) fn finish(&mut self, world: &mut World<'_>) -> Option<String> {
+        if self.setup.shards.has_pubsub && !std::mem::replace(&mut self.is_ending, true) {
+            self.subscribers.publish_all(world, 0);
+            self.caches.write_all(world, 0);
         }
         let stale = || self.caches.has_stale().then(|| "a cache is stale".to_owned());
-        self.subscribers.lacking().or_else(|| self.caches.lacking()).or_else(stale)
+        self.subscribers.unfinished().or_else(|| self.caches.unfinished()).or_else(stale)
     }
 }

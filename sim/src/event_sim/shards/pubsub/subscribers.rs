@@ -1,20 +1,20 @@
 //! Publishers and subscribers at any node.
 
-use super::{
-    channels::{Channel, Fate, Heard, Sort},
-    ear::{Ear, Value},
-};
+use super::channels::{Channel, Outcome, Received, Sort};
 use crate::{
     chance::Chance,
+    event_sim::World,
     event_sim::shards::{
-        clients::Doors,
-        net::Net,
-        setup::{Case, MS},
+        clients::Context,
+        connection::{Connection, Value},
+        setup::{MS, Setup},
     },
     oracle::{Failure, Kind},
 };
 
 const ORACLE: &str = "messages";
+/// The database of the channels' counters. No other client flushes it.
+const DB: u8 = 5;
 const SORTS: [Sort; 5] = [Sort::Counted, Sort::Counted, Sort::Plain, Sort::Plain, Sort::Loose];
 /// How long after a fault of its own a node may still discover that it has missed messages of a shard.
 const GAP_DELAY: u64 = 2000 * MS;
@@ -23,18 +23,18 @@ const SUBSCRIBERS_MAX: usize = 5;
 const MESSAGES_MAX: usize = 400;
 
 #[derive(Debug)]
-pub(crate) struct Subscribers {
+pub(in crate::event_sim::shards) struct Subscribers {
     channels: Vec<Channel>,
     /// For each channel, the pending publish: its connection, its message number, and when it was sent.
-    sending: Vec<Option<(Ear, u64, u64)>>,
+    sending: Vec<Option<(Connection, u64, u64)>>,
     all: Vec<Subscriber>,
-    pub(crate) messages: u64,
-    pub(crate) transactions: u64,
+    pub(in crate::event_sim::shards) messages: u64,
+    pub(in crate::event_sim::shards) transactions: u64,
 }
 
 #[derive(Debug)]
 struct Subscriber {
-    ear: Ear,
+    connection: Connection,
     start: u64,
     /// The channel whose counter the subscribing transaction reads, if there is such a transaction.
     reads: Option<usize>,
@@ -42,14 +42,14 @@ struct Subscriber {
     awaited: usize,
     since: Option<u64>,
     /// What was received on each channel, or `None` for a channel that the client is not subscribed to.
-    heard: Vec<Option<Heard>>,
+    received: Vec<Option<Received>>,
 }
 
 impl Subscribers {
-    pub(super) fn new(case: &Case) -> Self {
+    pub(super) fn new(setup: &Setup) -> Self {
         let channel = |(at, sort): (usize, Sort)| {
-            let name = format!("c{at}{}", case.tags[at % case.used_slots]);
-            Channel { name, sort, fates: Vec::new() }
+            let name = format!("c{at}{}", setup.tags[at % setup.used_slots]);
+            Channel { name, sort, outcomes: Vec::new() }
         };
         Self {
             channels: SORTS.into_iter().enumerate().map(channel).collect(),
@@ -61,32 +61,32 @@ impl Subscribers {
     }
 
     /// Performs one random action: publish, subscribe or disconnect.
-    pub(super) fn act(&mut self, net: &mut Net, chance: &mut Chance, node: usize) {
+    pub(super) fn act(&mut self, world: &mut World<'_>, chance: &mut Chance, node: usize) {
         let at = chance.below(SORTS.len() as u64) as usize;
         match chance.below(20) {
             0 if self.all.len() == SUBSCRIBERS_MAX
-                && !self.has_hole(&self.all[at % SUBSCRIBERS_MAX]) =>
+                && !self.has_gap(&self.all[at % SUBSCRIBERS_MAX]) =>
             {
-                self.all.remove(at % SUBSCRIBERS_MAX).ear.leave(net)
+                self.all.remove(at % SUBSCRIBERS_MAX).connection.leave(world)
             }
-            0..6 if self.all.len() < SUBSCRIBERS_MAX => self.subscribe(net, chance, (node, at)),
-            _ => self.publish(net, node, at),
+            0..6 if self.all.len() < SUBSCRIBERS_MAX => self.subscribe(world, chance, node, at),
+            _ => self.publish(world, node, at),
         }
     }
 
-    fn has_hole(&self, Subscriber { since, heard, .. }: &Subscriber) -> bool {
-        let mut all = self.channels.iter().zip(heard);
+    fn has_gap(&self, Subscriber { since, received, .. }: &Subscriber) -> bool {
+        let mut all = self.channels.iter().zip(received);
         all.any(|(channel, of)| {
-            of.as_ref().zip(*since).is_some_and(|(of, at)| of.hole(channel, at).is_some())
+            of.as_ref().zip(*since).is_some_and(|(of, at)| of.gap(channel, at).is_some())
         })
     }
 
-    fn publish(&mut self, net: &mut Net, node: usize, at: usize) {
-        let Channel { name, sort, fates } = &mut self.channels[at];
-        if self.sending[at].is_some() || fates.len() >= MESSAGES_MAX {
+    fn publish(&mut self, world: &mut World<'_>, node: usize, at: usize) {
+        let Channel { name, sort, outcomes } = &mut self.channels[at];
+        if self.sending[at].is_some() || outcomes.len() >= MESSAGES_MAX {
             return;
         }
-        let number = fates.len() as u64 + 1;
+        let number = outcomes.len() as u64 + 1;
         let command = match sort {
             Sort::Counted => {
                 let script = "local\tn=redis.call('incr',KEYS[1])\tredis.call('publish',KEYS[1],n)\treturn\tn";
@@ -95,18 +95,18 @@ impl Subscribers {
             Sort::Loose => format!("EVAL return\tredis.call('publish','{name}',{number}) 0"),
             Sort::Plain => format!("PUBLISH {name} {number}"),
         };
-        fates.extend((*sort != Sort::Counted).then_some(Fate::Unknown));
-        net.tell(format_args!("a publisher on n{node} sends {number} of {name}, {sort:?}"));
-        let ear = Ear::open(net, node);
-        ear.send(net, &command);
-        self.sending[at] = Some((ear, number, net.now()));
+        outcomes.extend((*sort != Sort::Counted).then_some(Outcome::Unknown));
+        world.log(format_args!("a publisher on n{node} sends {number} of {name}, {sort:?}"));
+        let connection = Connection::open_resp3(world, node, DB);
+        connection.send_all(world, &command);
+        self.sending[at] = Some((connection, number, world.now_us()));
     }
 
-    fn subscribe(&mut self, net: &mut Net, chance: &mut Chance, (node, at): (usize, usize)) {
+    fn subscribe(&mut self, world: &mut World<'_>, chance: &mut Chance, node: usize, at: usize) {
         let (is_pattern, name) = (chance.percent(30), &self.channels[at].name);
-        let hears = |other: usize| is_pattern || other == at || chance.percent(40);
-        let hears = Vec::from_iter((0..SORTS.len()).map(hears));
-        let names = self.channels.iter().zip(&hears).filter(|(_, hears)| **hears);
+        let receives = |other: usize| is_pattern || other == at || chance.percent(40);
+        let receives = Vec::from_iter((0..SORTS.len()).map(receives));
+        let names = self.channels.iter().zip(&receives).filter(|(_, receives)| **receives);
         let names = Vec::from_iter(names.map(|(channel, _)| &*channel.name));
         let (mut commands, mut awaited) = match is_pattern {
             true => ("PSUBSCRIBE c*".to_owned(), 1),
@@ -117,33 +117,43 @@ impl Subscribers {
             // The first confirmation is part of the reply to EXEC, and the others follow that reply.
             (commands, awaited) = (format!("MULTI;GET {name};{commands};EXEC"), awaited + 3);
         }
-        net.tell(format_args!("a subscriber on n{node} sends {commands}"));
-        let (ear, heard) = (Ear::open(net, node), hears.iter().map(|it| it.then(Heard::default)));
-        ear.send(net, &commands);
-        let (start, heard) = (net.now(), heard.collect());
-        self.all.push(Subscriber { ear, start, reads, awaited, since: None, heard });
+        world.log(format_args!("a subscriber on n{node} sends {commands}"));
+        let (connection, received) = (
+            Connection::open_resp3(world, node, DB),
+            receives.iter().map(|it| it.then(Received::default)),
+        );
+        connection.send_all(world, &commands);
+        let (start, received) = (world.now_us(), received.collect());
+        self.all.push(Subscriber { connection, start, reads, awaited, since: None, received });
     }
 
-    pub(super) fn receive(&mut self, net: &mut Net, doors: Doors<'_>) -> Result<(), Failure> {
-        (0..SORTS.len()).for_each(|at| self.take_reply(net, at));
+    pub(super) fn receive(
+        &mut self,
+        world: &mut World<'_>,
+        context: Context<'_>,
+    ) -> Result<(), Failure> {
+        (0..SORTS.len()).for_each(|at| self.take_reply(world, at));
         for mut one in std::mem::take(&mut self.all) {
-            let (node, start) = (one.ear.node, one.start);
+            let (node, start) = (one.connection.node, one.start);
             let wrong = |why: String| {
                 Failure::new(Kind::Safety, ORACLE, &format!("at n{node} since {start} us: {why}"))
             };
             let mut error = None;
-            for value in one.ear.poll(net) {
-                net.tell(format_args!("the subscriber of {start} us on n{node} gets {value:?}"));
-                error = error.or(self.take(&mut one, value, net.now()).map_err(wrong)?);
+            for value in one.connection.poll_resp3(world) {
+                world.log(format_args!("the subscriber of {start} us on n{node} gets {value:?}"));
+                error = error.or(self.take(&mut one, value, world.now_us()).map_err(wrong)?);
             }
-            match error.or_else(|| one.ear.is_closed(net).then(|| "it is closed".to_owned())) {
+            match error
+                .or_else(|| one.connection.is_closed(world).then(|| "it is closed".to_owned()))
+            {
                 Some(error) => {
-                    net.tell(format_args!("the subscriber of {start} us on n{node} ends: {error}"));
-                    one.ear.leave(net);
+                    world
+                        .log(format_args!("the subscriber of {start} us on n{node} ends: {error}"));
+                    one.connection.leave(world);
                     // A transaction that races with the addition of the first new shard is refused with CROSSSLOT.
                     if !error.starts_with("CROSSSLOT") {
-                        let delay = if doors.excused_until[node] > 0 { GAP_DELAY } else { 0 };
-                        doors.excuse(
+                        let delay = if context.excused_until[node] > 0 { GAP_DELAY } else { 0 };
+                        context.excuse(
                             node,
                             start.saturating_sub(delay),
                             &format!("a subscriber: {error}"),
@@ -156,24 +166,26 @@ impl Subscribers {
         Ok(())
     }
 
-    fn take_reply(&mut self, net: &mut Net, at: usize) {
-        let Some((ear, number, start)) = &mut self.sending[at] else { return };
-        let (reply, channel) = (ear.poll(net).pop(), &mut self.channels[at]);
+    fn take_reply(&mut self, world: &mut World<'_>, at: usize) {
+        let Some((connection, number, start)) = &mut self.sending[at] else { return };
+        let (reply, channel) = (connection.poll_resp3(world).pop(), &mut self.channels[at]);
         match &reply {
-            None if !ear.is_closed(net) => return,
+            None if !connection.is_closed(world) => return,
             Some(Value::Text(count)) if channel.sort == Sort::Counted => {
-                count.parse().into_iter().for_each(|it| channel.set(it, Fate::Acknowledged(*start)))
+                if let Ok(count) = count.parse() {
+                    channel.set(count, Outcome::Acknowledged(*start));
+                }
             }
-            Some(Value::Text(_)) => channel.set(*number, Fate::Acknowledged(*start)),
+            Some(Value::Text(_)) => channel.set(*number, Outcome::Acknowledged(*start)),
             Some(Value::Error(why))
                 if channel.sort != Sort::Counted && !why.starts_with("INDOUBT") =>
             {
-                channel.set(*number, Fate::Refused)
+                channel.set(*number, Outcome::Refused)
             }
             _ => {}
         }
-        net.tell(format_args!("the publisher of {} gets {reply:?}", channel.name));
-        ear.leave(net);
+        world.log(format_args!("the publisher of {} gets {reply:?}", channel.name));
+        connection.leave(world);
         self.sending[at] = None;
     }
 
@@ -190,14 +202,14 @@ impl Subscribers {
             Value::Push(words) if words[0].text().ends_with("message") => {
                 let [.., name, number] = &words[..] else { return Err(format!("{words:?}")) };
                 let at = self.channels.iter().position(|channel| channel.name == name.text());
-                let own = at.and_then(|at| Some((&self.channels[at], one.heard[at].as_mut()?)));
-                let Some(((channel, heard), number)) =
+                let own = at.and_then(|at| Some((&self.channels[at], one.received[at].as_mut()?)));
+                let Some(((channel, received), number)) =
                     own.filter(|_| one.since.is_some()).zip(number.count())
                 else {
                     return Err(format!("it has not asked for {words:?}"));
                 };
-                heard.add(number);
-                heard.check(channel).map_err(|why| format!("of {}, {why}", channel.name))?;
+                received.add(number);
+                received.check(channel).map_err(|why| format!("of {}, {why}", channel.name))?;
                 self.messages += 1;
                 return Ok(None);
             }
@@ -207,8 +219,9 @@ impl Subscribers {
                 {
                     return Ok(Some(error.clone()));
                 }
-                let heard = one.reads.and_then(|at| one.heard[at].as_mut());
-                heard.into_iter().for_each(|heard| heard.read = replies[0].count());
+                if let Some(received) = one.reads.and_then(|at| one.received[at].as_mut()) {
+                    received.read = replies[0].count();
+                }
                 self.transactions += 1;
             }
             _ => {}
@@ -219,22 +232,22 @@ impl Subscribers {
     }
 
     /// Publishes a last message on each channel at `node`. Called at the end of a run.
-    pub(super) fn publish_all(&mut self, net: &mut Net, node: usize) {
-        (0..SORTS.len()).for_each(|at| self.publish(net, node, at));
+    pub(super) fn publish_all(&mut self, world: &mut World<'_>, node: usize) {
+        (0..SORTS.len()).for_each(|at| self.publish(world, node, at));
     }
 
     /// Describes a reply or message that has not arrived yet, if there is one.
-    pub(super) fn lacking(&self) -> Option<String> {
-        if let Some((ear, ..)) = self.sending.iter().flatten().next() {
-            return Some(format!("a publisher on n{} has no reply", ear.node));
+    pub(super) fn unfinished(&self) -> Option<String> {
+        if let Some((connection, ..)) = self.sending.iter().flatten().next() {
+            return Some(format!("a publisher on n{} has no reply", connection.node));
         }
-        self.all.iter().find_map(|Subscriber { ear, start, since, heard, .. }| {
-            let who = format!("the subscriber of {start} us on n{}", ear.node);
+        self.all.iter().find_map(|Subscriber { connection, start, since, received, .. }| {
+            let who = format!("the subscriber of {start} us on n{}", connection.node);
             let Some(since) = since else { return Some(format!("{who} has no reply")) };
-            self.channels.iter().zip(heard).find_map(|(channel, heard)| {
-                let heard = heard.as_ref()?;
+            self.channels.iter().zip(received).find_map(|(channel, received)| {
+                let received = received.as_ref()?;
                 let missed =
-                    heard.hole(channel, *since).or_else(|| heard.lacks(channel, *since))?;
+                    received.gap(channel, *since).or_else(|| received.lacks(channel, *since))?;
                 Some(format!("{who} is open, and lacks {missed} of {}", channel.name))
             })
         })
