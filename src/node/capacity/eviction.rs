@@ -154,7 +154,11 @@ impl Eviction {
     fn sample(&mut self, now: Now, cache: &Cache<'_>) -> bool {
         let table = self.table;
         let (db, slot) = (Db::ALL[table % Db::COUNT], (table / Db::COUNT) as u32);
-        let moves = db != Db::STRONG && cache.moving.is_some_and(|slots| slots.contains(&slot));
+        // The keys of a moving slot can't be evicted. If they were sampled, they would be chosen again at once.
+        let moves = match db {
+            Db::STRONG => cache.store.strong.layout().is_some_and(|layout| !layout.serves(slot)),
+            _ => cache.moving.is_some_and(|slots| slots.contains(&slot)),
+        };
         let is_ours = self.may_evict(db, cache) && !moves;
         let Self { table, strong_db, page, tables, sample, victims, looks, .. } = self;
         *looks -= 1;
