@@ -299,7 +299,7 @@ impl Summary {
         for class in case.classes() {
             self.enabled[class as usize] += 1;
         }
-        let strikes = |fault: &&Fault| {
+        let is_due = |fault: &&Fault| {
             let waits = matches!(
                 fault.kind,
                 FaultKind::Clone { .. }
@@ -310,7 +310,7 @@ impl Summary {
             );
             fault.at_ms().is_some() && !waits
         };
-        for fault in case.faults.iter().filter(strikes) {
+        for fault in case.faults.iter().filter(is_due) {
             self.due[fault.kind.class() as usize] += 1;
         }
         sum(&mut self.fired, &report.fired);

@@ -26,7 +26,7 @@ use crate::{
 };
 
 /// How long to search for a failure with each planted bug.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The introduction of `sim/KILLS.md`.
 const HEAD: &str = "\
@@ -189,7 +189,7 @@ impl Kill {
         plant(Some(mutant));
         let started = Instant::now();
         let (mut killed, mut numbers) = (None, 0);
-        while killed.is_none() && started.elapsed() < PATIENCE {
+        while killed.is_none() && started.elapsed() < TIMEOUT {
             let fails = |case| run_case(&simulator.case(case), simulator, false).failure;
             let drawn = fails(Case::draw(from + numbers)).map(|failure| (CaseKind::Drawn, failure));
             killed = drawn.or_else(|| {
@@ -222,9 +222,9 @@ impl Kill {
         let (name, what) = (mutant.name(), mutant.what());
         let last = match kept {
             Some(OwnCase { failure, case, strength }) => {
-                let queued: usize = case.queues.iter().map(|visit| visit.asks.len()).sum();
+                let queued: usize = case.queues.iter().map(|connection| connection.ops.len()).sum();
                 let (nodes, requests) =
-                    (case.config.nodes, case.workload.len() + queued + case.deeds().count());
+                    (case.config.nodes, case.workload.len() + queued + case.pubsub_ops().count());
                 let shape =
                     format!("{nodes} nodes, {requests} requests, {} faults", case.faults.len());
                 let file = format!("[{shape}](../tests/cases/{name}.json)");

@@ -24,7 +24,7 @@ pub struct Report {
     /// The requests of producers and consumers.
     pub queued: Vec<queue::Request>,
     /// What subscribers, publishers and caching clients have sent and received.
-    pub parties: messages::History,
+    pub pubsub: messages::History,
     /// The number and data of each node that was up at the end of the run.
     pub replicas: Vec<(usize, Replica)>,
     pub failure: Option<Failure>,
@@ -81,7 +81,7 @@ pub fn explain(case: &Case, report: &Report, failure: &Failure) -> String {
         last.for_each(|request| _ = writeln!(text, "    {request}"));
     }
     if [messages::ORACLE, messages::caches::ORACLE].contains(&failure.oracle) {
-        report.parties.lines().iter().for_each(|line| _ = writeln!(text, "    {line}"));
+        report.pubsub.lines().iter().for_each(|line| _ = writeln!(text, "    {line}"));
     }
     let Some((db, key)) = failure.db_key() else { return text };
     // For a pair of keys, the failure names their common prefix.

@@ -87,7 +87,7 @@ fn catch(run: impl FnOnce() -> Report) -> Report {
         coverage: Coverage::default(),
         history: Vec::new(),
         queued: Vec::new(),
-        parties: Default::default(),
+        pubsub: Default::default(),
         replicas: Vec::new(),
         failure: Some(PANIC.take().unwrap_or_else(unknown)),
     })

@@ -30,8 +30,8 @@ pub fn shrink_by(case: &Case, fails: impl Fn(&Case) -> bool) -> (Case, u32) {
     let mut shrinker = Shrinker { best: case.clone(), fails, runs: 0, runs_max };
     loop {
         let before = shrinker.best.clone();
-        shrinker.drop_visits();
-        shrinker.drop_parties();
+        shrinker.drop_queue_clients();
+        shrinker.drop_pubsub_clients();
         shrinker.drop_clients();
         shrinker.drop_faults();
         shrinker.reduce_shards();
@@ -68,41 +68,41 @@ impl<F: Fn(&Case) -> bool> Shrinker<F> {
     }
 
     /// Tries to remove all producers and consumers of queues, then single ones, then single requests.
-    fn drop_visits(&mut self) {
+    fn drop_queue_clients(&mut self) {
         self.consider(Case { queues: Vec::new(), ..self.best.clone() });
-        for visit in (0..self.best.queues.len()).rev() {
+        for connection in (0..self.best.queues.len()).rev() {
             let mut case = self.best.clone();
-            case.queues.remove(visit);
+            case.queues.remove(connection);
             if self.consider(case) {
                 continue;
             }
-            for ask in (0..self.best.queues[visit].asks.len()).rev() {
+            for op in (0..self.best.queues[connection].ops.len()).rev() {
                 let mut case = self.best.clone();
-                case.queues[visit].asks.remove(ask);
+                case.queues[connection].ops.remove(op);
                 self.consider(case);
             }
             let mut case = self.best.clone();
-            case.queues[visit].leaves = None;
+            case.queues[connection].leaves = None;
             self.consider(case);
         }
     }
 
     /// Tries to remove all subscribers, publishers and caching clients, then single ones, then single requests.
-    fn drop_parties(&mut self) {
-        self.consider(Case { parties: Vec::new(), ..self.best.clone() });
-        for party in (0..self.best.parties.len()).rev() {
+    fn drop_pubsub_clients(&mut self) {
+        self.consider(Case { pubsub: Vec::new(), ..self.best.clone() });
+        for connection in (0..self.best.pubsub.len()).rev() {
             let mut case = self.best.clone();
-            case.parties.remove(party);
+            case.pubsub.remove(connection);
             if self.consider(case) {
                 continue;
             }
-            for deed in (0..self.best.parties[party].deeds.len()).rev() {
+            for op in (0..self.best.pubsub[connection].ops.len()).rev() {
                 let mut case = self.best.clone();
-                case.parties[party].deeds.remove(deed);
+                case.pubsub[connection].ops.remove(op);
                 self.consider(case);
             }
             let mut case = self.best.clone();
-            case.parties[party].leaves_ms = None;
+            case.pubsub[connection].leaves_ms = None;
             self.consider(case);
         }
     }

@@ -112,7 +112,7 @@ impl Config {
     }
 
     /// Returns a client's timeout for all replies of a step, including the time to connect.
-    pub fn patience_ms(&self) -> u64 {
+    pub fn timeout_ms(&self) -> u64 {
         self.timing.request.0 + 2 * self.slowest_ms() + 500
     }
 

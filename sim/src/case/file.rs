@@ -46,10 +46,10 @@ impl Case {
 
     /// Nodes that a fault or request names but the cluster does not have.
     fn unknown_nodes(&self) -> Vec<usize> {
-        let struck = self.faults.iter().flat_map(|fault| fault.kind.nodes());
-        let named = struck.chain(self.workload.steps.iter().map(|step| step.node));
-        let named = named.chain(self.queues.iter().map(|visit| visit.node));
-        let named = named.chain(self.parties.iter().map(|party| party.node));
+        let victims = self.faults.iter().flat_map(|fault| fault.kind.nodes());
+        let named = victims.chain(self.workload.steps.iter().map(|step| step.node));
+        let named = named.chain(self.queues.iter().map(|connection| connection.node));
+        let named = named.chain(self.pubsub.iter().map(|connection| connection.node));
         named.filter(|node| *node >= self.config.nodes).collect()
     }
 

@@ -6,27 +6,29 @@ use std::{fmt, ops::Not};
 use serde::{Deserialize, Serialize};
 
 /// The strong database of the Pub/Sub and caching clients. No other request of a case uses it.
-pub const PARTY_DB: u8 = 4;
+pub const PUBSUB_DB: u8 = 4;
 
 /// One connection of a subscriber, publisher, caching client or writer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Party {
+pub struct PubSubConnection {
     pub at_ms: u64,
     pub node: usize,
-    pub manner: Manner,
+    #[serde(rename = "manner")]
+    pub kind: ClientKind,
     /// The requests, each with its delay after `at_ms` in milliseconds. A request is sent whether or not the earlier
     /// ones are answered.
-    pub deeds: Vec<(u64, Deed)>,
+    #[serde(rename = "deeds")]
+    pub ops: Vec<(u64, PubSubOp)>,
     /// How long after `at_ms` the client closes its connection. With `None` it stays until the end of the run.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves_ms: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Manner {
+pub enum ClientKind {
     /// A RESP2 client. Once it has subscribed, it can only change its subscriptions.
     Resp2,
-    /// A RESP3 client. For each message it receives that should be in the journal (see `Deed::Journal`), it checks that
+    /// A RESP3 client. For each message it receives that should be in the journal (see `PubSubOp::Journal`), it checks that
     /// it is.
     Resp3,
     /// A RESP3 client that also caches what it reads, and reads invalidated keys again.
@@ -63,7 +65,7 @@ pub enum Topic {
 /// A request of a Pub/Sub or caching client. The simulator gives each request a number, which it puts into the message
 /// or value. A `u8` field is the number of a cached key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Deed {
+pub enum PubSubOp {
     Delete(u8),
     /// FLUSHDB, which deletes the journal too.
     Flush,
@@ -93,10 +95,10 @@ pub enum Form {
     Script,
 }
 
-impl Party {
+impl PubSubConnection {
     /// Returns when the client sends its last request or disconnects, whichever is later.
     pub fn last_ms(&self) -> u64 {
-        let times_ms = self.deeds.iter().map(|(after_ms, _)| *after_ms).chain(self.leaves_ms);
+        let times_ms = self.ops.iter().map(|(after_ms, _)| *after_ms).chain(self.leaves_ms);
         self.at_ms + times_ms.max().unwrap_or(0)
     }
 }
@@ -134,7 +136,7 @@ impl Topic {
     }
 }
 
-impl Deed {
+impl PubSubOp {
     /// Returns the channel on which the request publishes, if any.
     pub const fn channel(self) -> Option<Channel> {
         if let Self::Publish(channel, ..) = self { Some(channel) } else { None }
@@ -156,7 +158,7 @@ impl Deed {
     }
 }
 
-impl fmt::Display for Deed {
+impl fmt::Display for PubSubOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
             Self::Delete(key) => write!(f, "delete c{key}"),

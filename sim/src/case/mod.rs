@@ -8,9 +8,9 @@ pub use config::{Chop, Config, Disks};
 pub use draw::Size;
 pub use faults::{FATAL_KEY, Fault, FaultClass, FaultKind, Peers, Room, Way, When};
 pub use members::Command;
-pub use messages::{Channel, Deed, Form, Manner, Mode, PARTY_DB, Party, Topic};
+pub use messages::{Channel, ClientKind, Form, Mode, PUBSUB_DB, PubSubConnection, PubSubOp, Topic};
 pub use ops::{Abort, Condition, Op, Part};
-pub use queues::{Ask, Leaving, QUEUE_DB, Queue, Visit};
+pub use queues::{Leaving, QUEUE_DB, Queue, QueueConnection, QueueOp};
 pub use restored::BackupRecord;
 use serde::{Deserialize, Serialize};
 pub use shards::{MoveStep, Severity, Shards};
@@ -48,10 +48,10 @@ pub struct Case {
     pub workload: Workload,
     /// Producers and consumers, in order of time. Event simulator only.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub queues: Vec<Visit>,
+    pub queues: Vec<QueueConnection>,
     /// Subscribers, publishers and clients that cache keys, in order of time. Event simulator only.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub parties: Vec<Party>,
+    #[serde(rename = "parties", default, skip_serializing_if = "Vec::is_empty")]
+    pub pubsub: Vec<PubSubConnection>,
     /// The clusters and the clients of a case with shards, which has no other workload. Event simulator only.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards: Option<Shards>,
@@ -128,7 +128,7 @@ impl Case {
         self.config.founders = None;
         self.config.restored.clear();
         self.queues.clear();
-        self.parties.clear();
+        self.pubsub.clear();
         self.workload.steps.retain(|step| !step.is_backup());
         // In turmoil a dropped connection closes gracefully, which would complete a partial inline command.
         for step in &mut self.workload.steps {
@@ -143,9 +143,9 @@ impl Case {
     pub fn settle_ms(&self) -> u64 {
         let ops = self.workload.steps.iter().flat_map(|step| &step.ops);
         let size = |op: &Op| op.written().map_or(0, str::len) * op.keys().len() + 100;
-        let asks = self.queues.iter().flat_map(|visit| &visit.asks);
-        let values = ops.map(|op| size(op) as u64).chain(asks.map(Ask::size));
-        let values = values.chain(self.deeds().map(Deed::size));
+        let queued = self.queues.iter().flat_map(|connection| &connection.ops);
+        let values = ops.map(|op| size(op) as u64).chain(queued.map(QueueOp::size));
+        let values = values.chain(self.pubsub_ops().map(PubSubOp::size));
         let (mut window, mut trip_ms) =
             (self.config.window_bytes as u64, 2 * self.config.slowest_ms());
         let limits = &self.config.limits;
@@ -166,7 +166,8 @@ impl Case {
     /// checkpoint takes a turn and a disk batch, and contains at least one element.
     pub fn saving_ms(&self) -> u64 {
         const ELEMENT_SIZE: u64 = 40;
-        let size: u64 = self.queues.iter().flat_map(|visit| &visit.asks).map(Ask::size).sum();
+        let size: u64 =
+            self.queues.iter().flat_map(|connection| &connection.ops).map(QueueOp::size).sum();
         let slices = size / (self.config.limits.checkpoint_slice as u64).max(ELEMENT_SIZE);
         2 * slices * (self.config.turn_us + self.config.disks.batch_us.1) / 1000
     }
@@ -175,14 +176,14 @@ impl Case {
     pub fn quiet_at_ms(&self) -> u64 {
         let faults = self.faults.iter().filter_map(|fault| Some(fault.at_ms()? + fault.for_ms));
         let steps = self.workload.steps.iter().map(|step| step.at_ms);
-        let visits = self.queues.iter().map(|visit| visit.at_ms);
-        let parties = self.parties.iter().map(Party::last_ms);
-        faults.chain(steps).chain(visits).chain(parties).max().unwrap_or(0)
+        let connections = self.queues.iter().map(|connection| connection.at_ms);
+        let pubsub = self.pubsub.iter().map(PubSubConnection::last_ms);
+        faults.chain(steps).chain(connections).chain(pubsub).max().unwrap_or(0)
     }
 
     /// Returns the requests of all Pub/Sub and caching clients.
-    pub fn deeds(&self) -> impl Iterator<Item = Deed> {
-        self.parties.iter().flat_map(|party| &party.deeds).map(|(_, deed)| *deed)
+    pub fn pubsub_ops(&self) -> impl Iterator<Item = PubSubOp> {
+        self.pubsub.iter().flat_map(|connection| &connection.ops).map(|(_, op)| *op)
     }
 
     pub fn classes(&self) -> Vec<FaultClass> {
@@ -213,20 +214,20 @@ impl fmt::Display for Case {
             None => writeln!(f, "  workload  {workload}")?,
         }
         if !self.queues.is_empty() {
-            let asks = self.queues.iter().flat_map(|visit| &visit.asks);
-            let (all, waits) = (asks.clone().count(), asks.filter_map(Ask::wait).count());
-            let visits = self.queues.len();
+            let ops = self.queues.iter().flat_map(|connection| &connection.ops);
+            let (all, waits) = (ops.clone().count(), ops.filter_map(QueueOp::wait).count());
+            let connections = self.queues.len();
             writeln!(
                 f,
-                "  queues    {all} requests on {visits} connections, of which {waits} may wait"
+                "  queues    {all} requests on {connections} connections, of which {waits} may wait"
             )?;
         }
-        if !self.parties.is_empty() {
-            let (all, parties) = (self.deeds().count(), self.parties.len());
-            let sent = self.deeds().filter_map(Deed::channel).count();
+        if !self.pubsub.is_empty() {
+            let (all, pubsub) = (self.pubsub_ops().count(), self.pubsub.len());
+            let sent = self.pubsub_ops().filter_map(PubSubOp::channel).count();
             writeln!(
                 f,
-                "  parties   {all} requests on {parties} connections, of which {sent} publish"
+                "  pubsub    {all} requests on {pubsub} connections, of which {sent} publish"
             )?;
         }
         if faults.is_empty() {

@@ -9,11 +9,12 @@ pub const QUEUE_DB: u8 = 3;
 
 /// One connection of a producer or a consumer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Visit {
+pub struct QueueConnection {
     pub at_ms: u64,
     pub node: usize,
     /// The requests. They are sent as pipelines, each of which ends with a blocking request.
-    pub asks: Vec<Ask>,
+    #[serde(rename = "asks")]
+    pub ops: Vec<QueueOp>,
     /// How long after `at_ms` the client leaves, even if it is blocked, and in which way.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leaves: Option<(u64, Leaving)>,
@@ -53,7 +54,7 @@ pub enum Queue {
 /// A request of a producer or consumer. The simulator numbers the elements as it sends them. A timeout (`for_ms`) of 0
 /// means no timeout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ask {
+pub enum QueueOp {
     /// BLMOVE from a list.
     Move { from: Queue, for_ms: u64 },
     /// BLPOP, BZPOPMIN or XREADGROUP. If there are several queues, all must be lists.
@@ -88,7 +89,7 @@ impl Queue {
     }
 }
 
-impl Ask {
+impl QueueOp {
     /// Returns the queues on which the request blocks and its timeout, or `None` if it does not block.
     pub fn wait(&self) -> Option<(&[Queue], u64)> {
         match self {
@@ -115,7 +116,7 @@ impl Ask {
     }
 }
 
-impl fmt::Display for Ask {
+impl fmt::Display for QueueOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Move { from, for_ms } => write!(f, "move from {} ({for_ms} ms)", from.key()),

@@ -13,11 +13,11 @@ impl Case {
     /// The case without a node. None if something refers to the node or no majority is left.
     pub fn without_node(&self, gone: usize) -> Option<Self> {
         let waits = |when: &When| matches!(when, When::OnNth { node, .. } if *node == gone);
-        let strikes = |fault: &Fault| fault.kind.nodes().contains(&gone) || waits(&fault.when);
-        let named = self.faults.iter().any(strikes)
+        let names_it = |fault: &Fault| fault.kind.nodes().contains(&gone) || waits(&fault.when);
+        let named = self.faults.iter().any(names_it)
             || self.workload.steps.iter().any(|step| step.node == gone)
-            || self.queues.iter().any(|visit| visit.node == gone)
-            || self.parties.iter().any(|party| party.node == gone)
+            || self.queues.iter().any(|connection| connection.node == gone)
+            || self.pubsub.iter().any(|connection| connection.node == gone)
             || self.config.slow_link.is_some_and(|(a, b, _)| a == gone || b == gone);
         // Node ids are assigned in order, so only the last spare machine can be removed.
         let is_needed = |founders| gone < founders || gone + 1 < self.config.nodes;
@@ -100,8 +100,8 @@ impl Case {
 
     fn rename_nodes(&mut self, name: impl Fn(usize) -> usize) {
         self.workload.steps.iter_mut().for_each(|step| step.node = name(step.node));
-        self.queues.iter_mut().for_each(|visit| visit.node = name(visit.node));
-        self.parties.iter_mut().for_each(|party| party.node = name(party.node));
+        self.queues.iter_mut().for_each(|connection| connection.node = name(connection.node));
+        self.pubsub.iter_mut().for_each(|connection| connection.node = name(connection.node));
         let Config { core, restored, .. } = &mut self.config;
         core.iter_mut().chain(restored).for_each(|node| *node = name(*node));
         if let Some((a, b, _)) = &mut self.config.slow_link {
@@ -136,7 +136,7 @@ mod tests {
         let mut case = Case::draw(1);
         case.config.clients = 3;
         case.queues.clear();
-        case.parties.clear();
+        case.pubsub.clear();
         let step = |(client, key): (usize, &str)| Step {
             at_ms: 100 * client as u64,
             client,

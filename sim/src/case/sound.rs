@@ -27,7 +27,7 @@ impl Config {
 
     /// Returns the time within which the members tell a process that it is not a member, in whatever order their hello
     /// messages cross.
-    pub fn unmask_ms(&self) -> u64 {
+    pub fn fencing_ms(&self) -> u64 {
         let Timing { heartbeat, redial_max, .. } = self.timing;
         3 * (heartbeat.0 + redial_max.0 + self.join_ms())
     }
@@ -97,7 +97,7 @@ impl Case {
             FaultKind::Busy { .. } => 4 * heartbeat.0 <= silence.0,
             FaultKind::NarrowLinks { bytes_per_ms, .. } => {
                 self.queues.is_empty()
-                    && self.parties.is_empty()
+                    && self.pubsub.is_empty()
                     && bytes_per_ms >= self.bytes_per_ms_min()
             }
             FaultKind::SlowDisk { .. } => true,

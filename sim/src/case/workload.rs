@@ -185,13 +185,13 @@ impl fmt::Display for Workload {
         };
         let batches = count(batch);
         let others = self.len() - sets - reads - dels - adds - flushes - saves - batches;
-        write!(f, "{} requests in {} goes: {sets} SET, ", self.len(), self.steps.len())?;
+        write!(f, "{} requests in {} pipelines: {sets} SET, ", self.len(), self.steps.len())?;
         write!(f, "{reads} reads, {dels} DEL, {adds} INCR, {others} other writes, ")?;
         write!(f, "{batches} batches, {flushes} FLUSHDB, {saves} SAVE; ")?;
         write!(f, "databases {:?}", self.databases)?;
         let sizes = self.steps.iter().flat_map(|step| &step.ops).filter_map(Op::written);
         let largest = sizes.map(str::len).max().unwrap_or(0);
         let torn = self.steps.iter().filter(|step| step.torn.is_some()).count();
-        write!(f, "; values up to {largest} B, {torn} goes torn")
+        write!(f, "; values up to {largest} B, {torn} pipelines torn")
     }
 }

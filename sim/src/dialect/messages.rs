@@ -7,8 +7,8 @@ use super::{
     words,
 };
 use crate::{
-    case::{Channel, Deed, Dialect, Form, Manner, Mode, PARTY_DB, Topic},
-    oracle::messages::{Answer, Heard},
+    case::{Channel, ClientKind, Dialect, Form, Mode, PUBSUB_DB, PubSubOp, Topic},
+    oracle::messages::{Answer, Received},
 };
 
 /// The error that may take the place of the confirmation of a SUBSCRIBE in a transaction.
@@ -24,15 +24,15 @@ const FAILS: &str =
 /// A frame that a client receives: a push message or a reply.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Frame {
-    Pushed(Heard),
+    Pushed(Received),
     Reply(Reply),
 }
 
 /// Appends the commands that set up a new connection. Returns the number of commands.
-pub fn greet(manner: Manner, out: &mut Vec<u8>) -> usize {
-    let mut lines = vec![format!("SELECT {PARTY_DB}")];
-    lines.extend((manner != Manner::Resp2).then(|| "HELLO 3".to_owned()));
-    if let Manner::Caches { mode, no_loop } = manner {
+pub fn greet(kind: ClientKind, out: &mut Vec<u8>) -> usize {
+    let mut lines = vec![format!("SELECT {PUBSUB_DB}")];
+    lines.extend((kind != ClientKind::Resp2).then(|| "HELLO 3".to_owned()));
+    if let ClientKind::Caches { mode, no_loop } = kind {
         let mode = match mode {
             Mode::Broadcast => " BCAST PREFIX c",
             Mode::OptIn => " OPTIN",
@@ -44,22 +44,24 @@ pub fn greet(manner: Manner, out: &mut Vec<u8>) -> usize {
 }
 
 /// Appends the commands of the request with this number. Returns the number of commands.
-pub fn encode(deed: Deed, number: usize, manner: Manner, out: &mut Vec<u8>) -> usize {
-    let mut lines = match deed {
-        Deed::Delete(key) => vec![format!("DEL c{key}")],
-        Deed::Flush => vec!["FLUSHDB".to_owned()],
-        Deed::Get(key, Form::Multi) => in_multi([format!("GET c{key}")]),
-        Deed::Get(key, Form::Script) => vec![format!("EVAL {GETS} 1 c{key}")],
-        Deed::Get(key, _) => vec![format!("GET c{key}")],
-        Deed::Join(topic) => in_multi([JOURNAL.to_owned(), Deed::Subscribe(topic).to_string()]),
-        Deed::Journal => vec![JOURNAL.to_owned()],
-        Deed::Look(of) => vec![format!("LPOS journal {}", element(of as u64, 0))],
-        Deed::Publish(channel, form, padding) => publish(channel, form, number as u64, padding),
-        Deed::Set(key, 0) => vec![format!("SET c{key} {}", element(number as u64, 0))],
-        Deed::Set(key, ms) => vec![format!("SET c{key} {} PX {ms}", element(number as u64, 0))],
-        Deed::Subscribe(_) | Deed::Unsubscribe(_) => vec![deed.to_string()],
+pub fn encode(op: PubSubOp, number: usize, kind: ClientKind, out: &mut Vec<u8>) -> usize {
+    let mut lines = match op {
+        PubSubOp::Delete(key) => vec![format!("DEL c{key}")],
+        PubSubOp::Flush => vec!["FLUSHDB".to_owned()],
+        PubSubOp::Get(key, Form::Multi) => in_multi([format!("GET c{key}")]),
+        PubSubOp::Get(key, Form::Script) => vec![format!("EVAL {GETS} 1 c{key}")],
+        PubSubOp::Get(key, _) => vec![format!("GET c{key}")],
+        PubSubOp::Join(topic) => {
+            in_multi([JOURNAL.to_owned(), PubSubOp::Subscribe(topic).to_string()])
+        }
+        PubSubOp::Journal => vec![JOURNAL.to_owned()],
+        PubSubOp::Look(of) => vec![format!("LPOS journal {}", element(of as u64, 0))],
+        PubSubOp::Publish(channel, form, padding) => publish(channel, form, number as u64, padding),
+        PubSubOp::Set(key, 0) => vec![format!("SET c{key} {}", element(number as u64, 0))],
+        PubSubOp::Set(key, ms) => vec![format!("SET c{key} {} PX {ms}", element(number as u64, 0))],
+        PubSubOp::Subscribe(_) | PubSubOp::Unsubscribe(_) => vec![op.to_string()],
     };
-    if let (Deed::Get(..), Manner::Caches { mode: Mode::OptIn, .. }) = (deed, manner) {
+    if let (PubSubOp::Get(..), ClientKind::Caches { mode: Mode::OptIn, .. }) = (op, kind) {
         lines.insert(0, "CLIENT CACHING YES".to_owned());
     }
     write(&lines, out)
@@ -95,15 +97,15 @@ fn write(lines: &[String], out: &mut Vec<u8>) -> usize {
 pub fn decode(bytes: &[u8]) -> Option<(Frame, usize)> {
     let (reply, size) = one(bytes)?;
     let Reply::List(parts) = &reply else { return Some((Frame::Reply(reply), size)) };
-    let heard = match &parts[..] {
+    let received = match &parts[..] {
         [Reply::Text(kind), rest @ ..] if kind.ends_with("message") => message(kind, rest),
         [Reply::Text(kind), keys] if kind == "invalidate" => invalidation(keys),
         _ => return Some((Frame::Reply(reply), size)),
     };
-    Some((Frame::Pushed(heard.unwrap_or_else(|| Heard::Wrong(format!("{reply:?}")))), size))
+    Some((Frame::Pushed(received.unwrap_or_else(|| Received::Wrong(format!("{reply:?}")))), size))
 }
 
-fn message(kind: &str, parts: &[Reply]) -> Option<Heard> {
+fn message(kind: &str, parts: &[Reply]) -> Option<Received> {
     let (pattern, name, payload) = match parts {
         [Reply::Text(name), payload] => (None, name, payload),
         [Reply::Text(pattern), Reply::Text(name), payload] => (Some(pattern), name, payload),
@@ -114,53 +116,56 @@ fn message(kind: &str, parts: &[Reply]) -> Option<Heard> {
         let fits = topic.covers(channel)
             && kind.strip_suffix("message") == Some(topic.prefix())
             && pattern.is_none_or(|pattern| pattern == topic.name());
-        fits.then_some(Heard::Message { topic, channel, number: number(payload)? as usize })
+        fits.then_some(Received::Message { topic, channel, number: number(payload)? as usize })
     })
 }
 
 /// Decodes the keys of an invalidation message, ignoring all but the cached keys (`c0`, `c1` and so on).
-fn invalidation(keys: &Reply) -> Option<Heard> {
+fn invalidation(keys: &Reply) -> Option<Received> {
     let cached = |key: &Reply| match key {
         Reply::Text(key) => key.strip_prefix('c')?.parse().ok(),
         _ => None,
     };
     match keys {
-        Reply::List(keys) => Some(Heard::Invalid(Some(keys.iter().filter_map(cached).collect()))),
-        Reply::Null => Some(Heard::Invalid(None)),
+        Reply::List(keys) => {
+            Some(Received::Invalid(Some(keys.iter().filter_map(cached).collect())))
+        }
+        Reply::Null => Some(Received::Invalid(None)),
         _ => None,
     }
 }
 
 /// Returns the result of a request, given the replies to all of its commands.
-pub fn answer(deed: Deed, replies: &[Reply]) -> Answer {
-    let known = replies.last().and_then(|last| of_last(deed, last));
+pub fn answer(op: PubSubOp, replies: &[Reply]) -> Answer {
+    let known = replies.last().and_then(|last| of_last(op, last));
     known.unwrap_or_else(|| Answer::Wrong(format!("{replies:?}")))
 }
 
-fn of_last(deed: Deed, reply: &Reply) -> Option<Answer> {
+fn of_last(op: PubSubOp, reply: &Reply) -> Option<Answer> {
     let request = |reply: &Reply| Some(number(reply)? as usize);
-    Some(match (deed, reply) {
+    Some(match (op, reply) {
         (_, Reply::Error(error)) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
         (_, Reply::Error(error)) if error.starts_with(NO_REPLICAS) => Answer::Refused,
-        (Deed::Delete(_), Reply::Number(0 | 1)) => Answer::Done,
-        (Deed::Flush | Deed::Set(..), Reply::Text(text)) if text == "OK" => Answer::Done,
-        (Deed::Get(_, Form::Multi) | Deed::Publish(_, Form::Multi, _), Reply::List(each)) => {
-            of_last(deed, each.last()?)?
-        }
-        (Deed::Get(..) | Deed::Look(_), Reply::Null) => Answer::Nil,
-        (Deed::Get(..), value) => Answer::Value(request(value)?),
-        (Deed::Join(topic), Reply::List(each)) if let [journal, confirmation] = &each[..] => {
-            match of_last(Deed::Subscribe(topic), confirmation) {
-                Some(Answer::Done) => of_last(Deed::Journal, journal)?,
+        (PubSubOp::Delete(_), Reply::Number(0 | 1)) => Answer::Done,
+        (PubSubOp::Flush | PubSubOp::Set(..), Reply::Text(text)) if text == "OK" => Answer::Done,
+        (
+            PubSubOp::Get(_, Form::Multi) | PubSubOp::Publish(_, Form::Multi, _),
+            Reply::List(each),
+        ) => of_last(op, each.last()?)?,
+        (PubSubOp::Get(..) | PubSubOp::Look(_), Reply::Null) => Answer::Nil,
+        (PubSubOp::Get(..), value) => Answer::Value(request(value)?),
+        (PubSubOp::Join(topic), Reply::List(each)) if let [journal, confirmation] = &each[..] => {
+            match of_last(PubSubOp::Subscribe(topic), confirmation) {
+                Some(Answer::Done) => of_last(PubSubOp::Journal, journal)?,
                 _ => (*confirmation == Reply::Error(CLOSING.to_owned()))
                     .then_some(Answer::InDoubt)?,
             }
         }
-        (Deed::Journal, Reply::List(all)) => {
+        (PubSubOp::Journal, Reply::List(all)) => {
             Answer::Journal(all.iter().map(request).collect::<Option<_>>()?)
         }
-        (Deed::Look(_), Reply::Number(0..)) => Answer::Done,
-        (Deed::Publish(_, Form::Aborted, _), end) => match end {
+        (PubSubOp::Look(_), Reply::Number(0..)) => Answer::Done,
+        (PubSubOp::Publish(_, Form::Aborted, _), end) => match end {
             // The WATCH failed, so the transaction was discarded.
             Reply::Error(error) if error.starts_with("EXECABORT ") => Answer::Refused,
             // The INCR of the watched key failed, so the transaction was executed after all.
@@ -169,15 +174,18 @@ fn of_last(deed: Deed, reply: &Reply) -> Option<Answer> {
             }
             _ => (*end == Reply::Null).then_some(Answer::Refused)?,
         },
-        (Deed::Publish(_, Form::Failing, _), Reply::Error(error)) if error.contains("planned") => {
+        (PubSubOp::Publish(_, Form::Failing, _), Reply::Error(error))
+            if error.contains("planned") =>
+        {
             Answer::Refused
         }
-        (Deed::Publish(_, form, _), Reply::Number(count @ 0..)) if form != Form::Failing => {
+        (PubSubOp::Publish(_, form, _), Reply::Number(count @ 0..)) if form != Form::Failing => {
             Answer::Count(*count as usize)
         }
-        (Deed::Subscribe(_) | Deed::Unsubscribe(_), Reply::List(parts)) => match &parts[..] {
+        (PubSubOp::Subscribe(_) | PubSubOp::Unsubscribe(_), Reply::List(parts)) => match &parts[..]
+        {
             [Reply::Text(command), Reply::Text(name), Reply::Number(0..)] => {
-                (format!("{command} {name}") == deed.to_string()).then_some(Answer::Done)?
+                (format!("{command} {name}") == op.to_string()).then_some(Answer::Done)?
             }
             _ => return None,
         },
@@ -198,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_message_is_told_from_a_reply_and_must_be_whole() {
-        let got = |topic, channel| Frame::Pushed(Heard::Message { topic, channel, number: 1 });
+        let got = |topic, channel| Frame::Pushed(Received::Message { topic, channel, number: 1 });
         let (shard, tech) = (Channel::Shard, Channel::Tech);
         assert_eq!(frame("*", &["smessage", "news.art", "e1-0-"]), got(Topic::One(shard), shard));
         assert_eq!(
@@ -206,7 +214,7 @@ mod tests {
             got(Topic::All, tech)
         );
         for wrong in [["smessage", "news.tech", "e1-0-"], ["message", "news.art", "e1-2-b"]] {
-            assert!(matches!(frame(">", &wrong), Frame::Pushed(Heard::Wrong(_))));
+            assert!(matches!(frame(">", &wrong), Frame::Pushed(Received::Wrong(_))));
         }
         assert!(matches!(frame("*", &["e1-0-", "e2-0-"]), Frame::Reply(_)));
     }

@@ -8,7 +8,7 @@ use super::{
     words,
 };
 use crate::{
-    case::{Ask, Dialect, Queue},
+    case::{Dialect, Queue, QueueOp},
     oracle::queue::Answer,
 };
 
@@ -18,14 +18,14 @@ const NO_GROUP: [&str; 2] = ["NOGROUP ", "UNBLOCKED the stream key no longer exi
 
 /// Appends the commands of a request, and returns the number of commands. For a push, `elements` are the numbers of the
 /// elements to push.
-pub fn encode(ask: &Ask, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
+pub fn encode(op: &QueueOp, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
     let seconds = |ms: u64| format!("{}.{:03}", ms / 1000, ms % 1000);
-    let lines = match ask {
-        Ask::Move { from, for_ms } => {
+    let lines = match op {
+        QueueOp::Move { from, for_ms } => {
             let (from, to) = (from.key(), Queue::Moved.key());
             vec![format!("BLMOVE {from} {to} LEFT RIGHT {}", seconds(*for_ms))]
         }
-        Ask::Pop { from, for_ms } => {
+        QueueOp::Pop { from, for_ms } => {
             let keys = from.iter().map(|queue| queue.key()).collect::<Vec<_>>().join(" ");
             match from[..] {
                 [Queue::Sorted] => vec![format!("BZPOPMIN {keys} {}", seconds(*for_ms))],
@@ -36,13 +36,13 @@ pub fn encode(ask: &Ask, elements: Range<u64>, out: &mut Vec<u8>) -> usize {
                 _ => vec![format!("BLPOP {keys} {}", seconds(*for_ms))],
             }
         }
-        Ask::Push { to, padding, multi, .. } => push(*to, elements, *padding, *multi),
-        Ask::Rest { of: of @ Queue::Sorted } => vec![format!("ZRANGE {} 0 -1", of.key())],
-        Ask::Rest { of: of @ Queue::Stream } => {
+        QueueOp::Push { to, padding, multi, .. } => push(*to, elements, *padding, *multi),
+        QueueOp::Rest { of: of @ Queue::Sorted } => vec![format!("ZRANGE {} 0 -1", of.key())],
+        QueueOp::Rest { of: of @ Queue::Stream } => {
             vec![format!("XPENDING {} {GROUP}", of.key()), format!("XRANGE {} - +", of.key())]
         }
-        Ask::Rest { of } => vec![format!("LRANGE {} 0 -1", of.key())],
-        Ask::Take { from } => vec![format!("LPOP {}", from.key())],
+        QueueOp::Rest { of } => vec![format!("LRANGE {} 0 -1", of.key())],
+        QueueOp::Take { from } => vec![format!("LPOP {}", from.key())],
     };
     for line in &lines {
         words(Dialect::Resp, &line.split(' ').collect::<Vec<_>>(), out);
@@ -70,31 +70,35 @@ fn push(to: Queue, elements: Range<u64>, padding: usize, multi: bool) -> Vec<Str
 
 /// Decodes the replies to a request that consists of `commands` commands. Returns the result and the total size of the
 /// replies, or `None` if they are incomplete.
-pub fn decode(ask: &Ask, commands: usize, bytes: &[u8]) -> Option<(Answer, usize)> {
+pub fn decode(op: &QueueOp, commands: usize, bytes: &[u8]) -> Option<(Answer, usize)> {
     let (replies, size) = several(bytes, commands)?;
     let wrong = || Answer::Wrong(format!("{replies:?}"));
-    Some((answer(ask, &replies).unwrap_or_else(wrong), size))
+    Some((answer(op, &replies).unwrap_or_else(wrong), size))
 }
 
-fn answer(ask: &Ask, replies: &[Reply]) -> Option<Answer> {
+fn answer(op: &QueueOp, replies: &[Reply]) -> Option<Answer> {
     let has_no_group = |error: &str| NO_GROUP.iter().any(|start| error.starts_with(start));
-    Some(match (ask, replies) {
+    Some(match (op, replies) {
         (_, [.., Reply::Error(error)]) if error.starts_with(IN_DOUBT) => Answer::InDoubt,
         (_, [.., Reply::Error(error)]) if error.starts_with(NO_REPLICAS) => Answer::Refused,
-        (Ask::Pop { .. }, [_, Reply::Error(error)]) if has_no_group(error) => Answer::Refused,
-        (Ask::Move { .. } | Ask::Pop { .. } | Ask::Take { .. }, [.., Reply::Null]) => Answer::Nil,
-        (Ask::Move { from, .. } | Ask::Take { from }, [one]) => Answer::Taken(*from, number(one)?),
-        (Ask::Pop { from, .. }, [.., Reply::List(parts)]) => taken(from, parts)?,
-        (Ask::Push { .. }, [Reply::Number(1..) | Reply::Text(_)]) => Answer::Done,
-        (Ask::Push { .. }, [_, queued @ .., Reply::List(each)]) => {
+        (QueueOp::Pop { .. }, [_, Reply::Error(error)]) if has_no_group(error) => Answer::Refused,
+        (QueueOp::Move { .. } | QueueOp::Pop { .. } | QueueOp::Take { .. }, [.., Reply::Null]) => {
+            Answer::Nil
+        }
+        (QueueOp::Move { from, .. } | QueueOp::Take { from }, [one]) => {
+            Answer::Taken(*from, number(one)?)
+        }
+        (QueueOp::Pop { from, .. }, [.., Reply::List(parts)]) => taken(from, parts)?,
+        (QueueOp::Push { .. }, [Reply::Number(1..) | Reply::Text(_)]) => Answer::Done,
+        (QueueOp::Push { .. }, [_, queued @ .., Reply::List(each)]) => {
             let is_done = |reply: &Reply| matches!(reply, Reply::Number(1..) | Reply::Text(_));
             (each.len() == queued.len() && each.iter().all(is_done)).then_some(Answer::Done)?
         }
-        (Ask::Rest { .. }, [Reply::List(all)]) => {
+        (QueueOp::Rest { .. }, [Reply::List(all)]) => {
             Answer::Rest(all.iter().map(number).collect::<Option<_>>()?)
         }
         // No consumer sends XACK, so every delivered entry is still pending.
-        (Ask::Rest { .. }, [pending, Reply::List(all)]) => {
+        (QueueOp::Rest { .. }, [pending, Reply::List(all)]) => {
             let delivered = match pending {
                 Reply::Error(error) if has_no_group(error) => 0,
                 Reply::Error(error) if error.starts_with(NO_REPLICAS) => {
@@ -137,13 +141,13 @@ mod tests {
 
     #[test]
     fn a_reply_is_decoded_when_it_is_complete_and_its_element_whole() {
-        let ask = Ask::Pop { from: vec![Queue::List, Queue::OtherList], for_ms: 0 };
+        let op = QueueOp::Pop { from: vec![Queue::List, Queue::OtherList], for_ms: 0 };
         let bytes = b"*2\r\n$5\r\nother\r\n$7\r\ne1-2-bb\r\n";
-        (0..bytes.len()).for_each(|cut| assert_eq!(decode(&ask, 1, &bytes[..cut]), None));
-        assert_eq!(decode(&ask, 1, bytes), Some((Answer::Taken(Queue::OtherList, 1), bytes.len())));
+        (0..bytes.len()).for_each(|cut| assert_eq!(decode(&op, 1, &bytes[..cut]), None));
+        assert_eq!(decode(&op, 1, bytes), Some((Answer::Taken(Queue::OtherList, 1), bytes.len())));
         for wrong in ["*2\r\n$5\r\nother\r\n$7\r\ne1-2-bc\r\n", "*2\r\n$1\r\nk\r\n$5\r\ne1-0-\r\n"]
         {
-            assert!(matches!(decode(&ask, 1, wrong.as_bytes()), Some((Answer::Wrong(_), _))));
+            assert!(matches!(decode(&op, 1, wrong.as_bytes()), Some((Answer::Wrong(_), _))));
         }
     }
 }

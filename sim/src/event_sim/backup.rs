@@ -124,8 +124,8 @@ impl World<'_> {
         let Some(backup) = self.backup(client, session) else { return };
         backup.waits += 1;
         let silence = Event::Silence(client, session, backup.waits);
-        let patience_us = self.case.config.patience_ms() * 1000;
-        self.net.schedule(self.net.now_us + patience_us, silence);
+        let timeout_us = self.case.config.timeout_ms() * 1000;
+        self.net.schedule(self.net.now_us + timeout_us, silence);
     }
 
     /// Handles the result of a connection attempt. `end` is `None` if the node refused it.

@@ -116,7 +116,7 @@ impl World<'_> {
                     Owner::Client { .. }
                     | Owner::BackupClient { .. }
                     | Owner::Impostor { .. }
-                    | Owner::Party { .. }
+                    | Owner::PubSubClient { .. }
                     | Owner::QueueClient { .. }
                     | Owner::Nobody => None,
                 }
@@ -126,18 +126,18 @@ impl World<'_> {
             | Event::Begin(_)
             | Event::Closed(..)
             | Event::End(_)
-            | Event::Errand(_)
+            | Event::Command(_)
             | Event::Free(_)
             | Event::GiveUp(..)
             | Event::Impostor(..)
             | Event::Keepalive(..)
-            | Event::Party(_)
+            | Event::PubSub(_)
             | Event::Respawn(..)
             | Event::Rest(..)
             | Event::Silence(..)
-            | Event::Succumb(..)
+            | Event::FatalStop(..)
             | Event::Syn(_)
-            | Event::Visit(..)
+            | Event::Queue(..)
             | Event::Wake(_) => None,
         }
     }

@@ -54,7 +54,7 @@ impl World<'_> {
     }
 
     pub(super) fn check_log(&mut self, id: usize) {
-        let is_member = self.case.shards.is_some() || self.roster.is_member(id);
+        let is_member = self.case.shards.is_some() || self.membership.is_member(id);
         let Some(node) = self.hosts[id].node.as_deref().filter(|_| is_member) else { return };
         if self.faults_on > 0 || !self.terms.is_empty() {
             self.terms.insert(node.raft().term());
@@ -71,8 +71,8 @@ impl World<'_> {
         }
         let mut majority_evidence = std::mem::take(&mut self.majority_evidence);
         let mut stores = self.stores(Node::votes);
-        stores.retain(|(id, _)| self.roster.is_member(*id));
-        let voters = Voters::under(self.roster.maps.newest(), &stores);
+        stores.retain(|(id, _)| self.membership.is_member(*id));
+        let voters = Voters::under(self.membership.maps.newest(), &stores);
         let mut claims = claims.into_iter();
         let judged = claims.try_for_each(|claim| majority_evidence.on_claim(id, claim, voters));
         let voting = || if begins_to_vote { majority_evidence.on_voting(voters) } else { Ok(()) };
@@ -140,7 +140,7 @@ impl World<'_> {
                 let other = self.hosts.get(usize::from(peer)).and_then(|host| host.node.as_ref());
                 let votes = other.is_some_and(|other| other.votes());
                 self.repair_passes.on_begun(id, peer, votes);
-                self.roster.on_pass(peer.into(), id);
+                self.membership.on_pass(peer.into(), id);
                 Ok(())
             }
             Word::RepairPassEnded(peer) => {
@@ -155,7 +155,7 @@ impl World<'_> {
     /// incarnations don't count.
     pub(super) fn check_recovery(&mut self, id: usize) {
         // Members forget the losses of a node that they have removed.
-        let Some(node) = self.node(id).filter(|_| self.roster.is_member(id)) else { return };
+        let Some(node) = self.node(id).filter(|_| self.membership.is_member(id)) else { return };
         let (member, incarnation) = (NodeId(id as u16), node.incarnation());
         let knows = |host: &Host| {
             let knows = host
@@ -185,7 +185,7 @@ impl World<'_> {
         };
         // A recovering node forgets its sessions when it adopts a new configuration, so that its peers send it
         // everything again.
-        if generation == 0 && self.roster.has_begun_anew(by.into()) {
+        if generation == 0 && self.membership.has_begun_anew(by.into()) {
             return Ok(());
         }
         audit::check_acknowledged(

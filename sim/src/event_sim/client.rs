@@ -93,9 +93,9 @@ impl World<'_> {
             return self.net.schedule(at_ms * 1000, Event::Wake(id));
         }
         let Some(mut step) = sim_client.steps.pop_front() else { return };
-        step.node = self.roster.stand_in(step.node);
+        step.node = self.membership.substitute(step.node);
         sim_client.begun += 1;
-        let patience_us = self.patience_ms(step.node) * 1000;
+        let timeout_us = self.timeout_ms(step.node) * 1000;
         let sim_client = &mut self.sim_clients[id];
         let reuse = sim_client.end.is_some() && sim_client.node == step.node && !step.fresh;
         let to = step.node;
@@ -106,11 +106,11 @@ impl World<'_> {
             return self.begin_backup(id, to, op);
         }
         if reuse {
-            self.net.schedule(self.net.now_us + patience_us, Event::GiveUp(id, self.token(id)));
+            self.net.schedule(self.net.now_us + timeout_us, Event::GiveUp(id, self.token(id)));
             return self.ask(id);
         }
         self.hang_up(id);
-        self.net.schedule(self.net.now_us + patience_us, Event::GiveUp(id, self.token(id)));
+        self.net.schedule(self.net.now_us + timeout_us, Event::GiveUp(id, self.token(id)));
         let sim_client = &mut self.sim_clients[id];
         (sim_client.node, sim_client.connecting) = (to, true);
         let from = Caller::Client { client: id, session: sim_client.session };
@@ -142,7 +142,7 @@ impl World<'_> {
     }
 
     /// Handles the timeout of the step that `token` identifies.
-    pub(super) fn lose_patience(&mut self, id: usize, token: u64) {
+    pub(super) fn time_out(&mut self, id: usize, token: u64) {
         if self.sim_clients[id].current.is_some() && self.token(id) == token {
             self.give_up(id);
         }
@@ -304,7 +304,7 @@ impl World<'_> {
             self.watches.on_answered(answered, entry);
             current.answered += 1;
             self.check_users_known(answered);
-            self.judge_wait(first..answered + 1);
+            self.check_wait(first..answered + 1);
             self.record(host, EventKind::Reply, 0, &reply);
             self.with_recording(|recording, now_us| recording.on_answered(now_us, answered));
         }
@@ -319,16 +319,16 @@ impl World<'_> {
         self.net.schedule(self.net.now_us, Event::Wake(id));
     }
 
-    /// Checks the last entry in `go`, a range of the history, if that entry is a WAIT.
-    fn judge_wait(&mut self, go: Range<usize>) {
-        let go = &self.history[go];
-        let is_wait = go.last().is_some_and(|last| matches!(last.op, Op::Wait { .. }));
+    /// Checks the last entry in `step`, a range of the history, if that entry is a WAIT.
+    fn check_wait(&mut self, step: Range<usize>) {
+        let step = &self.history[step];
+        let is_wait = step.last().is_some_and(|last| matches!(last.op, Op::Wait { .. }));
         // WAIT may have counted a node that has lost its data since.
         let keeps = !self.lost && self.disaster_loss == DisasterLoss::default();
         if is_wait && keeps && self.overcounted.is_none() {
             let stores = self.hosts.iter().map(|host| host.node.as_ref().map(|node| node.store()));
-            let stores = stores.take(self.roster.maps.newest().next_id.into());
-            self.overcounted = wait::check(go, &stores.collect::<Vec<_>>()).err();
+            let stores = stores.take(self.membership.maps.newest().next_id.into());
+            self.overcounted = wait::check(step, &stores.collect::<Vec<_>>()).err();
         }
     }
 
@@ -351,7 +351,7 @@ impl World<'_> {
         let backup = sim_client.backup.take();
         backup.into_iter().flat_map(|backup| backup.ends()).for_each(|end| self.net.close(end));
         let sim_client = &mut self.sim_clients[id];
-        self.watches.on_hung_up(id);
+        self.watches.on_disconnected(id);
         if let Some(end) = sim_client.end.take() {
             if torn {
                 // Reset the connection: after a graceful close in the text protocol, half a request would count as a

@@ -179,11 +179,11 @@ impl World<'_> {
     /// Returns a client's timeout for requests to a node. In the final phase, a node that accepts few requests at a
     /// time handles those of the three databases one after the other. Each may take long if messages are slow, or time
     /// out if the node has no majority.
-    pub(super) fn patience_ms(&self, node: usize) -> u64 {
+    pub(super) fn timeout_ms(&self, node: usize) -> u64 {
         let (far, busy) = self.slows();
         let slow = far || busy || !self.must_serve_majorities(node, true);
         let waits = self.quiet && self.takes_few() && slow;
-        let usual_ms = self.case.config.patience_ms() * if waits { Db::COUNT as u64 } else { 1 };
+        let usual_ms = self.case.config.timeout_ms() * if waits { Db::COUNT as u64 } else { 1 };
         usual_ms + self.slowed_by_ms
     }
 
@@ -248,8 +248,8 @@ impl World<'_> {
             return;
         }
         let since_us = *self.stuck_since_us.get_or_insert(self.net.now_us);
-        let patience_ms = self.case.config.settle_ms() / 8;
-        if self.net.now_us < since_us + patience_ms * 1000 {
+        let timeout_ms = self.case.config.settle_ms() / 8;
+        if self.net.now_us < since_us + timeout_ms * 1000 {
             return;
         }
         self.stuck_since_us = None;
@@ -260,7 +260,7 @@ impl World<'_> {
     }
 
     pub(super) fn quorum(&self) -> usize {
-        self.roster.maps.newest().voters().count() / 2 + 1
+        self.membership.maps.newest().voters().count() / 2 + 1
     }
 
     /// Returns the failure that describes what did not complete in time.

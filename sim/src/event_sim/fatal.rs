@@ -10,7 +10,7 @@ use node::{Node, RequestId};
 
 use super::{
     World,
-    fatal_state::{Fatal, Strike},
+    fatal_state::{Fatal, FatalRun},
     net::Event,
     stop::Phase,
 };
@@ -62,21 +62,21 @@ impl World<'_> {
         // If the leader ran several requests from that node, the simulator can't tell which one wrote the key.
         let is_clear = run.len() == usize::from(id != origin);
         let term = node.raft().leads().filter(|_| is_clear && has_key(node))?;
-        self.fatal = Fatal::Struck(Strike { fault, leader: id, term, is_known: false });
+        self.fatal = Fatal::Running(FatalRun { fault, leader: id, term, is_known: false });
         Some(run.pop())
     }
 
     /// Keeps the leader busy in the fatal request, and schedules its crash or freeze.
     pub(super) fn hang_in_fatal_request(&mut self, request: Option<RequestId>) {
-        let Fatal::Struck(Strike { fault, leader, .. }) = self.fatal else { return };
+        let Fatal::Running(FatalRun { fault, leader, .. }) = self.fatal else { return };
         self.fired[FaultClass::FatalRequest as usize] += 1;
         self.begin_long_turn(leader, fault, request);
         let busy_us = HEARTBEATS * self.case.config.timing.heartbeat.0 * 1000 + 1;
-        self.net.schedule(self.net.now_us + busy_us, Event::Succumb(leader, fault));
+        self.net.schedule(self.net.now_us + busy_us, Event::FatalStop(leader, fault));
     }
 
     /// Crashes or freezes the leader, unless the fault has already ended.
-    pub(super) fn succumb(&mut self, leader: usize, fault: usize) {
+    pub(super) fn stop_fatal_leader(&mut self, leader: usize, fault: usize) {
         if !self.is_kept_busy(leader, fault) {
             return;
         }
@@ -106,7 +106,7 @@ impl World<'_> {
         if matches!(self.fatal, Fatal::Over) || !has_key(node) {
             return;
         }
-        if let Fatal::Struck(Strike { leader, is_known: true, .. }) = self.fatal {
+        if let Fatal::Running(FatalRun { leader, is_known: true, .. }) = self.fatal {
             let detail = format!("n{id} ran the request that was known to have stopped n{leader}");
             self.note_claim(Err(Failure::new(Kind::Safety, ORACLE, &detail)));
         }

@@ -11,13 +11,13 @@ pub(super) enum Fatal {
     Harmless,
     /// The fault with this index has begun.
     Armed(usize),
-    Struck(Strike),
+    Running(FatalRun),
     /// A leader has completed a turn with the request, or the case has no fatal request.
     Over,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Strike {
+pub(super) struct FatalRun {
     pub(super) fault: usize,
     pub(super) leader: usize,
     pub(super) term: Term,
@@ -32,18 +32,18 @@ impl Fatal {
     }
 
     pub(super) fn on_frame(&mut self, receiver: &Node, frame: &Busy) {
-        if let (Self::Struck(strike), Some(request)) = (self, frame.request) {
+        if let (Self::Running(run), Some(request)) = (self, frame.request) {
             let sender = Sender::Follower {
                 member: receiver.members().me(),
                 incarnation: receiver.incarnation(),
             };
-            strike.is_known |= request.sender == sender && receiver.raft().term() == strike.term;
+            run.is_known |= request.sender == sender && receiver.raft().term() == run.term;
         }
     }
 
     /// Records that the long turn of this fault has ended, so that the leader continues with the requests it has run.
     pub(super) const fn on_turn_completed(&mut self, fault: usize) {
-        if matches!(self, Self::Struck(strike) if strike.fault == fault) {
+        if matches!(self, Self::Running(run) if run.fault == fault) {
             *self = Self::Over;
         }
     }

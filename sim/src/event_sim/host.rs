@@ -195,7 +195,7 @@ impl World<'_> {
     }
 
     fn start_as(&mut self, id: usize, disaster: bool) {
-        if !self.roster.exists(id) {
+        if !self.membership.exists(id) {
             return;
         }
         let host = &mut self.hosts[id];
@@ -208,7 +208,7 @@ impl World<'_> {
         host.voted = false;
         host.fresh = true;
         host.is_low_disk_reported = false;
-        let Some(members) = self.place_of(id) else { return };
+        let Some(members) = self.members_at_start(id) else { return };
         self.hosts[id].routes = Routes { members: Some(members.clone()), ..Routes::default() };
         let Some(node) = self.recover(id, members, disaster) else { return };
         self.shelter_from_impostor(&node);
@@ -422,7 +422,8 @@ impl World<'_> {
         *attempt += 1;
         let from =
             Caller::Node { node: id, incarnation: host.incarnation, attempt: *attempt, peer };
-        let to = host.routes.address(NodeId(peer as u16)).and_then(|at| self.roster.host_at(at));
+        let to =
+            host.routes.address(NodeId(peer as u16)).and_then(|at| self.membership.host_at(at));
         if let Some(to) = to.filter(|to| !self.net.is_blocked(id, *to)) {
             let at_us = self.net.now_us + self.call_us();
             self.net.schedule(at_us, Event::Syn(Call { from, to }));
@@ -446,7 +447,7 @@ impl World<'_> {
         let (net, dials) = (&mut self.net, Vec::new());
         let mut wires = Wires { links, freed, routes, net, dials, lowest: usize::MAX };
         finish_turn(&mut node, now, &mut wires, drive);
-        let (dials, spoken) = (wires.dials, wires.lowest < self.case.config.nodes);
+        let (dials, has_sent_to_peer) = (wires.dials, wires.lowest < self.case.config.nodes);
         self.use_disk(id);
         let host = &mut self.hosts[id];
         host.work.lasts_until(self.net.now_us + self.case.config.turn_us);
@@ -476,7 +477,7 @@ impl World<'_> {
         }
         dials.into_iter().for_each(|peer| self.dial(id, peer.index()));
         self.check_fatal_request(id, &node);
-        self.check_turn(id, node, TurnEnd { has_sent_to_peer: spoken, has_unread: unwanted });
+        self.check_turn(id, node, TurnEnd { has_sent_to_peer, has_unread: unwanted });
         if self.node(id).is_some_and(Node::wants_to_stop) && self.hosts[id].phase == Phase::Serving
         {
             self.signal(id);
@@ -486,7 +487,7 @@ impl World<'_> {
     /// Puts a node back on its host after its turn, and runs the per-turn checks.
     fn check_turn(&mut self, id: usize, node: Box<Node>, end: TurnEnd) {
         self.bounds(id, &node);
-        self.check_standing(id, &node);
+        self.check_fenced(id, &node);
         self.with_recording(|recording, now_us| recording.on_turn(now_us, id, &node));
         let host = &mut self.hosts[id];
         let write = host.drive.under_way().map(|batch| (host.incarnation, batch));
@@ -512,7 +513,7 @@ impl World<'_> {
     /// Puts a node back on its host, and runs the per-turn checks that assume a single cluster. With shards, keys and
     /// versions leave a cluster, and node ids are not unique.
     fn check_cluster(&mut self, id: usize, node: Box<Node>, has_sent_to_peer: bool) {
-        if self.roster.is_rescued_now(id, &node) {
+        if self.membership.is_rescued_now(id, &node) {
             self.version_monotonicity.note_watermark(id, None, false);
         }
         let watermark = node.watermark();
@@ -524,7 +525,7 @@ impl World<'_> {
         let incarnation = self.hosts[id].incarnation;
         let looked = self.version_monotonicity.sample(id, incarnation, node.store(), watermark);
         self.hosts[id].node = Some(node);
-        self.follow_visits(id);
+        self.follow_queue_clients(id);
         self.check_revoked(id);
 
         self.follow_map(id, has_sent_to_peer);

@@ -61,7 +61,7 @@ impl World<'_> {
     /// directory is from a release without cluster identities.
     pub(super) fn run_foreign(&mut self, fault: usize, host: usize, unnamed: bool) {
         self.go_down(host, true);
-        let members = Members::of(self.roster.maps.first().clone(), NodeId(host as u16));
+        let members = Members::of(self.membership.maps.first().clone(), NodeId(host as u16));
         let all_know = self.members().all(|(_, node)| knows_its_cluster(node));
         match members.filter(|_| all_know && self.may_have_impostor()) {
             Some(members) => {
@@ -103,7 +103,7 @@ impl World<'_> {
     }
 
     /// Checks that a member is fenced only if it has met another cluster and reaches no majority of its own.
-    pub(super) fn check_standing(&mut self, id: usize, node: &Node) {
+    pub(super) fn check_fenced(&mut self, id: usize, node: &Node) {
         let Some(why) = node.displacement() else { return };
         // Check both directions, since a link may lead to a process that has ended.
         let is_reached_by = |peer: NodeId| {
@@ -195,7 +195,8 @@ impl World<'_> {
             let detail = format!("n{id} has taken a record of another cluster");
             return self.note_claim(Err(Failure::new(Kind::Safety, "impostor", &detail)));
         }
-        let is_overdue = impostor.since_us + self.case.config.unmask_ms() * 1000 <= self.net.now_us;
+        let is_overdue =
+            impostor.since_us + self.case.config.fencing_ms() * 1000 <= self.net.now_us;
         let is_met = self.members().count() + usize::from(impostor.is_foreign) == self.hosts.len();
         if is_overdue && is_met && impostor.is_undisturbed && impostor.node.displacement().is_none()
         {

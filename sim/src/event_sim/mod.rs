@@ -2,7 +2,7 @@
 //!
 //! The node and [`node::turn::finish_turn`] are the real ones, and so is the log, on a disk in
 //! memory. Unlike turmoil it has partitions that hold bytes back, resets that lose data in flight,
-//! half-open connections, paused processes, clocks that drift and jump, and faults that strike when
+//! half-open connections, paused processes, clocks that drift and jump, and faults that begin when
 //! a node reaches a hook.
 //!
 //! A case has one cluster, whose clients follow the steps of the case, or several [`shards`], whose clients react to
@@ -34,7 +34,7 @@ use client::SimClient;
 use ending::COMPARE_MS;
 use host::Host;
 use impostor::Impostor;
-use members::Roster;
+use members::Membership;
 use memory_disk::MemoryDisk;
 use net::{Call, Caller, EndId, Event, Net, Owner, PROBES};
 use node::{Addresses, Node};
@@ -58,15 +58,15 @@ mod long_turns;
 mod members;
 mod nemesis;
 mod net;
-mod parties;
-mod party;
+mod pubsub;
+mod pubsub_state;
+mod queue_state;
 mod queues;
 mod restored;
 mod set_back;
 pub mod shards;
 mod stop;
 mod users;
-mod visits;
 
 /// A workload that is still running this long after its last step counts as hung.
 const HANG_MS: u64 = 60_000;
@@ -80,7 +80,7 @@ struct World<'c> {
     case: &'c Case,
     net: Net,
     hosts: Vec<Host>,
-    roster: Roster,
+    membership: Membership,
     impostor: Option<Impostor>,
     /// How often impostors reached each hook.
     impostor_hooks: Vec<u64>,
@@ -88,8 +88,8 @@ struct World<'c> {
     snapshots: BTreeMap<usize, MemoryDisk>,
     sim_clients: Vec<SimClient>,
     history: Vec<Entry>,
-    queues: queues::Queues,
-    parties: party::Parties,
+    queues: queue_state::Queues,
+    pubsub: pubsub_state::PubSubState,
     backups: Vec<Taken>,
     histories: Histories,
     trace: Trace,
@@ -177,13 +177,13 @@ impl<'c> World<'c> {
             net: Net::new(case),
             hosts: (0..config.nodes).map(|id| Host::new(config, id)).collect(),
             sim_clients: (0..config.clients + PROBES * config.nodes).map(sim_client).collect(),
-            roster: Roster::new(case),
+            membership: Membership::new(case),
             impostor: None,
             impostor_hooks: vec![0; Hook::ALL.len()],
             snapshots: BTreeMap::new(),
             history: Vec::new(),
-            queues: queues::Queues::default(),
-            parties: party::Parties::default(),
+            queues: queue_state::Queues::default(),
+            pubsub: pubsub_state::PubSubState::default(),
             backups: Vec::new(),
             trace: if events { Trace::default() } else { Trace::hash_only() },
             version_monotonicity: VersionMonotonicity::new(config.nodes),
@@ -228,8 +228,8 @@ impl<'c> World<'c> {
             }
         }
         (0..config.clients).for_each(|client| world.net.schedule(0, Event::Wake(client)));
-        case.queues.iter().for_each(|visit| _ = world.plan_visit(visit));
-        case.parties.iter().for_each(|party| _ = world.plan_party(party));
+        case.queues.iter().for_each(|connection| _ = world.plan_queue_client(connection));
+        case.pubsub.iter().for_each(|connection| _ = world.plan_pubsub_client(connection));
         world
     }
 
@@ -240,13 +240,13 @@ impl<'c> World<'c> {
             Ok(_) => self
                 .check(true)
                 .and_then(|()| self.end_queues())
-                .and_then(|()| self.end_parties())
+                .and_then(|()| self.end_pubsub())
                 .err(),
             // Prefer reporting a safety violation, which explains more than a timeout.
             Err(late) if late.kind == Kind::Liveness => Some(
                 self.check(false)
                     .and_then(|()| self.check_queues())
-                    .and_then(|()| self.check_parties())
+                    .and_then(|()| self.check_pubsub())
                     .err()
                     .unwrap_or_else(|| late.clone()),
             ),
@@ -285,7 +285,7 @@ impl<'c> World<'c> {
             },
             history: std::mem::take(&mut self.history),
             queued: std::mem::take(&mut self.queues.requests),
-            parties: std::mem::take(&mut self.parties.history),
+            pubsub: std::mem::take(&mut self.pubsub.history),
             failure,
         }
     }
@@ -346,13 +346,13 @@ impl<'c> World<'c> {
             Event::Closed(node, incarnation) => self.closed(node, incarnation),
             Event::Disk(node, incarnation) => self.disk_worked(node, incarnation),
             Event::End(index) => self.end_fault(index),
-            Event::Errand(index) => self.run_errand(index),
+            Event::Command(index) => self.run_command(index),
             Event::Free(node) => self.handle_waiting(node),
-            Event::GiveUp(client, token) => self.lose_patience(client, token),
+            Event::GiveUp(client, token) => self.time_out(client, token),
             Event::Image(node, incarnation) => self.image_worked(node, incarnation),
             Event::Impostor(fault, input) => self.impostor_input(fault, input),
             Event::Keepalive(node, fault) => self.send_busy_frames(node, fault),
-            Event::Party(party) => self.wake_party(party),
+            Event::PubSub(connection) => self.wake_pubsub_client(connection),
             Event::Pump(end) => self.pump(end),
             Event::Refused(call) => match call.from {
                 Caller::Client { client, session } => self.refused(client, session),
@@ -372,16 +372,16 @@ impl<'c> World<'c> {
                 }
                 Owner::Node { node, link } => self.room_for_node(node, link, end),
                 Owner::Impostor { link } => self.pump_impostor(link, end),
-                Owner::Party { party } => self.write_party(party),
-                Owner::QueueClient { visit } => self.write_visit(visit),
+                Owner::PubSubClient { connection } => self.write_pubsub_client(connection),
+                Owner::QueueClient { connection } => self.write_queue_client(connection),
                 Owner::Nobody => {}
             },
             Event::Silence(client, session, wait) => self.backup_timed_out(client, session, wait),
-            Event::Succumb(node, fault) => self.succumb(node, fault),
+            Event::FatalStop(node, fault) => self.stop_fatal_leader(node, fault),
             Event::Syn(call) => self.accept(call),
             Event::SynAck(call, end) => self.answer(call, end),
             Event::Timer(node, due_us) => self.timer(node, due_us),
-            Event::Visit(visit, cue) => self.on_cue(visit, cue),
+            Event::Queue(connection, event) => self.on_queue_event(connection, event),
             Event::Wake(client) => self.wake_client(client),
         }
     }
@@ -394,8 +394,8 @@ impl<'c> World<'c> {
             }
             Owner::Node { node, link } => self.pump_node(node, link, end),
             Owner::Impostor { link } => self.pump_impostor(link, end),
-            Owner::Party { party } => self.read_party(party),
-            Owner::QueueClient { visit } => self.read_visit(visit),
+            Owner::PubSubClient { connection } => self.read_pubsub_client(connection),
+            Owner::QueueClient { connection } => self.read_queue_client(connection),
             Owner::Nobody => {}
         }
     }

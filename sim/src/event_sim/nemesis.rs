@@ -356,9 +356,9 @@ impl World<'_> {
         let spares = |side: &Vec<usize>| !side.contains(&node) || lacking(side) <= side.len() / 2;
         let sides = match self.case.shards {
             Some(_) => vec![self.case.cluster_of(node).collect()],
-            None => self.roster.sides().to_vec(),
+            None => self.membership.sides().to_vec(),
         };
-        self.roster.exists(node) && sides.iter().all(spares)
+        self.membership.exists(node) && sides.iter().all(spares)
     }
 
     /// Whether a node may lose data: the nodes that have lost data, including this one, must be less than a majority.
@@ -489,7 +489,7 @@ impl World<'_> {
     /// Forgets earlier claims about majorities if enough nodes lack data that they may have held the last copies of
     /// what a majority had.
     fn forget_majorities(&mut self) {
-        let [voters, _] = self.roster.sides();
+        let [voters, _] = self.membership.sides();
         if voters.iter().filter(|id| self.lacks(**id)).count() > voters.len() - self.quorum() {
             self.majority_evidence.forget();
         }

@@ -43,7 +43,7 @@ pub(super) enum Event {
     Disk(usize, u64),
     End(usize),
     /// The operator checks or retries the command with this index.
-    Errand(usize),
+    Command(usize),
     /// The turn of this node has ended, and input is queued for it.
     Free(usize),
     /// A client's step times out: client and step number.
@@ -55,7 +55,7 @@ pub(super) enum Event {
     /// A heartbeat has passed in a long turn: node, and the fault that causes the turn.
     Keepalive(usize, usize),
     /// Something is due for the subscriber, publisher or caching client with this index.
-    Party(usize),
+    PubSub(usize),
     Pump(EndId),
     Refused(Call),
     /// A process that has exited by itself is restarted: node, and the incarnation that ended.
@@ -67,21 +67,21 @@ pub(super) enum Event {
     /// A backup times out: client, session, and number of the timeout.
     Silence(usize, u64, u64),
     /// A leader crashes or freezes in the middle of a fatal request: node and fault.
-    Succumb(usize, usize),
+    FatalStop(usize, usize),
     /// A connection attempt arrives.
     Syn(Call),
     /// The answer to a successful connection attempt arrives, with the caller's end.
     SynAck(Call, EndId),
     Timer(usize, u64),
     /// Something is due for the queue producer or consumer with this index.
-    Visit(usize, Cue),
+    Queue(usize, QueueEvent),
     /// A client's next step may be due.
     Wake(usize),
 }
 
 /// What is due for a queue producer or consumer.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cue {
+pub(super) enum QueueEvent {
     Begin,
     Leave(Leaving),
 }
@@ -153,12 +153,12 @@ pub(super) enum Owner {
         link: u32,
     },
     /// A subscriber, a publisher or a client that caches keys.
-    Party {
-        party: usize,
+    PubSubClient {
+        connection: usize,
     },
     /// A producer or a consumer.
     QueueClient {
-        visit: usize,
+        connection: usize,
     },
     /// Not assigned yet.
     #[default]

@@ -44,8 +44,8 @@ impl World<'_> {
     /// Returns the data for the oracle that checks that the cluster keeps serving while nodes stop.
     pub(super) fn stops(&self) -> Stops {
         let (away, config) = (self.away.clone(), &self.case.config);
-        let patience_us = (config.patience_ms() + self.slowed_by_ms) * 1000;
-        Stops { away, clients: config.clients, patience_us }
+        let timeout_us = (config.timeout_ms() + self.slowed_by_ms) * 1000;
+        Stops { away, clients: config.clients, timeout_us }
     }
 
     pub(super) fn signal(&mut self, id: usize) {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use base::record::{Db, Version};
 use node::Node;
 
-use super::{World, queues::USER_PREFIX};
+use super::{World, queue_state::USER_PREFIX};
 use crate::{
     case::Op,
     history::Outcome,
@@ -45,7 +45,7 @@ impl World<'_> {
     pub(super) fn note_users_at_start(&mut self, id: usize) {
         let others = (0..self.hosts.len()).filter(|other| *other != id);
         let others =
-            others.filter(|other| self.roster.is_member(*other) || self.node(*other).is_some());
+            others.filter(|other| self.membership.is_member(*other) || self.node(*other).is_some());
         let others: Option<Vec<&Node>> = others.map(|other| self.node(other)).collect();
         self.users_at_start = others.zip(self.node(id)).map(|(others, node)| {
             let names = self.history.iter().filter_map(|entry| match &entry.op {
@@ -55,8 +55,8 @@ impl World<'_> {
             let oldest = |user| others.iter().map(|other| version_of(other, user)).min();
             let versions = names.filter_map(|user| Some((user.to_vec(), oldest(user)?))).collect();
             let is_empty = node.claims().new_directory_id().is_some();
-            let patience_us = self.case.config.timing.request.0 * 500;
-            let until_us = if is_empty { u64::MAX } else { self.net.now_us + patience_us };
+            let timeout_us = self.case.config.timing.request.0 * 500;
+            let until_us = if is_empty { u64::MAX } else { self.net.now_us + timeout_us };
             let (since_us, has_all, dropped_us) = (self.net.now_us, false, None);
             UsersAtStart { node: id, since_us, versions, until_us, has_all, dropped_us }
         });

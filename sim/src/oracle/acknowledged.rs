@@ -62,8 +62,8 @@ fn lost(entries: &[&Entry], held: Option<&State>, observed: &Observed) -> Option
     let nothing = |write: &&Entry| format!("holds nothing; {} was acknowledged", name(write));
     // A tombstone may be removed once all replicas have it, and so may an expired value.
     let value = held.and_then(|held| held.value.as_ref());
-    let goes = deleted || entries.iter().any(|entry| ended(entry));
-    if held.is_none() && (!goes || written.is_none()) {
+    let may_be_gone = deleted || entries.iter().any(|entry| ended(entry));
+    if held.is_none() && (!may_be_gone || written.is_none()) {
         return written.map(nothing);
     }
     if held.is_some() && value.is_none() && !deleted {

@@ -216,7 +216,7 @@ pub struct Stops {
     /// The number of clients in the workload. Any further clients only make the checks at the end of the run.
     pub clients: usize,
     /// How long a client waits for a reply.
-    pub patience_us: u64,
+    pub timeout_us: u64,
 }
 
 /// A period in which a node could not serve requests.

@@ -52,7 +52,7 @@ pub(crate) fn failed(entry: &Entry) -> bool {
 impl Stops {
     /// Returns whether the node that received a request was away while the request was in progress.
     fn concern(&self, entry: &Entry) -> bool {
-        let end_us = entry.end_us.unwrap_or(entry.start_us + self.patience_us);
+        let end_us = entry.end_us.unwrap_or(entry.start_us + self.timeout_us);
         self.hit(entry.node, entry.start_us, end_us)
     }
 
@@ -74,7 +74,7 @@ mod tests {
     fn violation(node: usize, span: (u64, u64), outcome: Outcome) -> Option<String> {
         let entry = Entry { db: 0, ..samples::get("k", node, span, outcome) };
         let away = vec![Away { node: 1, from_us: 100, until_us: Some(200) }];
-        let stops = Some(Stops { away, clients: 3, patience_us: 50 });
+        let stops = Some(Stops { away, clients: 3, timeout_us: 50 });
         let observed = Observed { history: vec![entry], stops, ..Observed::default() };
         check(&observed).err().map(|failure| failure.detail)
     }

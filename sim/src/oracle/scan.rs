@@ -109,7 +109,7 @@ impl Watches {
     }
 
     /// Drops the open iterations of a client whose connection has closed, which invalidates its cursor.
-    pub fn on_hung_up(&mut self, client: usize) {
+    pub fn on_disconnected(&mut self, client: usize) {
         self.open.retain(|watch| watch.client != client);
     }
 

@@ -15,10 +15,10 @@ use crate::{
 
 const ORACLE: &str = "waited";
 
-/// Checks the last request in `go`, the requests of one step, if it is a WAIT. `stores` has the data of each node, or
+/// Checks the last request in `step`, the requests of one step, if it is a WAIT. `stores` has the data of each node, or
 /// `None` for a node that is down.
-pub fn check(go: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
-    let Some((last, before)) = go.split_last() else { return Ok(()) };
+pub fn check(step: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
+    let Some((last, before)) = step.split_last() else { return Ok(()) };
     let (Op::Wait { .. }, Outcome::Count(count)) = (&last.op, &last.outcome) else {
         return Ok(());
     };

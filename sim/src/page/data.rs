@@ -54,7 +54,7 @@ pub(super) fn of(run: &RecordedRun<'_>) -> Value {
         }).collect::<Vec<_>>(),
         "faults": recording.faults.iter().map(|one| {
             let fault = &case.faults[one.index];
-            let (nodes, client) = struck(fault, config.nodes);
+            let (nodes, client) = victims(fault, config.nodes);
             let class = fault.kind.class().name();
             json!([one.from.at_us, end_of(one.to), class, fault_text(fault), nodes, client])
         }).collect::<Vec<_>>(),
@@ -203,7 +203,7 @@ fn failure(run: &RecordedRun<'_>, names: &Names) -> Value {
 
 /// Returns the description of a fault and the hosts that it affects.
 pub(super) fn describe_fault(fault: &Fault, nodes: usize) -> (String, Vec<usize>) {
-    let (mut hosts, client) = struck(fault, nodes);
+    let (mut hosts, client) = victims(fault, nodes);
     hosts.extend(usize::try_from(client).ok().map(|client| nodes + client));
     (fault_text(fault), hosts)
 }
@@ -215,7 +215,7 @@ fn fault_text(fault: &Fault) -> String {
 }
 
 /// Returns the nodes that a fault affects, and the affected client or -1.
-fn struck(fault: &Fault, nodes: usize) -> (Vec<usize>, i64) {
+fn victims(fault: &Fault, nodes: usize) -> (Vec<usize>, i64) {
     match fault.kind {
         FaultKind::Blackout | FaultKind::ClocksSet { .. } => ((0..nodes).collect(), -1),
         FaultKind::SlowReader { client } => (Vec::new(), client as i64),

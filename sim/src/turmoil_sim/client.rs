@@ -28,7 +28,7 @@ use crate::{
 const CONNECT: Duration = Duration::from_millis(1000);
 /// The minimum timeout for replies. In this simulator an abandoned connection is closed gracefully, which also ends the
 /// current line, so a partly sent request would become a complete one.
-const PATIENCE_MIN_MS: u64 = 3000;
+const TIMEOUT_MIN_MS: u64 = 3000;
 /// A step that is overdue by more than this is skipped.
 const LATE_MS: u64 = 2000;
 
@@ -95,7 +95,7 @@ impl Client {
                     session.read().await?;
                 }
             };
-            timeout(self.patience(), selected).await??;
+            timeout(self.timeout(), selected).await??;
         }
         Ok(session)
     }
@@ -158,7 +158,7 @@ impl Client {
             }
             Ok(())
         };
-        timeout(self.patience(), exchange).await?
+        timeout(self.timeout(), exchange).await?
     }
 
     /// Returns a lower bound for the current time on any host.
@@ -172,8 +172,8 @@ impl Client {
     }
 
     /// Returns the timeout for all replies of a step.
-    fn patience(&self) -> Duration {
-        Duration::from_millis(self.case.config.patience_ms().max(PATIENCE_MIN_MS))
+    fn timeout(&self) -> Duration {
+        Duration::from_millis(self.case.config.timeout_ms().max(TIMEOUT_MIN_MS))
     }
 
     fn protocol_and_db(&self) -> (crate::case::Dialect, u8) {

@@ -35,7 +35,7 @@ use crate::{
 /// A node that still has work after this many rounds without time passing is considered to loop forever.
 const ROUNDS_MAX: usize = 1_000_000;
 /// The error message of a run that exceeds `ROUNDS_MAX`.
-pub(super) const SPINS: &str = "a node goes round and round without time passing";
+pub(super) const SPINS: &str = "a node takes turns without end and without time passing";
 
 type Accepting = Pin<Box<dyn Future<Output = io::Result<(TcpStream, SocketAddr)>>>>;
 

@@ -107,7 +107,7 @@ pub fn run(case: &Case) -> Report {
         replicas: observed.replicas,
         history: observed.history,
         queued: Vec::new(),
-        parties: Default::default(),
+        pubsub: Default::default(),
         failure,
     }
 }

@@ -52,7 +52,7 @@ struct Socket {
     /// Nothing is read before this time.
     reads_at_us: u64,
     /// When bytes were last received.
-    heard_us: u64,
+    received_us: u64,
     writes: Writes,
     /// Whether the other side has closed the connection.
     eof: bool,
@@ -118,7 +118,7 @@ impl Sockets {
             stream,
             cuts: Chance::new(self.shared.case.seed, "cuts", self.next_number),
             reads_at_us: 0,
-            heard_us: now_us(),
+            received_us: now_us(),
             writes: Writes::Open,
             eof: false,
             unwanted: false,
@@ -259,7 +259,7 @@ impl Socket {
             Poll::Ready(Ok(())) => {
                 let count = buffer.filled().len();
                 bytes.truncate(count);
-                self.heard_us = now_us;
+                self.received_us = now_us;
                 if let Some(Chop { stall_percent, .. }) = chop
                     && count == limit
                 {
@@ -283,7 +283,7 @@ impl Socket {
         // as a sign of life. turmoil never retransmits what a partition has dropped, and such a link must not seem
         // alive, so writes are cut only on links that have recently received bytes.
         let config = &shared.case.config;
-        let is_alive = now_us() < self.heard_us + config.timing.silence.0 * 1000;
+        let is_alive = now_us() < self.received_us + config.timing.silence.0 * 1000;
         if let Some(Chop { write_max, stall_percent, .. }) = config.chop.filter(|_| is_alive) {
             offered = offered.min(self.cuts.between(1, write_max as u64) as usize);
             rests = offered < bytes.len() && self.cuts.percent(stall_percent);

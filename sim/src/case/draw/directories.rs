@@ -25,21 +25,21 @@ pub(super) fn add(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
     faults.truncate(if chance.percent(ALONE_PERCENT) { 0 } else { most });
     let node = chance.below(config.nodes as u64) as usize;
     let at_ms = chance.between(config.start_ms, config.start_ms.max(config.span_ms * 2 / 3));
-    let (unmask_ms, stop_ms) = (config.unmask_ms(), chance.between(50, 500));
+    let (fencing_ms, stop_ms) = (config.fencing_ms(), chance.between(50, 500));
     let mut add = |at_ms, for_ms, kind| faults.push(Fault { when: When::At(at_ms), for_ms, kind });
     match chance.below(3) {
         0 => {
             let kind = FaultKind::ForeignDirectory { node, unnamed: chance.percent(30) };
-            add(at_ms, chance.between(unmask_ms / 2, 2 * unmask_ms), kind);
+            add(at_ms, chance.between(fencing_ms / 2, 2 * fencing_ms), kind);
         }
         1 => {
             add(
                 at_ms,
-                2 * unmask_ms + stop_ms,
+                2 * fencing_ms + stop_ms,
                 FaultKind::Clone { node, elsewhere: chance.percent(70) },
             );
             // Stopping the original gives the clone a chance to take its place.
-            add(at_ms + unmask_ms, unmask_ms, FaultKind::Stop { node });
+            add(at_ms + fencing_ms, fencing_ms, FaultKind::Stop { node });
         }
         _ => {
             let lasts_ms = stop_ms + config.join_ms() + chance.below(config.span_ms);

@@ -8,7 +8,7 @@ use base::{probe::Hook, time::Millis};
 use super::{rolling, schedule::Schedule};
 use crate::{
     case::{
-        Ask, Case, Config, Dialect, FATAL_KEY, Fault, FaultClass, FaultKind, Op, Step, When,
+        Case, Config, Dialect, FATAL_KEY, Fault, FaultClass, FaultKind, Op, QueueOp, Step, When,
         sound::BATCH_US, value_of,
     },
     chance::Chance,
@@ -94,7 +94,7 @@ impl Case {
         }
         self.shorten_values();
         self.queues.clear();
-        self.parties.clear();
+        self.pubsub.clear();
         let mut chance = Chance::new(self.seed, "slowness", 1);
         let limits = &mut self.config.limits;
         (limits.entries_window, limits.entry_piece) = (2000, 300);
@@ -169,8 +169,8 @@ impl Case {
         if !chance.percent(35) {
             return;
         }
-        let asks = self.queues.iter().flat_map(|visit| &visit.asks);
-        let largest = asks.map(Ask::size).fold(self.largest_value(), u64::max) as usize;
+        let asks = self.queues.iter().flat_map(|connection| &connection.ops);
+        let largest = asks.map(QueueOp::size).fold(self.largest_value(), u64::max) as usize;
         let is_sound = self.config.is_sound();
         let limits = &mut self.config.limits;
         let piece = chance.pick(&[12, 30, 100]).max(largest / PIECES_MAX);

@@ -16,7 +16,7 @@ use crate::{
 };
 use base::{probe::Hook, time::Millis};
 
-mod plots;
+mod scenarios;
 
 const STEP_HOOKS: [Hook; 5] =
     [Hook::MapProposed, Hook::MapChosen, Hook::MapChosen, Hook::MapAdopted, Hook::MapJoint];
@@ -31,30 +31,32 @@ impl Case {
                 break (ordinary, plan);
             }
         };
-        let has_plot = chance.percent(30);
-        let founders = chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5][if has_plot { 4 } else { 0 }..]);
+        let has_scenario = chance.percent(30);
+        let founders =
+            chance.pick(&[1, 2, 3, 3, 3, 3, 3, 4, 5][if has_scenario { 4 } else { 0 }..]);
         let nodes = (founders + chance.pick(&[1, 2, 2, 3])).clamp(3, 7);
-        let calm = !has_plot && chance.percent(20);
+        let has_no_faults = !has_scenario && chance.percent(20);
         let mut config = Config::draw(ordinary, &plan, Some(nodes));
         config.founders = Some(founders);
-        adapt(&mut config, &mut chance, calm || has_plot);
-        if has_plot {
-            plots::adapt(&mut config);
+        adapt(&mut config, &mut chance, has_no_faults || has_scenario);
+        if has_scenario {
+            scenarios::adapt(&mut config);
         }
-        let mut story = Story::new(seed, &config, founders);
-        if has_plot {
-            story.plot();
+        let mut changes = Changes::new(seed, &config, founders);
+        if has_scenario {
+            changes.scenario();
         } else {
-            (0..chance.between(1, 4)).for_each(|_| story.change(calm));
+            (0..chance.between(1, 4)).for_each(|_| changes.change(has_no_faults));
         }
-        let span_ms = story.schedule.at_ms + config.change_ms();
-        let (mut faults, bursts) = (story.schedule.finish(), story.bursts);
+        let span_ms = changes.schedule.at_ms + config.change_ms();
+        let (mut faults, bursts) = (changes.schedule.finish(), changes.bursts);
         config.span_ms = span_ms;
-        if !calm && chance.percent(if has_plot { 20 } else { 50 }) {
+        if !has_no_faults && chance.percent(if has_scenario { 20 } else { 50 }) {
             faults.extend(plan.faults(ordinary, &config));
             faults.sort_by_key(|fault| fault.at_ms().unwrap_or(0));
         }
-        let has_absences = !calm && !has_plot && absences::add(ordinary, &mut config, &mut faults);
+        let has_absences =
+            !has_no_faults && !has_scenario && absences::add(ordinary, &mut config, &mut faults);
         keep_cuts_detectable(&mut faults);
         let mut workload = Workload::draw(ordinary, &config, &faults);
         if has_absences {
@@ -63,16 +65,16 @@ impl Case {
         scans::add(ordinary, &mut config, &mut workload);
         waits::add(ordinary, &config, &mut workload);
         users::add(ordinary, &config, &mut workload);
-        plots::add_bursts(&mut chance, &mut config, &mut workload, &bursts);
+        scenarios::add_bursts(&mut chance, &mut config, &mut workload, &bursts);
         add_steady_clients(&mut chance, &mut config, &mut workload, &faults);
         if chance.percent(40) {
             add_early_client(&mut chance, &mut config, &mut workload, &faults);
         }
-        if calm {
+        if has_no_faults {
             workload.steps.iter_mut().for_each(|step| step.torn = None);
         }
         let queues = queues::draw(ordinary, &config, &faults);
-        let (why, parties) = (String::new(), messages::draw(ordinary, &config, &faults));
+        let (why, pubsub) = (String::new(), messages::draw(ordinary, &config, &faults));
         let mut case = Self {
             version: VERSION,
             why,
@@ -80,11 +82,11 @@ impl Case {
             config,
             workload,
             queues,
-            parties,
+            pubsub,
             shards: None,
             faults,
         };
-        if !calm && !has_plot {
+        if !has_no_faults && !has_scenario {
             case.add_slowness();
         }
         case.shrink_pieces();
@@ -197,7 +199,7 @@ fn add_early_client(
 }
 
 /// Builds the membership commands of a case and the faults that go with them.
-struct Story<'a> {
+struct Changes<'a> {
     schedule: Schedule<'a>,
     /// The members, assuming that all commands so far succeed.
     members: Vec<usize>,
@@ -210,7 +212,7 @@ struct Story<'a> {
     db: u8,
 }
 
-impl<'a> Story<'a> {
+impl<'a> Changes<'a> {
     fn new(seed: u64, config: &'a Config, founders: usize) -> Self {
         let mut schedule = Schedule::new(Chance::new(seed, "members", 1), config);
         let (change_ms, aimed_percent) = (config.change_ms(), schedule.chance.pick(&[0, 50, 70]));
@@ -227,9 +229,9 @@ impl<'a> Story<'a> {
         }
     }
 
-    fn change(&mut self, calm: bool) {
+    fn change(&mut self, has_no_faults: bool) {
         let before = self.members.clone();
-        match self.schedule.chance.below(if calm { 8 } else { 13 }) {
+        match self.schedule.chance.below(if has_no_faults { 8 } else { 13 }) {
             0 | 1 => (0..self.schedule.chance.between(1, 2)).for_each(|_| self.add()),
             2 | 3 if before.len() == 1 => (0..2).for_each(|_| self.add()),
             2 | 3 => (0..self.schedule.chance.between(1, 2)).for_each(|_| self.part(false)),
@@ -243,15 +245,15 @@ impl<'a> Story<'a> {
             8..=10 => self.part_from_dead(),
             11 => {
                 let (node, for_ms) = (self.member(), self.duration());
-                self.strike(for_ms, FaultKind::Move { node });
+                self.add_fault(for_ms, FaultKind::Move { node });
             }
             _ => self.lose_majority(),
         }
         let involved = [before, self.members.clone()].concat();
-        if !calm && self.schedule.chance.percent(30) {
+        if !has_no_faults && self.schedule.chance.percent(30) {
             self.hold_back(&involved);
         }
-        while !calm && self.schedule.chance.percent(self.aimed_percent) {
+        while !has_no_faults && self.schedule.chance.percent(self.aimed_percent) {
             self.aim(&involved);
         }
         let most_ms = self.change_ms * self.schedule.chance.pick(&[1, 2, 2]);
@@ -271,14 +273,14 @@ impl<'a> Story<'a> {
         self.schedule.chance.between(most_ms / 8, most_ms)
     }
 
-    fn strike(&mut self, for_ms: u64, kind: FaultKind) {
+    fn add_fault(&mut self, for_ms: u64, kind: FaultKind) {
         self.schedule.add(When::At(self.schedule.at_ms), for_ms, kind);
     }
 
     fn command(&mut self, command: Command) {
         for _ in 0..self.schedule.chance.pick(&[1, 1, 1, 2]) {
             let node = self.member();
-            self.strike(2 * self.change_ms, FaultKind::Command { node, command });
+            self.add_fault(2 * self.change_ms, FaultKind::Command { node, command });
             self.schedule.at_ms += self.schedule.chance.pick(&[0, 0, self.change_ms / 8]);
         }
     }
@@ -323,7 +325,7 @@ impl<'a> Story<'a> {
         let for_ms = 2 * silence_ms + self.change_ms + self.duration();
         if node != other && self.schedule.chance.percent(50) {
             // The member's last writes reach only some of the others.
-            self.strike(for_ms, FaultKind::OneWay { from: node, to: other });
+            self.add_fault(for_ms, FaultKind::OneWay { from: node, to: other });
             self.schedule.at_ms += self.schedule.chance.below(self.change_ms);
         }
         let kind = self.schedule.chance.pick(&[
@@ -333,7 +335,7 @@ impl<'a> Story<'a> {
             FaultKind::Kill { node },
             FaultKind::Pause { node },
         ]);
-        self.strike(for_ms, kind);
+        self.add_fault(for_ms, kind);
         self.schedule.at_ms += silence_ms;
         let replaces = self.schedule.chance.percent(60);
         self.remove(node, replaces, true);
@@ -342,7 +344,7 @@ impl<'a> Story<'a> {
     fn lose_majority(&mut self) {
         for _ in 0..self.members.len().div_ceil(2) {
             let node = self.member();
-            self.strike(1, FaultKind::Death { node, fatal: true });
+            self.add_fault(1, FaultKind::Death { node, fatal: true });
         }
     }
 

@@ -1,9 +1,9 @@
 //! Draws the Pub/Sub and client-side caching workload: subscribers, publishers, clients that cache keys, and clients
-//! that write those keys. Each of these connections is a `Party`.
+//! that write those keys. Each of these connections is a `PubSubConnection`.
 
 use super::queues::{is_wide, moment_ms};
 use crate::{
-    case::{Channel, Config, Deed, Fault, Form, Manner, Mode, Party, Topic},
+    case::{Channel, ClientKind, Config, Fault, Form, Mode, PubSubConnection, PubSubOp, Topic},
     chance::Chance,
 };
 
@@ -24,7 +24,7 @@ const FORMS: [Form; 8] = [
 ];
 
 /// Draws the Pub/Sub and caching connections of a seed. Most seeds have none.
-pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Party> {
+pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<PubSubConnection> {
     let mut chance = Chance::new(seed, "messages", 0);
     if !chance.percent(PERCENT) {
         return Vec::new();
@@ -39,19 +39,19 @@ pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Party> {
         chance,
         config,
     };
-    let mut parties = Vec::new();
+    let mut pubsub = Vec::new();
     if has_messages {
-        parties.extend((0..style.chance.between(2, 7)).map(|_| style.subscriber()));
-        parties.extend((0..style.chance.between(2, 8)).map(|_| style.publisher()));
+        pubsub.extend((0..style.chance.between(2, 7)).map(|_| style.subscriber()));
+        pubsub.extend((0..style.chance.between(2, 8)).map(|_| style.publisher()));
         let crashes = faults.iter().filter(|fault| fault.kind.is_crash()).take(RETURNS_MAX);
-        parties.extend(crashes.filter_map(|fault| style.around(fault)).flatten());
+        pubsub.extend(crashes.filter_map(|fault| style.around(fault)).flatten());
     }
     if has_caches {
-        parties.extend((0..style.chance.between(2, 5)).map(|_| style.cacher()));
-        parties.extend((0..style.chance.between(2, 6)).map(|_| style.writer()));
+        pubsub.extend((0..style.chance.between(2, 5)).map(|_| style.cacher()));
+        pubsub.extend((0..style.chance.between(2, 6)).map(|_| style.writer()));
     }
-    parties.sort_by_key(|party| party.at_ms);
-    parties
+    pubsub.sort_by_key(|connection| connection.at_ms);
+    pubsub
 }
 
 /// Parameters that all Pub/Sub and caching connections of a case share.
@@ -67,51 +67,52 @@ struct Style<'a> {
 }
 
 impl Style<'_> {
-    fn subscriber(&mut self) -> Party {
-        let manner = self.chance.pick(&[Manner::Resp2, Manner::Resp3]);
-        let first = (0..self.chance.between(1, 2)).map(|_| Deed::Subscribe(self.topic()));
-        let mut first: Vec<Deed> = first.collect();
+    fn subscriber(&mut self) -> PubSubConnection {
+        let kind = self.chance.pick(&[ClientKind::Resp2, ClientKind::Resp3]);
+        let first = (0..self.chance.between(1, 2)).map(|_| PubSubOp::Subscribe(self.topic()));
+        let mut first: Vec<PubSubOp> = first.collect();
         if self.chance.percent(30) {
-            first[0] = Deed::Join(self.topic());
+            first[0] = PubSubOp::Join(self.topic());
         }
-        self.listener(manner, first, |style| match style.chance.below(5) {
-            0 if manner == Manner::Resp3 => style.publish(),
-            1 if manner == Manner::Resp3 => Deed::Join(style.topic()),
-            0..3 => Deed::Subscribe(style.topic()),
-            _ => Deed::Unsubscribe(style.topic()),
+        self.listener(kind, first, |style| match style.chance.below(5) {
+            0 if kind == ClientKind::Resp3 => style.publish(),
+            1 if kind == ClientKind::Resp3 => PubSubOp::Join(style.topic()),
+            0..3 => PubSubOp::Subscribe(style.topic()),
+            _ => PubSubOp::Unsubscribe(style.topic()),
         })
     }
 
     /// Returns three connections: a subscriber just before its node crashes, a publisher while the node is down, and
     /// the same subscriber as soon as the node is back.
-    fn around(&mut self, crash: &Fault) -> Option<[Party; 3]> {
+    fn around(&mut self, crash: &Fault) -> Option<[PubSubConnection; 3]> {
         let (node, down_ms) = (*crash.kind.nodes().first()?, crash.at_ms()?);
         let ahead_ms = self.chance.between(1, 4 * self.config.slowest_ms());
-        let deeds = vec![(0, Deed::Subscribe(self.topic()))];
+        let ops = vec![(0, PubSubOp::Subscribe(self.topic()))];
         let at_ms = down_ms.saturating_sub(ahead_ms).max(self.config.start_ms);
-        let before = Party { at_ms, node, manner: Manner::Resp2, deeds, leaves_ms: None };
-        let after = Party { at_ms: down_ms + crash.for_ms + 1, ..before.clone() };
-        Some([before, Party { at_ms: down_ms + 1, ..self.publisher() }, after])
+        let before =
+            PubSubConnection { at_ms, node, kind: ClientKind::Resp2, ops, leaves_ms: None };
+        let after = PubSubConnection { at_ms: down_ms + crash.for_ms + 1, ..before.clone() };
+        Some([before, PubSubConnection { at_ms: down_ms + 1, ..self.publisher() }, after])
     }
 
-    fn cacher(&mut self) -> Party {
+    fn cacher(&mut self) -> PubSubConnection {
         let mode = self.chance.pick(&[Mode::Broadcast, Mode::OptIn, Mode::Reads, Mode::Reads]);
-        let manner = Manner::Caches { mode, no_loop: self.chance.percent(30) };
+        let kind = ClientKind::Caches { mode, no_loop: self.chance.percent(30) };
         // The client may read what it has just written.
-        let mut first: Vec<Deed> = (0..self.chance.below(3)).map(|_| self.write()).collect();
+        let mut first: Vec<PubSubOp> = (0..self.chance.below(3)).map(|_| self.write()).collect();
         first.extend((0..self.chance.between(1, self.keys)).map(|_| self.get()));
         let later = |style: &mut Self| match style.chance.below(4) {
             0 => style.write(),
             _ => style.get(),
         };
-        self.listener(manner, first, later)
+        self.listener(kind, first, later)
     }
 
-    fn publisher(&mut self) -> Party {
+    fn publisher(&mut self) -> PubSubConnection {
         self.sender(Self::publish)
     }
 
-    fn writer(&mut self) -> Party {
+    fn writer(&mut self) -> PubSubConnection {
         self.sender(Self::write)
     }
 
@@ -119,26 +120,26 @@ impl Style<'_> {
     /// of these clients connect at the start of the run, and most stay until its end.
     fn listener(
         &mut self,
-        manner: Manner,
-        first: Vec<Deed>,
-        later: impl Fn(&mut Self) -> Deed,
-    ) -> Party {
+        kind: ClientKind,
+        first: Vec<PubSubOp>,
+        later: impl Fn(&mut Self) -> PubSubOp,
+    ) -> PubSubConnection {
         let at_ms = if self.chance.percent(50) { self.config.start_ms } else { self.moment_ms() };
-        let mut deeds: Vec<(u64, Deed)> = first.into_iter().map(|deed| (0, deed)).collect();
+        let mut ops: Vec<(u64, PubSubOp)> = first.into_iter().map(|op| (0, op)).collect();
         for _ in 0..self.chance.pick(&[0, 0, 1, 3, 6]) {
-            deeds.push((self.moment_ms().saturating_sub(at_ms), later(self)));
+            ops.push((self.moment_ms().saturating_sub(at_ms), later(self)));
         }
-        deeds.sort_by_key(|(after_ms, _)| *after_ms);
+        ops.sort_by_key(|(after_ms, _)| *after_ms);
         let leaves_ms = self.chance.percent(15).then(|| self.moment_ms().saturating_sub(at_ms));
-        Party { at_ms, node: self.node(), manner, deeds, leaves_ms }
+        PubSubConnection { at_ms, node: self.node(), kind, ops, leaves_ms }
     }
 
     /// Draws a publisher or writer, which sends its requests as a pipeline or in quick succession.
-    fn sender(&mut self, deed: impl Fn(&mut Self) -> Deed) -> Party {
+    fn sender(&mut self, op: impl Fn(&mut Self) -> PubSubOp) -> PubSubConnection {
         let step_ms = self.chance.pick(&[0, 1, 4]) * self.config.slowest_ms();
-        let deeds = (0..self.chance.between(1, 4)).map(|at| (at * step_ms, deed(self))).collect();
+        let ops = (0..self.chance.between(1, 4)).map(|at| (at * step_ms, op(self))).collect();
         let (at_ms, node) = (self.moment_ms(), self.node());
-        Party { at_ms, node, manner: Manner::Resp2, deeds, leaves_ms: None }
+        PubSubConnection { at_ms, node, kind: ClientKind::Resp2, ops, leaves_ms: None }
     }
 
     fn moment_ms(&mut self) -> u64 {
@@ -156,22 +157,22 @@ impl Style<'_> {
         self.chance.pick(&[one, one, Topic::All])
     }
 
-    fn publish(&mut self) -> Deed {
-        Deed::Publish(self.chance.pick(self.channels), self.chance.pick(&FORMS), self.padding)
+    fn publish(&mut self) -> PubSubOp {
+        PubSubOp::Publish(self.chance.pick(self.channels), self.chance.pick(&FORMS), self.padding)
     }
 
-    fn get(&mut self) -> Deed {
+    fn get(&mut self) -> PubSubOp {
         let form = self.chance.pick(&[Form::Alone, Form::Alone, Form::Multi, Form::Script]);
-        Deed::Get(self.chance.below(self.keys) as u8, form)
+        PubSubOp::Get(self.chance.below(self.keys) as u8, form)
     }
 
-    fn write(&mut self) -> Deed {
+    fn write(&mut self) -> PubSubOp {
         let key = self.chance.below(self.keys) as u8;
         match self.chance.below(40) {
-            0 => Deed::Flush,
-            1..6 => Deed::Delete(key),
-            6..12 => Deed::Set(key, self.chance.between(1, 1000)),
-            _ => Deed::Set(key, 0),
+            0 => PubSubOp::Flush,
+            1..6 => PubSubOp::Delete(key),
+            6..12 => PubSubOp::Set(key, self.chance.between(1, 1000)),
+            _ => PubSubOp::Set(key, 0),
         }
     }
 }

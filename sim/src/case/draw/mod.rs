@@ -95,8 +95,8 @@ impl Case {
         if may_be_absent && !queues.is_empty() {
             queues::aim(seed, &config, &mut faults);
         }
-        let mut parties = messages::draw(seed, &config, &faults);
-        parties.retain(|_| size.operations.is_none());
+        let mut pubsub = messages::draw(seed, &config, &faults);
+        pubsub.retain(|_| size.operations.is_none());
         let why = String::new();
         let mut case = Self {
             version: VERSION,
@@ -105,7 +105,7 @@ impl Case {
             config,
             workload,
             queues,
-            parties,
+            pubsub,
             shards: None,
             faults,
         };

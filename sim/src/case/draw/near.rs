@@ -49,9 +49,9 @@ impl Case {
         if requests {
             case.change_requests(&mut chance);
             case.queues.extend(queues::draw(seed, &case.config, &case.faults));
-            case.queues.sort_by_key(|visit| visit.at_ms);
-            case.parties.extend(messages::draw(seed, &case.config, &case.faults));
-            case.parties.sort_by_key(|party| party.at_ms);
+            case.queues.sort_by_key(|connection| connection.at_ms);
+            case.pubsub.extend(messages::draw(seed, &case.config, &case.faults));
+            case.pubsub.sort_by_key(|connection| connection.at_ms);
         }
         case
     }
@@ -69,14 +69,14 @@ impl Case {
             step.at_ms = shifted(step.at_ms, self.config.start_ms);
         }
         near.workload.steps.sort_by_key(|step| step.at_ms);
-        for visit in &mut near.queues {
-            visit.at_ms = shifted(visit.at_ms, self.config.start_ms);
+        for connection in &mut near.queues {
+            connection.at_ms = shifted(connection.at_ms, self.config.start_ms);
         }
-        near.queues.sort_by_key(|visit| visit.at_ms);
-        for party in &mut near.parties {
-            party.at_ms = shifted(party.at_ms, self.config.start_ms);
+        near.queues.sort_by_key(|connection| connection.at_ms);
+        for connection in &mut near.pubsub {
+            connection.at_ms = shifted(connection.at_ms, self.config.start_ms);
         }
-        near.parties.sort_by_key(|party| party.at_ms);
+        near.pubsub.sort_by_key(|connection| connection.at_ms);
         for fault in &mut near.faults {
             fault.for_ms = shifted(fault.for_ms, 1);
             match &mut fault.when {

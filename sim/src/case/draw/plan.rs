@@ -179,12 +179,12 @@ impl Plan {
             let Some(at_ms) = fault.at_ms().filter(|_| fault.kind.is_crash()) else {
                 return true;
             };
-            let struck = match fault.kind {
+            let crashed = match fault.kind {
                 FaultKind::Blackout => (0..config.nodes).collect(),
                 other => other.nodes(),
             };
-            let up = struck.iter().all(|node| at_ms > up_at_ms[*node]);
-            for node in struck {
+            let up = crashed.iter().all(|node| at_ms > up_at_ms[*node]);
+            for node in crashed {
                 up_at_ms[node] = up_at_ms[node].max(at_ms + fault.for_ms);
             }
             up

@@ -1,7 +1,7 @@
-//! Draws the producers and consumers of queues. Each of their connections is a `Visit`.
+//! Draws the producers and consumers of queues. Each of their connections is a `QueueConnection`.
 
 use crate::{
-    case::{Ask, Config, Fault, FaultKind, Leaving, Queue, Visit, When},
+    case::{Config, Fault, FaultKind, Leaving, Queue, QueueConnection, QueueOp, When},
     chance::Chance,
 };
 use base::probe::Hook;
@@ -23,7 +23,7 @@ const WIDE_BYTES: usize = 1000;
 const LONG_SIZES: [u64; 3] = [1800, 1800, 9000];
 
 /// Draws the producer and consumer connections of a seed. Most seeds have none.
-pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
+pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<QueueConnection> {
     let mut chance = Chance::new(seed, "queues", 0);
     if !chance.percent(PERCENT) {
         return Vec::new();
@@ -39,10 +39,10 @@ pub(super) fn draw(seed: u64, config: &Config, faults: &[Fault]) -> Vec<Visit> {
         faults,
     };
     let (producers, consumers) = (style.chance.between(2, 16), style.chance.between(2, 16));
-    let mut visits: Vec<Visit> = (0..producers).map(|_| style.producer()).collect();
-    visits.extend((0..consumers).map(|_| style.consumer()));
-    visits.sort_by_key(|visit| visit.at_ms);
-    visits
+    let mut connections: Vec<QueueConnection> = (0..producers).map(|_| style.producer()).collect();
+    connections.extend((0..consumers).map(|_| style.consumer()));
+    connections.sort_by_key(|connection| connection.at_ms);
+    connections
 }
 
 /// In some cases with queues, adds a fault that is triggered just when a client blocks or is unblocked.
@@ -70,16 +70,18 @@ pub(super) fn aim(seed: u64, config: &Config, faults: &mut Vec<Fault>) {
 }
 
 /// In some cases with queues, makes an operator delete or restrict the users of some consumers.
-pub(super) fn revoke(seed: u64, config: &Config, visits: &mut [Visit]) {
+pub(super) fn revoke(seed: u64, config: &Config, connections: &mut [QueueConnection]) {
     let mut chance = Chance::new(seed, "revoked users", 0);
     if !chance.percent(15) {
         return;
     }
-    for visit in visits.iter_mut().filter(|visit| visit.asks.iter().all(|ask| ask.wait().is_some()))
+    for connection in connections
+        .iter_mut()
+        .filter(|connection| connection.ops.iter().all(|op| op.wait().is_some()))
     {
         if chance.percent(30) {
             let after_ms = chance.between(0, 20 * config.slowest_ms() + 500);
-            visit.leaves =
+            connection.leaves =
                 Some((after_ms, chance.pick(&[Leaving::UserDeleted, Leaving::UserNarrowed])));
         }
     }
@@ -116,25 +118,25 @@ struct Style<'a> {
 }
 
 impl Style<'_> {
-    fn producer(&mut self) -> Visit {
-        let mut asks: Vec<Ask> = (0..self.chance.between(1, 3)).map(|_| self.push()).collect();
+    fn producer(&mut self) -> QueueConnection {
+        let mut ops: Vec<QueueOp> = (0..self.chance.between(1, 3)).map(|_| self.push()).collect();
         // This LPOP must not overtake clients that are already blocked.
         if self.chance.percent(20) {
             let from = self.chance.pick(&[Queue::List, Queue::List, Queue::OtherList]);
-            asks.insert(self.chance.between(1, asks.len() as u64) as usize, Ask::Take { from });
+            ops.insert(self.chance.between(1, ops.len() as u64) as usize, QueueOp::Take { from });
         }
         if self.chance.percent(15) {
-            asks.push(self.wait());
+            ops.push(self.wait());
         }
-        self.visit(asks, 3)
+        self.connection(ops, 3)
     }
 
-    fn consumer(&mut self) -> Visit {
-        let asks = (0..self.chance.pick(&[1, 1, 2, 4, 10])).map(|_| self.wait()).collect();
-        self.visit(asks, 30)
+    fn consumer(&mut self) -> QueueConnection {
+        let ops = (0..self.chance.pick(&[1, 1, 2, 4, 10])).map(|_| self.wait()).collect();
+        self.connection(ops, 30)
     }
 
-    fn visit(&mut self, asks: Vec<Ask>, leaving_percent: u64) -> Visit {
+    fn connection(&mut self, ops: Vec<QueueOp>, leaving_percent: u64) -> QueueConnection {
         let Self { chance, config, faults, .. } = self;
         let at_ms = moment_ms(chance, config, faults);
         let leaves = chance.percent(leaving_percent).then(|| {
@@ -142,10 +144,10 @@ impl Style<'_> {
             let how = chance.pick(&[Leaving::Close, Leaving::HalfClose, Leaving::Reset]);
             (chance.between(0, most_ms), how)
         });
-        Visit { at_ms, node: chance.below(config.nodes as u64) as usize, asks, leaves }
+        QueueConnection { at_ms, node: chance.below(config.nodes as u64) as usize, ops, leaves }
     }
 
-    fn push(&mut self) -> Ask {
+    fn push(&mut self) -> QueueOp {
         let (to, padding) = (self.chance.pick(self.queues), self.padding);
         let is_long = self.long_left > 0 && self.chance.percent(20);
         self.long_left -= u64::from(is_long);
@@ -154,21 +156,21 @@ impl Style<'_> {
         } else {
             (padding, self.chance.pick(&[1, 1, 1, 2, 3]))
         };
-        Ask::Push { to, count, padding, multi: self.chance.percent(25) }
+        QueueOp::Push { to, count, padding, multi: self.chance.percent(25) }
     }
 
-    fn wait(&mut self) -> Ask {
+    fn wait(&mut self) -> QueueOp {
         let (first, request_ms) = (self.chance.pick(self.queues), self.config.timing.request.0);
         let for_ms = self.chance.pick(&[0, 0, 0, 10, 300, request_ms, 3 * request_ms]);
         let other = match first {
             Queue::List => Queue::OtherList,
             Queue::OtherList => Queue::List,
-            _ => return Ask::Pop { from: vec![first], for_ms },
+            _ => return QueueOp::Pop { from: vec![first], for_ms },
         };
         match self.chance.below(4) {
-            0 => Ask::Move { from: first, for_ms },
-            1 => Ask::Pop { from: vec![other, first], for_ms },
-            _ => Ask::Pop { from: vec![first], for_ms },
+            0 => QueueOp::Move { from: first, for_ms },
+            1 => QueueOp::Pop { from: vec![other, first], for_ms },
+            _ => QueueOp::Pop { from: vec![first], for_ms },
         }
     }
 }

@@ -148,12 +148,12 @@ impl Schedule<'_> {
                 self.add(When::At(early_ms), 40, FaultKind::SyncFails { node });
             }
             _ => {
-                let struck = self.chance.pick(&[node, other]);
+                let victim = self.chance.pick(&[node, other]);
                 let when = self.on(node, &STOP_HOOKS, &[1, 2, 3]);
                 let kind = match self.chance.below(3) {
-                    0 => FaultKind::Kill { node: struck },
-                    1 => FaultKind::PowerLoss { node: struck },
-                    _ => FaultKind::Isolation { node: struck, way: Way::Both },
+                    0 => FaultKind::Kill { node: victim },
+                    1 => FaultKind::PowerLoss { node: victim },
+                    _ => FaultKind::Isolation { node: victim, way: Way::Both },
                 };
                 self.add(when, short_ms, kind);
             }

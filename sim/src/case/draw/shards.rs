@@ -99,7 +99,7 @@ impl Case {
             config,
             workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
             queues: Vec::new(),
-            parties: Vec::new(),
+            pubsub: Vec::new(),
             shards: Some(shards),
             faults,
         }

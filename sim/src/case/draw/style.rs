@@ -50,10 +50,10 @@ pub(super) struct Style {
 /// drawing large values for those would waste time.
 pub(super) struct Draft {
     pub(super) step: Step,
-    pub(super) asks: Vec<Ask>,
+    pub(super) asks: Vec<QueueOp>,
 }
 
-pub(super) enum Ask {
+pub(super) enum QueueOp {
     /// A read, with the id of its step.
     Read(u64),
     /// A request of any kind, with the number from which it is drawn.
@@ -183,7 +183,7 @@ impl Style {
             node = (node + 1) % config.nodes;
         }
         let depth = if reads { 1 } else { chance.pick(self.depths) };
-        let ask = |nth| if reads { Ask::Read(id) } else { Ask::Any(id << 8 | nth) };
+        let ask = |nth| if reads { QueueOp::Read(id) } else { QueueOp::Any(id << 8 | nth) };
         let asks = (0..depth).map(ask).collect();
         let fresh = chance.percent(self.churn_percent);
         let torn = chance.percent(self.torn_percent).then(|| {
@@ -200,12 +200,12 @@ impl Style {
     pub(super) fn fill(&self, seed: u64, draft: Draft, db: u8) -> Step {
         let Draft { mut step, asks } = draft;
         let ask = |ask| match ask {
-            Ask::Read(id) => {
+            QueueOp::Read(id) => {
                 let mut chance = Chance::new(seed, "read", id);
                 let number = chance.percent(self.strong.numbers_percent);
                 Op::Get { key: self.strong.key(&mut chance, number) }
             }
-            Ask::Any(number) => self.asked(seed, (step.client, db), number),
+            QueueOp::Any(number) => self.asked(seed, (step.client, db), number),
         };
         step.ops = asks.into_iter().map(ask).collect();
         step
@@ -282,9 +282,9 @@ impl Style {
         let mut chance = Chance::new(seed, "storm", number);
         let mut nodes = fault.kind.nodes();
         nodes.push(chance.below(config.nodes as u64) as usize);
-        let mut goes = Vec::new();
+        let mut drafts = Vec::new();
         let drawn_ms = chance.between(config.start_ms, config.span_ms);
-        for go in 0..chance.between(2, 12) {
+        for page in 0..chance.between(2, 12) {
             let client = chance.below(config.clients as u64) as usize;
             let node = chance.pick(&nodes);
             let early = chance.below(60);
@@ -293,14 +293,14 @@ impl Style {
             let at_ms = at_ms + chance.below(spread);
             let depth = chance.pick(&[1, 1, 3, 10]);
             // Bit 47 puts the id above those of all other steps.
-            let id = 1 << 47 | number << 16 | go << 8;
-            let asks = (0..depth).map(|nth| Ask::Any(id | nth)).collect();
+            let id = 1 << 47 | number << 16 | page << 8;
+            let asks = (0..depth).map(|nth| QueueOp::Any(id | nth)).collect();
             let fresh = chance.percent(self.churn_percent);
             let ops = Vec::new();
             let step = Step { at_ms, client, node, fresh, ops, db: None, torn: None };
-            goes.push(Draft { step, asks });
+            drafts.push(Draft { step, asks });
         }
-        goes
+        drafts
     }
 }
 

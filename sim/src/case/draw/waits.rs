@@ -36,10 +36,10 @@ mod tests {
     fn a_wait_follows_a_write_of_the_same_step() {
         let steps = (0..300).flat_map(|seed| Case::draw(seed).workload.steps);
         let waits = |op: &Op| matches!(op, Op::Wait { .. });
-        let goes = steps.filter(|step| step.ops.iter().any(waits));
-        let goes: Vec<_> = goes.map(|step| step.ops).collect();
-        assert!(goes.len() > 100, "{}", goes.len());
-        for ops in goes {
+        let pipelines = steps.filter(|step| step.ops.iter().any(waits));
+        let pipelines: Vec<_> = pipelines.map(|step| step.ops).collect();
+        assert!(pipelines.len() > 100, "{}", pipelines.len());
+        for ops in pipelines {
             assert!(ops.last().is_some_and(waits));
             assert!(ops.iter().any(|op| matches!(op, Op::Set { .. })));
         }

@@ -24,25 +24,28 @@ const DISPLACED: &str = "NOREPLICAS this node may not have the data";
 
 impl World<'_> {
     /// Checks that a node has not gone back to a configuration older than one under which it has sent a message (M2).
-    pub(super) fn check_spoken(&self, id: usize) -> Result<(), Failure> {
-        let (epoch, spoken) = (self.roster.machines[id].epoch, self.roster.machines[id].spoken);
-        if epoch >= spoken || self.hosts[id].has_lost() {
+    pub(super) fn check_sent_epoch(&self, id: usize) -> Result<(), Failure> {
+        let (epoch, sent_epoch) =
+            (self.membership.machines[id].epoch, self.membership.machines[id].sent_epoch);
+        if epoch >= sent_epoch || self.hosts[id].has_lost() {
             return Ok(());
         }
-        Err(maps::failure(&format!("n{id} is back in epoch {epoch}, and has spoken in {spoken}")))
+        Err(maps::failure(&format!(
+            "n{id} is back in epoch {epoch}, and has sent messages in {sent_epoch}"
+        )))
     }
 
     /// Returns the configuration that a node had during all of its last turn. Returns `None` if that turn changed it,
     /// or if it is the initial configuration.
     fn map_of_turn(&self, id: usize) -> Option<&Map> {
         let map = self.node(id)?.map();
-        (!map.is_first() && !self.roster.machines[id].has_adopted).then_some(map)
+        (!map.is_first() && !self.membership.machines[id].has_adopted).then_some(map)
     }
 
     /// Whether a node can have answered under this configuration.
-    fn has_spoken_under(&self, id: usize, map: &Map) -> bool {
-        let machine = self.roster.machines.get(id);
-        machine.is_some_and(|machine| machine.spoken.max(machine.epoch) >= map.epoch)
+    fn has_sent_under(&self, id: usize, map: &Map) -> bool {
+        let machine = self.membership.machines.get(id);
+        machine.is_some_and(|machine| machine.sent_epoch.max(machine.epoch) >= map.epoch)
     }
 
     /// Checks that the answers counted for a write or read come from a quorum, and were given under the node's
@@ -57,7 +60,7 @@ impl World<'_> {
         };
         let counts = |other: usize| votes >> other & 1 == 1;
         let mut counted = (0..self.hosts.len()).filter(|other| counts(*other));
-        if is_quorum(map, counts) && counted.all(|other| self.has_spoken_under(other, map)) {
+        if is_quorum(map, counts) && counted.all(|other| self.has_sent_under(other, map)) {
             return Ok(());
         }
         let (db, epoch) = (claim.db, map.epoch);
@@ -76,7 +79,7 @@ impl World<'_> {
         let Some(map) = self.map_of_turn(id) else { return Ok(()) };
 
         let has_shown =
-            |other| other == id || self.roster.passes.get(&(other, id)) >= Some(&map.epoch);
+            |other| other == id || self.membership.passes.get(&(other, id)) >= Some(&map.epoch);
         let mut all = map.members.iter().map(|member| member.id.index());
         let are_enough = hook != Hook::WatermarkRaised || all.all(has_shown);
         if are_enough {
@@ -117,7 +120,9 @@ impl World<'_> {
     /// Records and checks the step from the configuration `before` to `map`, when the first node has adopted `map`.
     pub(super) fn check_step(&mut self, before: &Map, map: &Map) -> Result<(), Failure> {
         for member in &before.members {
-            let Some(machine) = self.roster.machines.get_mut(member.id.index()) else { continue };
+            let Some(machine) = self.membership.machines.get_mut(member.id.index()) else {
+                continue;
+            };
             match map.get(member.id) {
                 Some(member) if member.stays() => {}
                 Some(_) => _ = machine.leaves_us.get_or_insert(self.net.now_us),
@@ -156,14 +161,14 @@ impl World<'_> {
 
     /// Returns the members that were removed as dead.
     pub(in crate::event_sim) fn dropped(&self) -> Vec<usize> {
-        (0..self.hosts.len()).filter(|id| self.roster.machines[*id].is_dropped).collect()
+        (0..self.hosts.len()).filter(|id| self.membership.machines[*id].is_dropped).collect()
     }
 
     /// Whether these replies contain an error that the node may legitimately return: it is joining, leaving or fenced,
     /// or does not have the users yet.
     pub(in crate::event_sim) fn turns_away(&self, node: usize, replies: &[u8]) -> bool {
         let says = |error| String::from_utf8_lossy(replies).contains(error);
-        (self.roster.machines[node].leaves_us.is_some() && says(LEAVING))
+        (self.membership.machines[node].leaves_us.is_some() && says(LEAVING))
             || (self.has_foreign_run() && says(DISPLACED))
             || (self.case.config.founders.is_some_and(|founders| node >= founders) && says(JOINING))
             || says(NO_USERS)
@@ -174,10 +179,10 @@ impl World<'_> {
     pub(in crate::event_sim) fn longest_pause_ms(&self) -> Result<u64, Failure> {
         let config = &self.case.config;
         let end_us = |entry: &Entry| {
-            entry.end_us.unwrap_or_else(|| entry.start_us + config.patience_ms() * 1000)
+            entry.end_us.unwrap_or_else(|| entry.start_us + config.timeout_ms() * 1000)
         };
         let must_serve = |entry: &&Entry| {
-            let machine = &self.roster.machines[entry.node];
+            let machine = &self.membership.machines[entry.node];
             let serves_us = machine.since_us.map(|since_us| since_us + config.join_ms() * 1000);
             (entry.db == 0 && entry.client < config.clients && !entry.op.keys().is_empty())
                 && serves_us.is_some_and(|serves_us| serves_us <= entry.start_us)

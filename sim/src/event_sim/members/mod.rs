@@ -18,7 +18,7 @@ use base::{
 };
 use log::Home;
 use node::Node;
-use operator::Errand;
+use operator::OperatorCommand;
 
 mod checks;
 mod operator;
@@ -26,10 +26,10 @@ mod operator;
 /// The first of the ports that are assigned to nodes that move.
 const MOVED_PORT: u16 = FIRST_PORT + 500;
 
-pub(super) struct Roster {
+pub(super) struct Membership {
     pub(super) maps: Maps,
     machines: Vec<Machine>,
-    errands: Vec<Errand>,
+    commands: Vec<OperatorCommand>,
     /// For each (sender, receiver), the sender's epoch when its last repair pass began.
     passes: BTreeMap<(usize, usize), u32>,
 }
@@ -49,7 +49,7 @@ struct Machine {
     /// Whether the node has ever adopted a configuration while it was not voting.
     has_begun_anew: bool,
     /// The highest epoch under which the node has sent anything to a peer.
-    spoken: u32,
+    sent_epoch: u32,
     /// When the node first ran (`since_us`), and when a configuration first marked it as leaving (`leaves_us`).
     since_us: Option<u64>,
     leaves_us: Option<u64>,
@@ -57,19 +57,23 @@ struct Machine {
     is_dropped: bool,
 }
 
-impl Roster {
+impl Membership {
     pub(super) fn new(case: &Case) -> Self {
         let first = first_map(case, 0);
         let mut machines = vec![Machine::default(); case.config.nodes];
         for (machine, member) in machines.iter_mut().zip(&first.members) {
             machine.address = Some(member.address.clone());
         }
-        let mut roster =
-            Self { maps: Maps::new(first), machines, errands: Vec::new(), passes: BTreeMap::new() };
+        let mut membership = Self {
+            maps: Maps::new(first),
+            machines,
+            commands: Vec::new(),
+            passes: BTreeMap::new(),
+        };
         if case.shards.is_some() {
-            (0..case.config.nodes).for_each(|id| roster.install(id, founder(case, id)));
+            (0..case.config.nodes).for_each(|id| membership.install(id, founder(case, id)));
         }
-        roster
+        membership
     }
 
     /// Makes a machine the member of a shard that `members` describes.
@@ -87,7 +91,7 @@ impl Roster {
     }
 
     pub(super) fn on_pass(&mut self, from: usize, to: usize) {
-        self.passes.insert((from, to), self.machines[from].spoken);
+        self.passes.insert((from, to), self.machines[from].sent_epoch);
     }
 
     pub(super) fn has_begun_anew(&self, id: usize) -> bool {
@@ -107,7 +111,7 @@ impl Roster {
     }
 
     /// Returns `id` if that machine exists, otherwise an existing machine to use instead.
-    pub(super) fn stand_in(&self, id: usize) -> usize {
+    pub(super) fn substitute(&self, id: usize) -> usize {
         let all = || (0..self.machines.len()).filter(|id| self.exists(*id));
         if self.exists(id) { id } else { all().cycle().nth(id).unwrap_or(id) }
     }
@@ -140,24 +144,24 @@ impl World<'_> {
 
     /// Returns the running nodes that the newest configuration lists.
     pub(super) fn members(&self) -> impl Iterator<Item = (usize, &Node)> {
-        let ids = self.roster.maps.newest().those(|_| true).map(NodeId::index);
+        let ids = self.membership.maps.newest().those(|_| true).map(NodeId::index);
         ids.filter_map(|id| Some((id, self.node(id)?)))
     }
 
     /// Determines the identity and the members of a starting node as the binary does: from its directory, from the list
     /// of founders, or by asking a member. Returns `None` if the node can't start now.
-    pub(super) fn place_of(&mut self, id: usize) -> Option<Members> {
-        if let Some(initial) = &self.roster.machines[id].initial {
+    pub(super) fn members_at_start(&mut self, id: usize) -> Option<Members> {
+        if let Some(initial) = &self.membership.machines[id].initial {
             return match Home::read(&mut self.hosts[id].drive.copy()) {
                 Some(home) => Members::of(home.last_map()?, home.node),
                 None => Some(initial.clone()),
             };
         }
-        let (me, first) = (NodeId(id as u16), self.roster.maps.first().clone());
+        let (me, first) = (NodeId(id as u16), self.membership.maps.first().clone());
         if !self.case.changes_members() {
             return Members::of(first, me);
         }
-        let Machine { address, has_moved, .. } = self.roster.machines[id].clone();
+        let Machine { address, has_moved, .. } = self.membership.machines[id].clone();
         let own = address?;
         if let Some(home) = Home::read(&mut self.hosts[id].drive.copy()) {
             let Some(mut members) = Members::of(home.last_map()?, me) else {
@@ -172,14 +176,14 @@ impl World<'_> {
             }
             return Some(members);
         }
-        if !self.roster.is_member(id) {
+        if !self.membership.is_member(id) {
             self.scrap(id);
             return None;
         }
         let mut chance = Chance::new(self.case.seed, "join", self.hosts[id].incarnation);
         // A node that was given no peers would found another cluster.
-        let by_list =
-            self.roster.maps.newest().is_first() || (first.members.len() > 1 && chance.percent(50));
+        let by_list = self.membership.maps.newest().is_first()
+            || (first.members.len() > 1 && chance.percent(50));
         let mut maps: Vec<&Map> = self.members().map(|(_, node)| node.map()).collect();
         let asked = chance.below(maps.len().max(1) as u64) as usize;
         maps.rotate_left(asked);
@@ -189,21 +193,21 @@ impl World<'_> {
             // Only a node with a data directory can move. Without one, it goes back to its listed address.
             let listed = self.members().find_map(|(_, node)| node.map().get(me));
             let listed = listed.map_or(&own, |member| &member.address).clone();
-            if self.roster.host_at(&listed).is_none() {
-                self.roster.machines[id].address = Some(listed);
+            if self.membership.host_at(&listed).is_none() {
+                self.membership.machines[id].address = Some(listed);
             }
             self.try_again(id);
         }
         Members::joining(listing?, &own)
     }
 
-    /// Tracks and checks a node's configuration after a turn. `spoken` is whether the node sent anything to a peer in
+    /// Tracks and checks a node's configuration after a turn. `has_sent` is whether the node sent anything to a peer in
     /// that turn.
-    pub(super) fn follow_map(&mut self, id: usize, spoken: bool) {
+    pub(super) fn follow_map(&mut self, id: usize, has_sent: bool) {
         let Some(node) = self.hosts[id].node.as_deref() else { return };
-        let (machine, epoch) = (&mut self.roster.machines[id], node.map().epoch);
+        let (machine, epoch) = (&mut self.membership.machines[id], node.map().epoch);
         machine.since_us.get_or_insert(self.net.now_us);
-        machine.spoken = machine.spoken.max(if spoken { epoch } else { 0 });
+        machine.sent_epoch = machine.sent_epoch.max(if has_sent { epoch } else { 0 });
         machine.has_adopted = std::mem::replace(&mut machine.epoch, epoch) != epoch;
         let host = &self.hosts[id];
         machine.has_begun_anew |=
@@ -215,8 +219,8 @@ impl World<'_> {
             // The node may have dropped records from removed nodes, which is allowed only while it has no watermark.
             self.version_monotonicity.look(id, self.hosts[id].incarnation, node.store(), None);
         }
-        let (map, before) = (node.map().clone(), self.roster.maps.newest().clone());
-        let judged = self.roster.maps.note(id, &map).and_then(|()| self.check_spoken(id));
+        let (map, before) = (node.map().clone(), self.membership.maps.newest().clone());
+        let judged = self.membership.maps.note(id, &map).and_then(|()| self.check_sent_epoch(id));
         self.note_claim(judged);
         if epoch > before.epoch {
             self.provide_machines(&before, &map);
@@ -227,8 +231,11 @@ impl World<'_> {
 
     fn provide_machines(&mut self, before: &Map, map: &Map) {
         for member in map.members.iter().filter(|member| member.id.0 >= before.next_id) {
-            self.roster.host_at(&member.address).into_iter().for_each(|former| self.scrap(former));
-            if let Some(machine) = self.roster.machines.get_mut(member.id.index()) {
+            self.membership
+                .host_at(&member.address)
+                .into_iter()
+                .for_each(|former| self.scrap(former));
+            if let Some(machine) = self.membership.machines.get_mut(member.id.index()) {
                 machine.address = Some(member.address.clone());
                 self.try_again(member.id.index());
             }
@@ -238,7 +245,7 @@ impl World<'_> {
     /// Turns a machine off permanently.
     pub(super) fn scrap(&mut self, id: usize) {
         self.end_incarnation(id, id.is_multiple_of(2));
-        self.roster.machines[id].address = None;
+        self.membership.machines[id].address = None;
     }
 
     /// Destroys a machine, provided that the intact remaining voters are a majority or, with `fatal`, that at least one
@@ -249,7 +256,7 @@ impl World<'_> {
             let left = side.iter().filter(|id| **id != node && is_whole(**id)).count();
             left > if fatal { 0 } else { side.len() / 2 }
         };
-        if self.roster.exists(node) && self.roster.sides().iter().all(is_enough) {
+        if self.membership.exists(node) && self.membership.sides().iter().all(is_enough) {
             self.scrap(node);
             self.hosts[node].lose();
         } else {
@@ -259,7 +266,7 @@ impl World<'_> {
 
     /// Gives a machine a new address, made unique by the index of the fault.
     pub(super) fn relocate(&mut self, node: usize, fault: usize) {
-        let machine = &mut self.roster.machines[node];
+        let machine = &mut self.membership.machines[node];
         if let Some(own) = &mut machine.address {
             (*own, machine.has_moved) = (address(MOVED_PORT + fault as u16), true);
         }

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// An operator command that is sent to one node after another until one replies OK.
-pub(super) struct Errand {
+pub(super) struct OperatorCommand {
     line: String,
     node: usize,
     until_us: u64,
@@ -29,37 +29,37 @@ pub(super) struct Errand {
 impl World<'_> {
     pub(in crate::event_sim) fn command(&mut self, node: usize, line: String, for_ms: u64) {
         let until_us = self.net.now_us + for_ms * 1000;
-        self.net.schedule(self.net.now_us, Event::Errand(self.roster.errands.len()));
-        let errand = Errand { line, node, until_us, attempt: None, reply: String::new() };
-        self.roster.errands.push(errand);
+        self.net.schedule(self.net.now_us, Event::Command(self.membership.commands.len()));
+        let command = OperatorCommand { line, node, until_us, attempt: None, reply: String::new() };
+        self.membership.commands.push(command);
     }
 
-    pub(in crate::event_sim) fn run_errand(&mut self, index: usize) {
+    pub(in crate::event_sim) fn run_command(&mut self, index: usize) {
         let (now_us, config) = (self.net.now_us, &self.case.config);
         let next_us = now_us + config.timing.heartbeat.0 * 1000;
-        let errand = &mut self.roster.errands[index];
-        if let Some((end, until_us)) = errand.attempt {
-            errand.reply += &String::from_utf8_lossy(&self.net.read(end, usize::MAX));
-            if !errand.reply.ends_with('\n') && !self.net.ends[end].fin && now_us < until_us {
-                return self.net.schedule(next_us, Event::Errand(index));
+        let command = &mut self.membership.commands[index];
+        if let Some((end, until_us)) = command.attempt {
+            command.reply += &String::from_utf8_lossy(&self.net.read(end, usize::MAX));
+            if !command.reply.ends_with('\n') && !self.net.ends[end].fin && now_us < until_us {
+                return self.net.schedule(next_us, Event::Command(index));
             }
             self.net.close(end);
-            errand.attempt = None;
+            command.attempt = None;
         }
-        if errand.reply == "OK\n" || now_us > errand.until_us {
+        if command.reply == "OK\n" || now_us > command.until_us {
             return;
         }
-        self.net.schedule(next_us, Event::Errand(index));
+        self.net.schedule(next_us, Event::Command(index));
         let listens = |id: &usize| {
             let host = &self.hosts[*id];
             host.node.is_some() && !host.paused && host.phase == Phase::Serving
         };
-        let mut nodes = (0..config.nodes).map(|step| (errand.node + step) % config.nodes);
+        let mut nodes = (0..config.nodes).map(|step| (command.node + step) % config.nodes);
         let Some(node) = nodes.find(listens) else { return };
         let (here, there) = self.net.connect(config.nodes + config.clients, node);
-        errand.attempt = Some((here, now_us + config.patience_ms() * 1000));
-        (errand.node, errand.reply) = (node + 1, String::new());
-        self.net.transmit(here, Segment::Bytes(format!("{}\n", errand.line).into_bytes()));
+        command.attempt = Some((here, now_us + config.timeout_ms() * 1000));
+        (command.node, command.reply) = (node + 1, String::new());
+        self.net.transmit(here, Segment::Bytes(format!("{}\n", command.line).into_bytes()));
         self.open(node, there, Origin::Accepted(Addresses::UNKNOWN));
     }
 
@@ -71,9 +71,9 @@ impl World<'_> {
         loop {
             self.advance(COMPARE_MS)?;
             let now_ms = self.net.now_us / 1000;
-            let is_idle = self.roster.errands.iter().all(|errand| errand.attempt.is_none());
+            let is_idle = self.membership.commands.iter().all(|command| command.attempt.is_none());
             if is_idle && self.is_complete() {
-                return Ok(hosts(self.roster.maps.newest().voters()));
+                return Ok(hosts(self.membership.maps.newest().voters()));
             }
             // Allow twice the time: a change compares all data under two configurations, and another change may follow
             // to remove dead members.
@@ -104,7 +104,7 @@ impl World<'_> {
     /// The election after a disaster recovery start needs all voters. If one is lost before that election, the others
     /// are not a quorum.
     fn has_quorum(&self, map: &Map) -> bool {
-        let is_whole = map.voters().all(|id| self.roster.exists(id.index()));
+        let is_whole = map.voters().all(|id| self.membership.exists(id.index()));
         let counts = if is_whole { Node::votes } else { votes_everywhere };
         let logged = self.members().map(|(_, node)| node.raft().map());
         let mut maps = logged.filter(|logged| logged.epoch > map.epoch).chain([map]);
@@ -118,7 +118,7 @@ impl World<'_> {
         let Some(map) = maps.max_by_key(|map| map.epoch).cloned() else { return };
         for id in hosts(map.those(|_| true)) {
             let is_behind = self.node(id).is_some_and(|node| node.map().epoch < map.epoch);
-            if is_behind && self.roster.machines[id].has_moved && !self.hosts[id].paused {
+            if is_behind && self.membership.machines[id].has_moved && !self.hosts[id].paused {
                 let now = self.now(id);
                 self.hosts[id].node.iter_mut().for_each(|node| node.handle_map(now, map.clone()));
                 self.turn(id);
@@ -127,31 +127,31 @@ impl World<'_> {
     }
 
     fn is_complete(&self) -> bool {
-        let map = self.roster.maps.newest();
+        let map = self.membership.maps.newest();
         // A configuration in a log may still be committed, even if the command that proposed it has given up.
         let has_it = |node: &Node| node.map() == map && node.raft().map() == map;
         let rests = |node: &Node| has_it(node) && node.votes() && !node.claims().works_on_members();
         let mut members = map.members.iter().map(|member| (member.id.index(), &member.address));
-        (map.stage == Stage::Steady && !map.is_changing() && self.untold().is_none())
+        (map.stage == Stage::Steady && !map.is_changing() && self.removed_but_running().is_none())
             && members.all(|(id, address)| {
-                self.node(id).is_some_and(rests) && self.roster.host_at(address) == Some(id)
+                self.node(id).is_some_and(rests) && self.membership.host_at(address) == Some(id)
             })
     }
 
     /// Returns a removed node that is still running, although it knows the address of a member (M11).
-    fn untold(&self) -> Option<usize> {
+    fn removed_but_running(&self) -> Option<usize> {
         let finds_member = |node: &Node| {
-            let mut found = node.members().addresses().filter_map(|at| self.roster.host_at(at));
-            found.any(|id| self.roster.is_member(id))
+            let mut found = node.members().addresses().filter_map(|at| self.membership.host_at(at));
+            found.any(|id| self.membership.is_member(id))
         };
         (0..self.hosts.len())
-            .find(|id| !self.roster.is_member(*id) && self.node(*id).is_some_and(finds_member))
+            .find(|id| !self.membership.is_member(*id) && self.node(*id).is_some_and(finds_member))
     }
 
     fn remove_dead(&mut self, map: &Map) {
-        let exists = |id: usize| self.roster.exists(id);
+        let exists = |id: usize| self.membership.exists(id);
         let gone = map.those(|member| member.intent != Intent::Dead && !exists(member.id.index()));
-        let (gone, number) = (hosts(gone), self.roster.errands.len());
+        let (gone, number) = (hosts(gone), self.membership.commands.len());
         let Some(node) = gone.iter().copied().cycle().nth(number) else { return };
         let stay = hosts(map.those(|member| member.stays() && member.id.index() != node));
         let are_enough = stay.iter().filter(|id| exists(**id)).count() > stay.len() / 2;
@@ -162,9 +162,9 @@ impl World<'_> {
     /// Performs a rescue or a disaster recovery start, if the faults explain why no quorum votes.
     fn restore_quorum(&mut self, map: &Map) {
         let (alive, gone): (Vec<usize>, Vec<usize>) =
-            hosts(map.those(|_| true)).into_iter().partition(|id| self.roster.exists(*id));
-        let struck = |class: FaultClass| self.fired[class as usize] > 0;
-        if !(self.lost || struck(FaultClass::Death) || struck(FaultClass::ColdRestart)) {
+            hosts(map.those(|_| true)).into_iter().partition(|id| self.membership.exists(*id));
+        let has_fired = |class: FaultClass| self.fired[class as usize] > 0;
+        if !(self.lost || has_fired(FaultClass::Death) || has_fired(FaultClass::ColdRestart)) {
             return;
         }
         if gone.is_empty() {
@@ -172,14 +172,14 @@ impl World<'_> {
                 self.end_incarnation(id, true);
                 self.start_disaster(id);
             }
-        } else if let Some(node) = alive.into_iter().cycle().nth(self.roster.errands.len()) {
+        } else if let Some(node) = alive.into_iter().cycle().nth(self.membership.commands.len()) {
             let gone: Vec<String> = gone.iter().map(usize::to_string).collect();
             self.command(node, format!("MEMBERS RESCUE {} ACCEPT-LOSS", gone.join(",")), 0);
         }
     }
 
     fn incomplete(&self) -> Failure {
-        let map = self.roster.maps.newest();
+        let map = self.membership.maps.newest();
         let mut detail = format!("epoch {} is {:?}:", map.epoch, map.stage);
         for member in &map.members {
             let state = self.node(member.id.index()).map_or_else(
@@ -191,12 +191,12 @@ impl World<'_> {
             );
             detail += &format!(" {} {} {state};", member.id, member.state());
         }
-        detail.extend(self.untold().map(|id| format!(" n{id} is removed and runs;")));
+        detail.extend(self.removed_but_running().map(|id| format!(" n{id} is removed and runs;")));
         if let Some((id, node)) = self.members().next() {
             let list = node.list_members(self.now(id));
             detail.extend(list.split_once("change:").map(|(_, state)| state.replace('\n', ";")));
         }
-        if let Some(Errand { line, reply, .. }) = self.roster.errands.last() {
+        if let Some(OperatorCommand { line, reply, .. }) = self.membership.commands.last() {
             detail += &format!(" {line} -> {}", reply.trim_end());
         }
         Failure::new(Kind::Liveness, "completion", &detail)

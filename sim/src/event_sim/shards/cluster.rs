@@ -64,7 +64,7 @@ impl World<'_> {
     /// down, the member starts when that ends.
     pub(super) fn install(&mut self, id: usize, members: Members) {
         self.hosts[id].drive.wipe();
-        self.roster.install(id, members);
+        self.membership.install(id, members);
         if self.down[id] == 0 {
             self.start(id);
         }

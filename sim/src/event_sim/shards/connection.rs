@@ -51,7 +51,7 @@ impl Connection {
     }
 
     fn connect(world: &mut World<'_>, node: usize, first_port: u16, greetings: &str) -> Self {
-        let (end, accepted) = world.net.connect(world.host_of_visits(), node);
+        let (end, accepted) = world.net.connect(world.client_host(), node);
         world.net.ends[accepted].port = first_port + node as u16;
         let accept = Event::Accept(node, world.hosts[node].incarnation, accepted);
         world.net.schedule(world.now_us(), accept);
@@ -78,7 +78,7 @@ impl Connection {
     }
 
     fn transmit(&self, world: &mut World<'_>, bytes: String) {
-        world.record(world.host_of_visits(), EventKind::Request, self.end as u32, bytes.as_bytes());
+        world.record(world.client_host(), EventKind::Request, self.end as u32, bytes.as_bytes());
         world.net.transmit(self.end, Segment::Bytes(bytes.into_bytes()));
     }
 
@@ -121,7 +121,7 @@ impl Connection {
             return replies;
         }
         let bytes = world.net.read(self.end, usize::MAX);
-        world.record(world.host_of_visits(), EventKind::Reply, self.end as u32, &bytes);
+        world.record(world.client_host(), EventKind::Reply, self.end as u32, &bytes);
         self.input.extend(bytes);
         let (mut rest, mut taken) = (&self.input[..], 0);
         while let Some(reply) = parse(&mut rest) {

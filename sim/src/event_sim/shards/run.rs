@@ -389,7 +389,7 @@ impl Run<'_> {
                 self.capacity.on_fault_ended(now, world.fault_kinds[index]);
                 self.clients.speed_up(now, None);
             }
-            Event::Arrive(end, ..) if world.net.place(end) == world.host_of_visits() => {
+            Event::Arrive(end, ..) if world.net.place(end) == world.client_host() => {
                 world.handle(event)
             }
             _ => {

@@ -4,9 +4,9 @@
 //! overtakes the reply with the old value leaves that value cached. A later read does not replace a cached value
 //! either: a change between the two reads needs an invalidation too.
 
-use super::{Answer, Heard, History, Request, Transcript};
+use super::{Answer, History, Received, Request, Transcript};
 use crate::{
-    case::{Deed, Manner},
+    case::{ClientKind, PubSubOp},
     oracle::{Failure, Kind},
 };
 
@@ -30,22 +30,24 @@ pub fn check_end(history: &History, current: impl Fn(u8) -> Option<Answer>) -> R
 /// Returns the reads of a connection that were not invalidated, each with its key.
 fn cached<'a>(history: &'a History, transcript: &Transcript) -> Vec<(u8, &'a Request)> {
     let mut cache = Vec::new();
-    let Manner::Caches { no_loop, .. } = transcript.manner else { return cache };
-    for (_, heard) in &transcript.heard {
-        match heard {
-            Heard::Answer(number) => {
+    let ClientKind::Caches { no_loop, .. } = transcript.kind else { return cache };
+    for (_, received) in &transcript.received {
+        match received {
+            Received::Answer(number) => {
                 let request = &history.requests[*number];
-                match (request.deed, &request.answer) {
-                    (Deed::Get(key, _), Answer::Nil | Answer::Value(_)) => {
+                match (request.op, &request.answer) {
+                    (PubSubOp::Get(key, _), Answer::Nil | Answer::Value(_)) => {
                         cache.push((key, request))
                     }
-                    (Deed::Set(key, _), _) if no_loop => cache.retain(|(other, _)| *other != key),
+                    (PubSubOp::Set(key, _), _) if no_loop => {
+                        cache.retain(|(other, _)| *other != key)
+                    }
                     _ => {}
                 }
             }
-            Heard::Invalid(Some(keys)) => cache.retain(|(key, _)| !keys.contains(key)),
-            Heard::Invalid(None) => cache.clear(),
-            Heard::Message { .. } | Heard::Wrong(_) => {}
+            Received::Invalid(Some(keys)) => cache.retain(|(key, _)| !keys.contains(key)),
+            Received::Invalid(None) => cache.clear(),
+            Received::Message { .. } | Received::Wrong(_) => {}
         }
     }
     cache

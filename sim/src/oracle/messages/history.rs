@@ -1,23 +1,23 @@
-//! What the Pub/Sub and caching clients of a run have sent and received. A *party* is one such client connection.
+//! What the Pub/Sub and caching clients of a run have sent and received. A *client* is one such client connection.
 
 use std::fmt;
 
-use crate::case::{Channel, Deed, Manner, Topic};
+use crate::case::{Channel, ClientKind, PubSubOp, Topic};
 
 #[derive(Debug, Default)]
 pub struct History {
     /// All requests, indexed by their number, which is the order in which they were sent.
     pub requests: Vec<Request>,
-    /// What each connection received, indexed by party.
+    /// What each connection received, indexed by client.
     pub transcripts: Vec<Transcript>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     pub number: usize,
-    pub party: usize,
+    pub connection: usize,
     pub node: usize,
-    pub deed: Deed,
+    pub op: PubSubOp,
     pub start_us: u64,
     pub end_us: Option<u64>,
     pub answer: Answer,
@@ -45,15 +45,15 @@ pub enum Answer {
 #[derive(Clone, Debug)]
 pub struct Transcript {
     pub node: usize,
-    pub manner: Manner,
+    pub kind: ClientKind,
     /// The replies and pushes in order of arrival, each with its time in microseconds.
-    pub heard: Vec<(u64, Heard)>,
+    pub received: Vec<(u64, Received)>,
     /// Whether the connection is open on both sides at the end of the run.
     pub is_open: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum Received {
     /// The reply to the request with this number.
     Answer(usize),
     /// An invalidation of these keys, or of all keys if `None`.
@@ -69,18 +69,23 @@ impl History {
     pub fn lines(&self) -> Vec<String> {
         let requests = self.requests.iter().map(|it| (it.start_us, it.to_string()));
         let mut lines: Vec<(u64, String)> = requests.collect();
-        for (party, Transcript { node, heard, .. }) in self.transcripts.iter().enumerate() {
-            for (at_us, heard) in heard {
-                let what = match heard {
-                    Heard::Answer(_) => continue,
-                    Heard::Invalid(None) => "an invalidation of all keys".to_owned(),
-                    Heard::Invalid(Some(keys)) => format!("an invalidation of the keys {keys:?}"),
-                    Heard::Message { topic, number, .. } => {
+        for (connection, Transcript { node, received, .. }) in self.transcripts.iter().enumerate() {
+            for (at_us, received) in received {
+                let what = match received {
+                    Received::Answer(_) => continue,
+                    Received::Invalid(None) => "an invalidation of all keys".to_owned(),
+                    Received::Invalid(Some(keys)) => {
+                        format!("an invalidation of the keys {keys:?}")
+                    }
+                    Received::Message { topic, number, .. } => {
                         format!("#{number} by {}", topic.name())
                     }
-                    Heard::Wrong(what) => what.clone(),
+                    Received::Wrong(what) => what.clone(),
                 };
-                lines.push((*at_us, format!("{} ms p{party} on n{node} gets {what}", ms(*at_us))));
+                lines.push((
+                    *at_us,
+                    format!("{} ms p{connection} on n{node} gets {what}", ms(*at_us)),
+                ));
             }
         }
         lines.sort_by_key(|(at_us, _)| *at_us);
@@ -97,9 +102,9 @@ impl Request {
 
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { number, party, node, deed, answer, .. } = self;
+        let Self { number, connection, node, op, answer, .. } = self;
         let (start, end) = (ms(self.start_us), self.end_us.map_or_else(|| "?".to_owned(), ms));
-        write!(f, "{start} .. {end} ms p{party} on n{node} #{number} {deed} -> {answer:?}")
+        write!(f, "{start} .. {end} ms p{connection} on n{node} #{number} {op} -> {answer:?}")
     }
 }
 

@@ -5,8 +5,8 @@
 //! it publishes. So the journal shows which of them were committed and in which order, even if no reply arrived.
 
 use super::{Failure, Kind};
-use crate::case::Deed;
-pub use history::{Answer, Heard, History, Request, Transcript};
+use crate::case::PubSubOp;
+pub use history::{Answer, History, Received, Request, Transcript};
 use order::Order;
 use subscriptions::Subscription;
 
@@ -23,18 +23,18 @@ pub struct Evidence<'a> {
     /// Writes before this time may have been lost to a FLUSHALL or a disaster recovery start.
     pub since_us: u64,
     /// The times at which the term, the leader or the links of some node changed.
-    pub stirs_us: &'a [u64],
+    pub topology_changes_us: &'a [u64],
 }
 
 impl Evidence<'_> {
     /// Returns whether `sent`, once committed, is in the journal and stays there: it writes to the journal, and no
     /// flush or disaster recovery start can remove it.
     fn is_kept(&self, sent: &Request) -> bool {
-        let flushes = self.history.requests.iter().filter(|it| it.deed == Deed::Flush);
+        let flushes = self.history.requests.iter().filter(|it| it.op == PubSubOp::Flush);
         let over_us = |it: &Request| it.end_us.filter(|_| it.answer != Answer::InDoubt);
         let flushed_us = flushes.map(|flush| over_us(flush).unwrap_or(u64::MAX));
         let since_us = flushed_us.fold(self.since_us, u64::max);
-        sent.deed.is_journaled() && sent.start_us > since_us
+        sent.op.is_journaled() && sent.start_us > since_us
     }
 }
 
@@ -71,7 +71,7 @@ pub fn check_end(evidence: &Evidence<'_>, last: Option<&[&Request]>) -> Result<(
             return late(format!("{subscription} is not closed, and never gets [{sent}]"));
         }
     }
-    for sent in last.unwrap_or_default().iter().filter(|sent| sent.deed.channel().is_some()) {
+    for sent in last.unwrap_or_default().iter().filter(|sent| sent.op.channel().is_some()) {
         let count = open.iter().filter(|subscription| subscription.covers(sent)).count();
         if sent.answer != Answer::Count(count) {
             return late(format!("[{sent}] has {count} subscribers"));
@@ -85,9 +85,11 @@ fn check_forms(history: &History) -> Result<(), Failure> {
     if let Some(it) = history.requests.iter().find(|it| matches!(it.answer, Answer::Wrong(_))) {
         return wrong(format!("[{it}]"));
     }
-    for (party, transcript) in history.transcripts.iter().enumerate() {
-        if let Some((_, it)) = transcript.heard.iter().find(|it| matches!(it.1, Heard::Wrong(_))) {
-            return wrong(format!("p{party} gets {it:?}"));
+    for (connection, transcript) in history.transcripts.iter().enumerate() {
+        if let Some((_, it)) =
+            transcript.received.iter().find(|it| matches!(it.1, Received::Wrong(_)))
+        {
+            return wrong(format!("p{connection} gets {it:?}"));
         }
     }
     Ok(())
@@ -116,8 +118,8 @@ fn missed<'a>(
 /// message can read that write. Returns the order of the committed messages.
 fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
     let requests = &evidence.history.requests;
-    let is_blind = |look: &&Request| match look.deed {
-        Deed::Look(number) => look.answer == Answer::Nil && evidence.is_kept(&requests[number]),
+    let is_blind = |look: &&Request| match look.op {
+        PubSubOp::Look(number) => look.answer == Answer::Nil && evidence.is_kept(&requests[number]),
         _ => false,
     };
     if let Some(look) = requests.iter().find(is_blind) {
@@ -129,16 +131,16 @@ fn check_journal(evidence: &Evidence<'_>) -> Result<Order, Failure> {
     });
     let (read_us, journal) = last.unwrap_or_default();
     for (at, number) in journal.iter().enumerate() {
-        let may_write = |it: &Request| it.deed.is_journaled() && it.answer != Answer::Refused;
+        let may_write = |it: &Request| it.op.is_journaled() && it.answer != Answer::Refused;
         if !requests.get(*number).is_some_and(may_write) || journal[..at].contains(number) {
             return Err(failure(format!("#{number} has no place in the journal {journal:?}")));
         }
     }
-    let heard = evidence.history.transcripts.iter().flat_map(|transcript| &transcript.heard);
-    for (_, heard) in heard.filter(|(at_us, _)| *at_us < read_us) {
-        let sent = match *heard {
-            Heard::Answer(number) if requests[number].acknowledged_us().is_some() => number,
-            Heard::Message { number, .. } => number,
+    let received = evidence.history.transcripts.iter().flat_map(|transcript| &transcript.received);
+    for (_, received) in received.filter(|(at_us, _)| *at_us < read_us) {
+        let sent = match *received {
+            Received::Answer(number) if requests[number].acknowledged_us().is_some() => number,
+            Received::Message { number, .. } => number,
             _ => continue,
         };
         if evidence.is_kept(&requests[sent]) && !journal.contains(&sent) {
@@ -157,19 +159,19 @@ fn check_count(
     sent: &Request,
 ) -> Result<(), Failure> {
     let (&Answer::Count(count), Some(channel), Some(end_us)) =
-        (&sent.answer, sent.deed.channel(), sent.end_us)
+        (&sent.answer, sent.op.channel(), sent.end_us)
     else {
         return Ok(());
     };
     let is_known = |change: &Request| {
         let span_us = change.start_us.min(sent.start_us)..=end_us;
-        !evidence.stirs_us.iter().any(|at_us| span_us.contains(at_us))
+        !evidence.topology_changes_us.iter().any(|at_us| span_us.contains(at_us))
     };
     // A subscription in a transaction takes effect before the leader learns of it.
-    let heard = all.iter().filter(|it| it.journal().is_none() || it.precedes(sent));
-    let least = heard.filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
+    let received = all.iter().filter(|it| it.journal().is_none() || it.precedes(sent));
+    let least = received.filter(|it| it.got.contains(&sent.number) && is_known(it.begun)).count();
     let asked = evidence.history.requests.iter().filter(|it| {
-        it.deed.topic().is_some_and(|topic| topic.covers(channel)) && it.start_us <= end_us
+        it.op.topic().is_some_and(|topic| topic.covers(channel)) && it.start_us <= end_us
     });
     let ended = all.iter().filter(|it| it.covers(sent)).filter_map(|it| it.ended);
     let ended = ended.filter(|it| it.end_us < Some(sent.start_us) && is_known(it));

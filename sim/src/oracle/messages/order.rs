@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Heard, History};
+use super::{History, Received};
 
 #[derive(Debug)]
 pub(super) struct Order {
@@ -16,11 +16,12 @@ impl Order {
     /// Derives the order from what each connection received, the journal, the pipelines and the times of the requests.
     /// Fails if no single order explains them all.
     pub(super) fn of(history: &History, journal: &[usize]) -> Result<Self, String> {
-        let number = |(_, heard): &(u64, Heard)| match heard {
-            Heard::Message { number, .. } => Some(*number),
+        let number = |(_, received): &(u64, Received)| match received {
+            Received::Message { number, .. } => Some(*number),
             _ => None,
         };
-        let got = history.transcripts.iter().map(|of| of.heard.iter().filter_map(number).collect());
+        let got =
+            history.transcripts.iter().map(|of| of.received.iter().filter_map(number).collect());
         let rows: Vec<Vec<usize>> = got.chain([journal.to_vec()]).collect();
         let acknowledged = history.requests.iter().filter(|it| it.acknowledged_us().is_some());
         let committed = acknowledged.clone().map(|it| it.number).chain(rows.concat());
@@ -33,7 +34,7 @@ impl Order {
         for first in acknowledged {
             let later = committed.iter().filter(|number| **number > first.number);
             for second in later.map(|number| &history.requests[*number]) {
-                if second.party == first.party || first.end_us < Some(second.start_us) {
+                if second.connection == first.connection || first.end_us < Some(second.start_us) {
                     order.add(first.number, second.number);
                 }
             }

@@ -2,8 +2,8 @@
 
 use std::{collections::BTreeMap, fmt};
 
-use super::{Answer, Heard, History, Request, Transcript};
-use crate::case::{Deed, Topic};
+use super::{Answer, History, Received, Request, Transcript};
+use crate::case::{PubSubOp, Topic};
 
 #[derive(Debug)]
 pub(super) struct Subscription<'a> {
@@ -21,37 +21,38 @@ pub(super) struct Subscription<'a> {
 /// only once, at a client that had subscribed.
 pub(super) fn all(history: &History) -> Result<Vec<Subscription<'_>>, String> {
     let mut all = Vec::new();
-    for (party, Transcript { heard, is_open, .. }) in history.transcripts.iter().enumerate() {
+    for (connection, Transcript { received, is_open, .. }) in history.transcripts.iter().enumerate()
+    {
         let mut current = BTreeMap::<Topic, Subscription<'_>>::new();
         // When a change of subscriptions fails, the node closes the connection. Any replies after that error confirm
         // nothing.
         let mut is_closing = false;
-        for (_, heard) in heard {
-            if let Heard::Message { topic, channel, number } = *heard {
+        for (_, received) in received {
+            if let Received::Message { topic, channel, number } = *received {
                 let sent = history.requests.get(number);
-                let Some(sent) = sent.filter(|sent| sent.deed.channel() == Some(channel)) else {
-                    return Err(format!("p{party} gets #{number}, which nobody sent"));
+                let Some(sent) = sent.filter(|sent| sent.op.channel() == Some(channel)) else {
+                    return Err(format!("p{connection} gets #{number}, which nobody sent"));
                 };
                 let Some(subscription) = current.get_mut(&topic) else {
-                    return Err(format!("p{party} gets [{sent}] without a subscription"));
+                    return Err(format!("p{connection} gets [{sent}] without a subscription"));
                 };
                 subscription.take(sent)?;
             }
-            let Heard::Answer(number) = *heard else { continue };
+            let Received::Answer(number) = *received else { continue };
             let request = &history.requests[number];
-            match (request.deed, &request.answer) {
+            match (request.op, &request.answer) {
                 _ if is_closing => {}
                 (
-                    Deed::Join(_) | Deed::Subscribe(_) | Deed::Unsubscribe(_),
+                    PubSubOp::Join(_) | PubSubOp::Subscribe(_) | PubSubOp::Unsubscribe(_),
                     Answer::InDoubt | Answer::Refused,
                 ) => is_closing = true,
-                (Deed::Join(topic), Answer::Journal(_))
-                | (Deed::Subscribe(topic), Answer::Done) => {
+                (PubSubOp::Join(topic), Answer::Journal(_))
+                | (PubSubOp::Subscribe(topic), Answer::Done) => {
                     let (begun, is_open, got) = (request, *is_open, Vec::new());
                     let new = Subscription { topic, begun, ended: None, is_open, got };
                     current.entry(topic).or_insert(new);
                 }
-                (Deed::Unsubscribe(topic), Answer::Done) => {
+                (PubSubOp::Unsubscribe(topic), Answer::Done) => {
                     let end = |it| Subscription { ended: Some(request), is_open: false, ..it };
                     all.extend(current.remove(&topic).map(end));
                 }
@@ -65,7 +66,7 @@ pub(super) fn all(history: &History) -> Result<Vec<Subscription<'_>>, String> {
 
 impl Subscription<'_> {
     pub(super) fn covers(&self, request: &Request) -> bool {
-        request.deed.channel().is_some_and(|channel| self.topic.covers(channel))
+        request.op.channel().is_some_and(|channel| self.topic.covers(channel))
     }
 
     /// Returns whether the subscription was confirmed before `request` was sent.

@@ -6,7 +6,7 @@
 use std::{collections::BTreeMap, fmt, ops::Range};
 
 use super::{Failure, Kind};
-use crate::case::{Ask, Queue};
+use crate::case::{Queue, QueueOp};
 
 pub mod waiters;
 
@@ -16,9 +16,9 @@ pub const ORACLE: &str = "queue";
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
     /// The number of the connection that sent the request.
-    pub visit: usize,
+    pub connection: usize,
     pub node: usize,
-    pub ask: Ask,
+    pub op: QueueOp,
     /// The numbers of the elements that the request pushes.
     pub elements: Range<u64>,
     pub start_us: u64,
@@ -59,7 +59,7 @@ pub struct Evidence<'a> {
     /// A disaster recovery start or FLUSHALL may have undone what began before this time.
     pub since_us: u64,
     /// The times at which a term, a leader or a link between nodes changed, in ascending order.
-    pub stirs_us: &'a [u64],
+    pub topology_changes_us: &'a [u64],
 }
 
 /// An element that a producer has sent.
@@ -94,14 +94,14 @@ pub fn check<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, Failure> {
 fn trace<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, String> {
     let mut elements = Elements::new();
     for push in evidence.requests.iter().filter(|push| push.answer != Answer::Refused) {
-        let Ask::Push { to: queue, .. } = push.ask else { continue };
+        let QueueOp::Push { to: queue, .. } = push.op else { continue };
         let new = |number| (number, Element { number, queue, push, taker: None, rests_in: None });
         elements.extend(push.elements.clone().map(new));
     }
     for request in evidence.requests {
-        let (queue, numbers) = match (&request.ask, &request.answer) {
+        let (queue, numbers) = match (&request.op, &request.answer) {
             (_, Answer::Taken(queue, number)) => (*queue, std::slice::from_ref(number)),
-            (Ask::Rest { of }, Answer::Rest(numbers)) => (*of, &numbers[..]),
+            (QueueOp::Rest { of }, Answer::Rest(numbers)) => (*of, &numbers[..]),
             _ => continue,
         };
         for number in numbers {
@@ -110,14 +110,14 @@ fn trace<'a>(evidence: &Evidence<'a>) -> Result<Elements<'a>, String> {
                 return Err(format!("nobody has pushed e{number} to {}: {request}", queue.key()));
             };
             let is_moved =
-                |taker: &Request| matches!(taker.ask, Ask::Move { .. }) && queue == Queue::Moved;
+                |taker: &Request| matches!(taker.op, QueueOp::Move { .. }) && queue == Queue::Moved;
             let is_twice =
                 element.rests_in.is_some() || element.taker.is_some_and(|taker| !is_moved(taker));
             if is_twice && element.push.start_us >= evidence.since_us {
                 return Err(format!("{element}, and comes again: {request}"));
             }
-            match request.ask {
-                Ask::Rest { .. } => element.rests_in = Some(queue),
+            match request.op {
+                QueueOp::Rest { .. } => element.rests_in = Some(queue),
                 _ => element.taker = Some(request),
             }
         }
@@ -151,7 +151,7 @@ fn check_order(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), S
 fn check_losses(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), String> {
     let is_read = |queue| {
         let mut read = evidence.requests.iter().filter(|it| matches!(it.answer, Answer::Rest(_)));
-        read.any(|request| request.ask == Ask::Rest { of: queue })
+        read.any(|request| request.op == QueueOp::Rest { of: queue })
     };
     if !Queue::ALL.into_iter().all(is_read) {
         return Ok(());
@@ -161,7 +161,8 @@ fn check_losses(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), 
     let (mut suspects, mut takers) = (Vec::new(), vec![None; doubts.len()]);
     for element in elements.values() {
         let is_moved = element.rests_in == Some(Queue::Moved);
-        if element.taker.is_some_and(|taker| matches!(taker.ask, Ask::Move { .. }) && !is_moved) {
+        if element.taker.is_some_and(|taker| matches!(taker.op, QueueOp::Move { .. }) && !is_moved)
+        {
             return Err(format!("{element}, but the list to which it was moved lacks it"));
         }
         // A push takes effect whole or never.
@@ -174,8 +175,8 @@ fn check_losses(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), 
         let gone_us = later.filter_map(|later| later.taker?.end_us).min().unwrap_or(u64::MAX);
         let may_have = |at: &usize| {
             let (doubt, fence_us) = doubts[*at];
-            doubt.ask.sources().contains(&element.queue)
-                && matches!(doubt.ask, Ask::Move { .. }) == is_moved
+            doubt.op.sources().contains(&element.queue)
+                && matches!(doubt.op, QueueOp::Move { .. }) == is_moved
                 && (doubt.start_us < gone_us && element.push.start_us < fence_us)
         };
         suspects.push((0..doubts.len()).filter(may_have).collect());
@@ -232,7 +233,7 @@ impl Request {
 impl Element<'_> {
     /// Returns whether this element must be ahead of `other` in their queue, if both exist.
     fn precedes(&self, other: &Self) -> bool {
-        let is_piped = self.push.visit == other.push.visit && self.number < other.number;
+        let is_piped = self.push.connection == other.push.connection && self.number < other.number;
         self.queue == other.queue && (is_piped || self.push.is_done_by(other.push.start_us))
     }
 
@@ -259,9 +260,9 @@ impl fmt::Display for Element<'_> {
 
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { visit, node, ask, elements, start_us, answer, .. } = self;
+        let Self { connection, node, op, elements, start_us, answer, .. } = self;
         let end = self.end_us.map_or_else(|| "?".to_owned(), |end_us| end_us.to_string());
-        write!(f, "{start_us}..{end} us, v{visit} on n{node}: {ask}")?;
+        write!(f, "{start_us}..{end} us, v{connection} on n{node}: {op}")?;
         if !elements.is_empty() {
             write!(f, " {elements:?}")?;
         }

@@ -4,11 +4,11 @@ use super::*;
 use crate::oracle::{Away, Stops};
 
 /// A request on a connection of its own. Times are in milliseconds.
-fn request(ask: Ask, (start, end): (u64, u64), answer: Answer) -> Request {
+fn request(op: QueueOp, (start, end): (u64, u64), answer: Answer) -> Request {
     Request {
-        visit: start as usize,
+        connection: start as usize,
         node: 0,
-        ask,
+        op,
         elements: 0..0,
         start_us: start * 1000,
         end_us: Some(end * 1000).filter(|_| answer != Answer::Unknown),
@@ -21,8 +21,8 @@ fn request(ask: Ask, (start, end): (u64, u64), answer: Answer) -> Request {
 
 fn push(elements: Range<u64>, at: u64, answer: Answer) -> Request {
     let count = elements.end - elements.start;
-    let ask = Ask::Push { to: Queue::List, count, padding: 0, multi: false };
-    Request { elements, ..request(ask, (at, at + 5), answer) }
+    let op = QueueOp::Push { to: Queue::List, count, padding: 0, multi: false };
+    Request { elements, ..request(op, (at, at + 5), answer) }
 }
 
 fn done(number: u64, at: u64) -> Request {
@@ -31,7 +31,7 @@ fn done(number: u64, at: u64) -> Request {
 
 /// A blocking pop with a timeout of 100 ms.
 fn pop(span: (u64, u64), answer: Answer) -> Request {
-    request(Ask::Pop { from: vec![Queue::List], for_ms: 100 }, span, answer)
+    request(QueueOp::Pop { from: vec![Queue::List], for_ms: 100 }, span, answer)
 }
 
 fn got(number: u64, span: (u64, u64)) -> Request {
@@ -47,7 +47,7 @@ fn judge(requests: &[Request], (list, moved): (&[u64], &[u64]), base: Evidence<'
             Queue::Moved => moved,
             _ => &[],
         };
-        request(Ask::Rest { of }, (900, 905), Answer::Rest(numbers.to_vec()))
+        request(QueueOp::Rest { of }, (900, 905), Answer::Rest(numbers.to_vec()))
     };
     let requests = &[requests, &Queue::ALL.map(rest)].concat();
     let evidence = &Evidence { requests, ..base };
@@ -103,8 +103,8 @@ fn a_wait_takes_nothing_after_a_later_write_through_its_node() {
 #[test]
 fn a_move_loses_nothing_even_in_doubt() {
     let judged = |answer, moved| {
-        let ask = Ask::Move { from: Queue::List, for_ms: 0 };
-        judge(&[request(ask, (1, 50), answer), done(0, 10)], (&[], moved), Evidence::default())
+        let op = QueueOp::Move { from: Queue::List, for_ms: 0 };
+        judge(&[request(op, (1, 50), answer), done(0, 10)], (&[], moved), Evidence::default())
     };
     assert_eq!(judged(Answer::Taken(Queue::List, 0), &[0]), "");
     assert_eq!(judged(Answer::InDoubt, &[0]), "");
@@ -124,10 +124,10 @@ fn a_wait_ends_empty_only_after_its_time_and_on_an_empty_queue() {
 
 #[test]
 fn waits_are_served_in_order_while_leader_and_links_stay() {
-    let judged = |parked_us, stirs_us| {
+    let judged = |parked_us, topology_changes_us| {
         let first = Request { parked_us: Some(parked_us), ..got(1, (1, 50)) };
         let requests = [first, got(0, (10, 50)), push(0..2, 40, Answer::Done)];
-        judge(&requests, (&[], &[]), Evidence { stirs_us, ..Evidence::default() })
+        judge(&requests, (&[], &[]), Evidence { topology_changes_us, ..Evidence::default() })
     };
     assert!(judged(5000, &[500, 60_000]).contains("has waited since"));
     assert_eq!(judged(15_000, &[]), "");
@@ -137,7 +137,7 @@ fn waits_are_served_in_order_while_leader_and_links_stay() {
 #[test]
 fn a_wait_at_a_node_that_stays_neither_fails_nor_ends_late() {
     let away = vec![Away { node: 1, from_us: 20_000, until_us: Some(30_000) }];
-    let stops = Stops { away, clients: 0, patience_us: 50_000 };
+    let stops = Stops { away, clients: 0, timeout_us: 50_000 };
     let passes = |request| waiters::check_service(&[request], &stops, 0).is_ok();
     assert!(passes(pop((1, 140), Answer::Nil)) && !passes(pop((1, 160), Answer::Nil)));
     assert!(!passes(pop((1, 50), Answer::InDoubt)));

@@ -11,7 +11,7 @@ const ROUNDING_US: u64 = 2000;
 
 /// Checks each request that takes an element.
 pub fn check(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), Failure> {
-    let mut waits = evidence.requests.iter().filter(|request| !request.ask.sources().is_empty());
+    let mut waits = evidence.requests.iter().filter(|request| !request.op.sources().is_empty());
     let judged = waits.try_for_each(|wait| {
         if wait.answer == Answer::Nil && wait.end_us < Some(due_us(wait)) {
             return Err(format!("a wait has ended before its time: {wait}"));
@@ -24,7 +24,7 @@ pub fn check(evidence: &Evidence<'_>, elements: &Elements<'_>) -> Result<(), Fai
 
 /// Returns the earliest time at which a request may return nil.
 fn due_us(wait: &Request) -> u64 {
-    match wait.ask.wait() {
+    match wait.op.wait() {
         Some((_, 0)) if !wait.is_cut_short => u64::MAX,
         Some((_, for_ms)) if !wait.is_cut_short => {
             wait.start_us + (for_ms * 10 * (100 - DRIFT_PERCENT)).saturating_sub(ROUNDING_US)
@@ -36,7 +36,7 @@ fn due_us(wait: &Request) -> u64 {
 /// Checks that the queues which a request skipped were empty: all of them if it returned nil, otherwise those listed
 /// before the queue that served it.
 fn check_emptiness(wait: &Request, elements: &Elements<'_>) -> Result<(), String> {
-    let (from, Some(end_us)) = (wait.ask.sources(), wait.end_us) else { return Ok(()) };
+    let (from, Some(end_us)) = (wait.op.sources(), wait.end_us) else { return Ok(()) };
     let (passed, since_us) = match wait.answer {
         Answer::Nil => (from, due_us(wait)),
         Answer::Taken(queue, _) => {
@@ -58,11 +58,13 @@ fn check_turn(
     evidence: &Evidence<'_>,
     elements: &Elements<'_>,
 ) -> Result<(), String> {
-    let (Some((from, _)), Some(parked_us)) = (wait.ask.wait(), wait.parked_us) else {
+    let (Some((from, _)), Some(parked_us)) = (wait.op.wait(), wait.parked_us) else {
         return Ok(());
     };
-    let next_stir = evidence.stirs_us.partition_point(|at_us| *at_us < wait.start_us);
-    let calm_until_us = evidence.stirs_us.get(next_stir).copied().unwrap_or(u64::MAX);
+    let next_topology_change =
+        evidence.topology_changes_us.partition_point(|at_us| *at_us < wait.start_us);
+    let calm_until_us =
+        evidence.topology_changes_us.get(next_topology_change).copied().unwrap_or(u64::MAX);
     for element in elements.values().filter(|element| from.contains(&element.queue)) {
         let rival = element.taker.filter(|taker| taker.start_us > parked_us);
         let Some(served_us) = rival.and_then(|rival| rival.end_us) else { continue };
@@ -90,13 +92,12 @@ pub fn check_service(requests: &[Request], stops: &Stops, from_us: u64) -> Resul
         if request.start_us < from_us || request.is_cut_short || is_hit {
             continue;
         }
-        let ahead = requests[..at].iter().rfind(|ahead| ahead.visit == request.visit);
+        let ahead = requests[..at].iter().rfind(|ahead| ahead.connection == request.connection);
         let begun_us = request.start_us.max(ahead.and_then(|ahead| ahead.end_us).unwrap_or(0));
-        let for_us =
-            request.ask.wait().map_or(0, |(_, for_ms)| for_ms * 10 * (100 + DRIFT_PERCENT));
+        let for_us = request.op.wait().map_or(0, |(_, for_ms)| for_ms * 10 * (100 + DRIFT_PERCENT));
         let what = match request.answer {
             Answer::InDoubt | Answer::Refused | Answer::Unknown => "has failed",
-            Answer::Nil if end_us > begun_us + for_us + stops.patience_us => "has ended late",
+            Answer::Nil if end_us > begun_us + for_us + stops.timeout_us => "has ended late",
             _ => continue,
         };
         let detail = format!("[{request}] {what}, though its node had a majority");

@@ -1,18 +1,17 @@
-//! The state of the queue producers and consumers of a run, and what they have observed. A visit is one such client
-//! with its connection.
+//! The state of the queue producers and consumers of a run, and what they have observed.
 
 use std::collections::VecDeque;
 
 use super::net::EndId;
 use crate::{
-    case::{Ask, Dialect},
+    case::{Dialect, QueueOp},
     dialect,
     oracle::queue::Request,
 };
 use base::record::NodeId;
 use raft::Term;
 
-/// Prefix of the name of a consumer's own ACL user. The index of the visit follows it.
+/// Prefix of the name of a consumer's own ACL user. The index of the connection follows it.
 pub(super) const USER_PREFIX: &str = "consumer";
 
 #[derive(Debug, Default)]
@@ -25,16 +24,16 @@ pub(super) struct Queues {
     pub(super) requests: Vec<Request>,
     /// Number of elements sent so far.
     pub(super) elements: u64,
-    /// The `Standing` of each node, as of its last turn.
-    pub(super) standings: Vec<Standing>,
-    /// The times at which one of the `standings` changed.
-    pub(super) stirs_us: Vec<u64>,
+    /// The `Topology` of each node, as of its last turn.
+    pub(super) topologies: Vec<Topology>,
+    /// The times at which one of the `topologies` changed.
+    pub(super) topology_changes_us: Vec<u64>,
 }
 
 /// A node's term, leader and peer links. These must stay the same for blocked clients to keep their order, and for a
 /// leader to know all subscriptions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct Topology {
     pub(super) term: Term,
     pub(super) leader: Option<NodeId>,
     pub(super) links_to_nodes: Vec<EndId>,
@@ -44,7 +43,7 @@ pub(super) struct Standing {
 pub(super) struct QueueClient {
     pub(super) node: usize,
     /// The requests that have not been sent yet.
-    pub(super) asks: VecDeque<Ask>,
+    pub(super) ops: VecDeque<QueueOp>,
     /// The client's end of the connection, while it is open.
     pub(super) end: Option<EndId>,
     pub(super) node_end: EndId,
@@ -63,9 +62,9 @@ pub(super) struct QueueClient {
 }
 
 impl QueueClient {
-    /// Creates the user of this visit, and logs in.
-    pub(super) fn log_in(&mut self, visit: usize) {
-        let user = &format!("{USER_PREFIX}{visit}");
+    /// Creates the user of this connection, and logs in.
+    pub(super) fn log_in(&mut self, connection: usize) {
+        let user = &format!("{USER_PREFIX}{connection}");
         let create = ["ACL", "SETUSER", user, "on", "nopass", "~*", "+@all"];
         dialect::words(Dialect::Resp, &create, &mut self.unsent);
         dialect::words(Dialect::Resp, &["AUTH", user, "any"], &mut self.unsent);

@@ -2,8 +2,8 @@
 //! are read.
 
 use crate::{
-    case::{Ask, Op, QUEUE_DB, Queue, Visit},
-    event_sim::{World, ending::COMPARE_MS, net::Owner, queues::QueueClient},
+    case::{Op, QUEUE_DB, Queue, QueueConnection, QueueOp},
+    event_sim::{World, ending::COMPARE_MS, net::Owner, queue_state::QueueClient},
     history::{Entry, Outcome},
     oracle::{
         Failure, Kind,
@@ -36,7 +36,7 @@ impl World<'_> {
                 return Err(Failure::new(Kind::Liveness, waiters::ORACLE, &detail));
             }
             let waits: Option<Vec<&[Queue]>> =
-                open.iter().map(|it| Some(it.ask.wait()?.0)).collect();
+                open.iter().map(|it| Some(it.op.wait()?.0)).collect();
             if let Some((waits, (node, leader))) = waits.zip(self.leader()) {
                 let db = StrongDb::new(QUEUE_DB).expect("a strong database");
                 // A stream keeps the entries that it has delivered, so always treat it as empty.
@@ -45,9 +45,13 @@ impl World<'_> {
                         || leader.store().strong.get(db, queue.key().as_bytes()).is_none()
                 };
                 let hungry = waits.into_iter().filter(|from| from.iter().all(is_empty));
-                let push =
-                    |from: &[Queue]| Ask::Push { to: from[0], count: 1, padding: 0, multi: false };
-                self.visit_now(node, hungry.map(push).collect());
+                let push = |from: &[Queue]| QueueOp::Push {
+                    to: from[0],
+                    count: 1,
+                    padding: 0,
+                    multi: false,
+                };
+                self.run_queue_ops(node, hungry.map(push).collect());
             }
             self.advance(COMPARE_MS + 2 * self.case.config.slowest_ms())?;
         }
@@ -57,11 +61,11 @@ impl World<'_> {
     fn read_rests(&mut self) -> Result<(), Failure> {
         let until_us = self.net.now_us + self.case.settle_ms() * 1000;
         // Some clients may not have sent even their first request yet.
-        self.queues.clients.iter_mut().for_each(|client| client.asks.clear());
+        self.queues.clients.iter_mut().for_each(|client| client.ops.clear());
         for of in Queue::ALL {
-            let (ask, first) = (Ask::Rest { of }, self.queues.requests.len());
+            let (op, first) = (QueueOp::Rest { of }, self.queues.requests.len());
             let is_read = |it: &Request| matches!(it.answer, Answer::Rest(_) | Answer::Wrong(_));
-            let mut visit: Option<usize> = None;
+            let mut connection: Option<usize> = None;
             while !self.queues.requests[first..].iter().any(is_read) {
                 let Some((node, _)) = self.leader().filter(|_| self.is_led()) else {
                     return Ok(());
@@ -71,11 +75,12 @@ impl World<'_> {
                     if self.queues.is_early && self.case.config.core.len() < self.hosts.len() {
                         return Ok(());
                     }
-                    let detail = format!("n{node} leads, but nobody can {ask}");
+                    let detail = format!("n{node} leads, but nobody can {op}");
                     return Err(Failure::new(Kind::Liveness, "service", &detail));
                 }
-                if visit.is_none_or(|visit| self.queues.clients[visit].end.is_none()) {
-                    visit = self.visit_now(node, vec![ask.clone()]);
+                if connection.is_none_or(|connection| self.queues.clients[connection].end.is_none())
+                {
+                    connection = self.run_queue_ops(node, vec![op.clone()]);
                 }
                 self.advance(4 * self.case.config.slowest_ms() + 1)?;
             }
@@ -83,9 +88,9 @@ impl World<'_> {
         Ok(())
     }
 
-    fn visit_now(&mut self, node: usize, asks: Vec<Ask>) -> Option<usize> {
-        let visit = Visit { at_ms: self.net.now_us / 1000, node, asks, leaves: None };
-        (!visit.asks.is_empty()).then(|| self.plan_visit(&visit))
+    fn run_queue_ops(&mut self, node: usize, ops: Vec<QueueOp>) -> Option<usize> {
+        let connection = QueueConnection { at_ms: self.net.now_us / 1000, node, ops, leaves: None };
+        (!connection.ops.is_empty()).then(|| self.plan_queue_client(&connection))
     }
 
     pub(in crate::event_sim) fn leader(&self) -> Option<(usize, &Node)> {
@@ -125,7 +130,7 @@ impl World<'_> {
             requests,
             writes: writes.collect(),
             since_us: flushed_us.max(self.disaster_loss.last_start_us()).unwrap_or(0),
-            stirs_us: &self.queues.stirs_us,
+            topology_changes_us: &self.queues.topology_changes_us,
         };
         waiters::check(evidence, &queue::check(evidence)?)?;
         match self.case.served_from_ms().filter(|_| flushed_us.is_none()) {

@@ -3,7 +3,7 @@
 
 use base::{probe::Hook, time::Millis};
 
-use super::{Story, add_client};
+use super::{Changes, add_client};
 use crate::{
     case::{Config, FaultKind, Op, Step, Way, When, Workload, value_of},
     chance::Chance,
@@ -41,20 +41,20 @@ pub(super) fn add_bursts(
     }
 }
 
-impl Story<'_> {
+impl Changes<'_> {
     /// Adds a random scenario. Does nothing if there are fewer than three members.
-    pub(super) fn plot(&mut self) {
+    pub(super) fn scenario(&mut self) {
         let mut cast = self.schedule.shuffled();
         cast.retain(|node| self.members.contains(node));
         let [a, b, c, ..] = cast[..] else { return };
-        let plot = self.schedule.chance.below(10);
-        self.db = if plot == 3 { 2 } else { self.schedule.chance.below(3) as u8 };
+        let scenario = self.schedule.chance.below(10);
+        self.db = if scenario == 3 { 2 } else { self.schedule.chance.below(3) as u8 };
         // Not for `lagging_leaver`: with these keys, the other members' repair passes would take as long as the
         // leaver's.
-        if plot != 3 {
+        if scenario != 3 {
             self.burst(c);
         }
-        match plot {
+        match scenario {
             0..=2 => self.lagging_stayer(a, b),
             3 => self.lagging_leaver(a),
             4..=6 => self.loss_while_joint(a, b),
@@ -71,19 +71,19 @@ impl Story<'_> {
 
     fn cut(&mut self, for_ms: u64, a: usize, spared: usize) {
         for b in (0..self.schedule.config.nodes).filter(|b| ![a, spared].contains(b)) {
-            self.strike(for_ms, FaultKind::Partition { a, b });
+            self.add_fault(for_ms, FaultKind::Partition { a, b });
         }
     }
 
     /// Scenario: a member that stays has missed many writes (M5, M7).
     fn lagging_stayer(&mut self, stayer: usize, leaver: usize) {
-        self.strike(800, FaultKind::Kill { node: stayer });
+        self.add_fault(800, FaultKind::Kill { node: stayer });
         self.schedule.at_ms += 400;
         self.burst(leaver);
         self.schedule.at_ms += 200;
         let dead = self.schedule.chance.percent(40);
         if dead {
-            self.strike(3 * self.change_ms, FaultKind::Kill { node: leaver });
+            self.add_fault(3 * self.change_ms, FaultKind::Kill { node: leaver });
         }
         self.remove(leaver, false, dead);
         if self.members.len() > 2 {
@@ -93,9 +93,9 @@ impl Story<'_> {
 
     /// Scenario: only the leaving member has its last writes, and they are in no replication stream any more (M7).
     fn lagging_leaver(&mut self, node: usize) {
-        self.strike(220, FaultKind::Isolation { node, way: Way::Both });
+        self.add_fault(220, FaultKind::Isolation { node, way: Way::Both });
         self.burst(node);
-        self.strike(50, FaultKind::PowerLoss { node });
+        self.add_fault(50, FaultKind::PowerLoss { node });
         self.remove(node, false, false);
     }
 
@@ -119,7 +119,7 @@ impl Story<'_> {
 
     /// Scenario: a member learns of new configurations only over the links that it has dialed itself (M2).
     fn shielded_member(&mut self, node: usize) {
-        self.strike(4 * self.change_ms, FaultKind::Shield { node });
+        self.add_fault(4 * self.change_ms, FaultKind::Shield { node });
         self.schedule.at_ms += 200;
         (0..2).for_each(|_| self.add());
         self.schedule.at_ms += 3 * self.change_ms;
@@ -131,11 +131,11 @@ impl Story<'_> {
     fn last_words(&mut self, node: usize, heir: usize, absent: usize) {
         self.cut(4 * self.change_ms, node, heir);
         self.burst(node);
-        self.strike(1, FaultKind::Death { node, fatal: false });
+        self.add_fault(1, FaultKind::Death { node, fatal: false });
         self.burst(absent);
         self.schedule.at_ms += 200;
         let way = self.schedule.chance.pick(&[Way::Both, Way::In]);
-        self.strike(2 * self.change_ms, FaultKind::Isolation { node: absent, way });
+        self.add_fault(2 * self.change_ms, FaultKind::Isolation { node: absent, way });
         self.remove(node, false, true);
     }
 
@@ -143,18 +143,18 @@ impl Story<'_> {
     fn ghost(&mut self, ghost: usize, node: usize) {
         let apart_ms = 2 * self.change_ms;
         self.cut(2 * apart_ms + 400, ghost, node);
-        self.strike(apart_ms + 600, FaultKind::Partition { a: ghost, b: node });
+        self.add_fault(apart_ms + 600, FaultKind::Partition { a: ghost, b: node });
         self.burst(ghost);
         self.remove(ghost, false, true);
         self.schedule.at_ms += apart_ms - 200;
         self.burst(node);
         self.schedule.at_ms += 200;
-        self.strike(20, FaultKind::Wipe { node });
+        self.add_fault(20, FaultKind::Wipe { node });
         self.cut(apart_ms, node, ghost);
         self.schedule.at_ms += apart_ms - 100;
         if self.schedule.chance.percent(50) {
-            self.strike(200, FaultKind::Kill { node });
-            self.strike(apart_ms, FaultKind::Kill { node: ghost });
+            self.add_fault(200, FaultKind::Kill { node });
+            self.add_fault(apart_ms, FaultKind::Kill { node: ghost });
         }
     }
 }

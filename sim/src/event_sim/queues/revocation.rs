@@ -8,7 +8,7 @@ use crate::{
     event_sim::{
         World,
         net::Owner,
-        queues::{QueueClient, USER_PREFIX},
+        queue_state::{QueueClient, USER_PREFIX},
     },
     oracle::{Failure, Kind},
 };
@@ -26,21 +26,21 @@ impl World<'_> {
         };
         dialect::words(Dialect::Resp, request, &mut operator.unsent);
         self.queues.clients.push(operator);
-        self.begin_visit(self.queues.clients.len() - 1);
+        self.connect_queue_client(self.queues.clients.len() - 1);
     }
 
     /// Checks, after a turn, that no client of the node is blocked on a key that the node's ACL rules deny it.
     pub(in crate::event_sim) fn check_revoked(&mut self, id: usize) {
         let host = &self.hosts[id];
         let Some(node) = &host.node else { return };
-        let is_served = |visit: &&usize| {
-            let client = &self.queues.clients[**visit];
+        let is_served = |connection: &&usize| {
+            let client = &self.queues.clients[**connection];
             let Owner::Node { node: at, link } = self.net.ends[client.node_end].owner else {
                 return false;
             };
             let allows = |line: &Vec<u8>| {
                 let line = String::from_utf8_lossy(line);
-                line.starts_with(&format!("user {USER_PREFIX}{visit} ")) && line.contains("~*")
+                line.starts_with(&format!("user {USER_PREFIX}{connection} ")) && line.contains("~*")
             };
             client.has_user
                 && at == id
@@ -48,8 +48,9 @@ impl World<'_> {
                 && node.claims().is_waiting(LinkId(link))
                 && !node.users().iter().any(allows)
         };
-        if let Some(visit) = self.queues.connected.iter().find(is_served) {
-            let detail = format!("v{visit} still waits on n{id}, though its user is revoked there");
+        if let Some(connection) = self.queues.connected.iter().find(is_served) {
+            let detail =
+                format!("v{connection} still waits on n{id}, though its user is revoked there");
             self.note_claim(Err(Failure::new(Kind::Safety, "access", &detail)));
         }
     }

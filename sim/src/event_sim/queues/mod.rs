@@ -1,14 +1,14 @@
-//! Runs the producers and consumers of queues. Each of them (a visit) has its own connection, and no timeout, because a
+//! Runs the producers and consumers of queues. Each of them has its own connection, and no timeout, because a
 //! client may stay blocked for long.
 
 use super::{
     World,
-    net::{Cue, EndId, Event, Owner, Segment},
-    queues::{QueueClient, Queues, Standing},
+    net::{EndId, Event, Owner, QueueEvent, Segment},
+    queue_state::{QueueClient, Queues, Topology},
     stop::Phase,
 };
 use crate::{
-    case::{Ask, Dialect, Leaving, QUEUE_DB, Visit},
+    case::{Dialect, Leaving, QUEUE_DB, QueueConnection, QueueOp},
     dialect::{self, queues},
     oracle::queue::{Answer, Request},
     trace::EventKind,
@@ -22,21 +22,24 @@ mod revocation;
 pub(super) const NOT_UPGRADED: &str = "needs all members to be upgraded";
 
 impl World<'_> {
-    /// Creates a client for a visit, and schedules its start and its departure. Returns its index.
-    pub(super) fn plan_visit(&mut self, visit: &Visit) -> usize {
-        let (id, asks) = (self.queues.clients.len(), visit.asks.iter().cloned().collect());
-        let has_user = visit.leaves.is_some_and(|(_, how)| how.is_revocation());
-        let client = QueueClient { node: visit.node, asks, has_user, ..QueueClient::default() };
+    /// Creates a client for a connection, and schedules its start and its departure. Returns its index.
+    pub(super) fn plan_queue_client(&mut self, connection: &QueueConnection) -> usize {
+        let (id, ops) = (self.queues.clients.len(), connection.ops.iter().cloned().collect());
+        let has_user = connection.leaves.is_some_and(|(_, how)| how.is_revocation());
+        let client = QueueClient { node: connection.node, ops, has_user, ..QueueClient::default() };
         self.queues.clients.push(client);
-        self.net.schedule(visit.at_ms * 1000, Event::Visit(id, Cue::Begin));
-        if let Some((after_ms, how)) = visit.leaves {
-            self.net.schedule((visit.at_ms + after_ms) * 1000, Event::Visit(id, Cue::Leave(how)));
+        self.net.schedule(connection.at_ms * 1000, Event::Queue(id, QueueEvent::Begin));
+        if let Some((after_ms, how)) = connection.leaves {
+            self.net.schedule(
+                (connection.at_ms + after_ms) * 1000,
+                Event::Queue(id, QueueEvent::Leave(how)),
+            );
         }
         id
     }
 
-    pub(super) fn on_cue(&mut self, id: usize, cue: Cue) {
-        let Cue::Leave(how) = cue else { return self.begin_visit(id) };
+    pub(super) fn on_queue_event(&mut self, id: usize, event: QueueEvent) {
+        let QueueEvent::Leave(how) = event else { return self.connect_queue_client(id) };
         let client = &mut self.queues.clients[id];
         let Some(end) = client.end else { return };
         client.has_left = true;
@@ -44,12 +47,12 @@ impl World<'_> {
             self.queues.requests[*request].is_cut_short = true;
         }
         match how {
-            Leaving::Close => self.end_visit(id),
+            Leaving::Close => self.close_queue_client(id),
             Leaving::HalfClose if client.unsent.is_empty() => self.net.transmit(end, Segment::Fin),
             Leaving::HalfClose => {}
             Leaving::Reset => {
                 self.net.transmit(end, Segment::Reset);
-                self.end_visit(id);
+                self.close_queue_client(id);
             }
             Leaving::UserDeleted | Leaving::UserNarrowed => self.revoke(id, how),
         }
@@ -63,7 +66,7 @@ impl World<'_> {
             self.hosts[*node].node.is_some() && self.hosts[*node].phase == Phase::Serving
         };
         let node = (0..count).map(|step| (first + step) % count).find(listens)?;
-        let (here, there) = self.net.connect(self.host_of_visits(), node);
+        let (here, there) = self.net.connect(self.client_host(), node);
         self.net.ends[here].owner = owner;
         self.net
             .schedule(self.net.now_us, Event::Accept(node, self.hosts[node].incarnation, there));
@@ -71,13 +74,14 @@ impl World<'_> {
     }
 
     /// Returns the host on which all queue, Pub/Sub and caching clients run.
-    pub(super) const fn host_of_visits(&self) -> usize {
+    pub(super) const fn client_host(&self) -> usize {
         self.case.config.nodes + self.case.config.clients
     }
 
-    fn begin_visit(&mut self, id: usize) {
-        let called = self.call_any(self.queues.clients[id].node, Owner::QueueClient { visit: id });
-        let Some((node, here, there)) = called else { return self.end_visit(id) };
+    fn connect_queue_client(&mut self, id: usize) {
+        let called =
+            self.call_any(self.queues.clients[id].node, Owner::QueueClient { connection: id });
+        let Some((node, here, there)) = called else { return self.close_queue_client(id) };
         let client = &mut self.queues.clients[id];
         (client.node, client.end, client.node_end) = (node, Some(here), there);
         if client.has_user {
@@ -86,16 +90,16 @@ impl World<'_> {
         dialect::encode_select(Dialect::Resp, QUEUE_DB, &mut client.unsent);
         client.greetings += 1;
         self.queues.connected.push(id);
-        self.write_visit(id);
+        self.write_queue_client(id);
     }
 
-    fn end_visit(&mut self, id: usize) {
+    fn close_queue_client(&mut self, id: usize) {
         let client = &mut self.queues.clients[id];
-        client.asks.clear();
+        client.ops.clear();
         client.end.take().into_iter().for_each(|end| self.net.close(end));
     }
 
-    pub(super) fn write_visit(&mut self, id: usize) {
+    pub(super) fn write_queue_client(&mut self, id: usize) {
         let client = &mut self.queues.clients[id];
         let Some(end) = client.end.filter(|_| !client.unsent.is_empty()) else { return };
         self.net.ends[end].short = false;
@@ -104,11 +108,11 @@ impl World<'_> {
         if client.has_left && client.unsent.is_empty() {
             self.net.transmit(end, Segment::Fin);
         }
-        self.record(self.host_of_visits(), EventKind::Request, end as u32, &sent);
+        self.record(self.client_host(), EventKind::Request, end as u32, &sent);
     }
 
     /// Reads replies, and sends the next pipeline once all have arrived.
-    pub(super) fn read_visit(&mut self, id: usize) {
+    pub(super) fn read_queue_client(&mut self, id: usize) {
         let client = &mut self.queues.clients[id];
         let Some(end) = client.end else { return };
         client.received.extend(self.net.read(end, usize::MAX));
@@ -118,14 +122,14 @@ impl World<'_> {
                     client.received.drain(..size);
                     client.greetings -= 1;
                 }
-                Some((false, _)) => return self.end_visit(id),
+                Some((false, _)) => return self.close_queue_client(id),
                 None => break,
             }
         }
         while self.take_answer(id) {}
         let client = &self.queues.clients[id];
         if self.net.ends[end].closed || self.net.ends[end].fin {
-            self.end_visit(id);
+            self.close_queue_client(id);
         } else if client.greetings == 0 && client.open.is_empty() {
             self.send_pipeline(id);
         }
@@ -134,7 +138,7 @@ impl World<'_> {
     fn take_answer(&mut self, id: usize) -> bool {
         let client = &self.queues.clients[id];
         let Some(&(at, commands)) = client.open.front() else { return false };
-        let decoded = queues::decode(&self.queues.requests[at].ask, commands, &client.received);
+        let decoded = queues::decode(&self.queues.requests[at].op, commands, &client.received);
         let Some((answer, size)) = decoded else { return false };
         let reply = client.received[..size].to_vec();
         let is_early =
@@ -144,7 +148,7 @@ impl World<'_> {
         let is_clear = commands == 1 && answer == Answer::Refused;
         let is_denied = client.has_user && String::from_utf8_lossy(&reply).contains("-NOPERM ");
         if is_early || is_denied || (!is_clear && self.turns_away(client.node, &reply)) {
-            self.end_visit(id);
+            self.close_queue_client(id);
             return false;
         }
         let (request, now_us) = (&mut self.queues.requests[at], self.net.now_us);
@@ -153,7 +157,7 @@ impl World<'_> {
         let client = &mut self.queues.clients[id];
         client.received.drain(..size);
         client.open.pop_front();
-        self.record(self.host_of_visits(), EventKind::Reply, id as u32, &reply);
+        self.record(self.client_host(), EventKind::Reply, id as u32, &reply);
         true
     }
 
@@ -161,19 +165,19 @@ impl World<'_> {
         let Queues { clients, requests, elements, .. } = &mut self.queues;
         let client = &mut clients[id];
         let is_late = std::mem::replace(&mut client.has_asked, true) && self.quiet;
-        if client.asks.is_empty() || client.has_left || is_late {
-            return self.end_visit(id);
+        if client.ops.is_empty() || client.has_left || is_late {
+            return self.close_queue_client(id);
         }
-        let first_wait = client.asks.iter().position(|ask| ask.wait().is_some());
-        for ask in client.asks.drain(..first_wait.map_or(client.asks.len(), |at| at + 1)) {
+        let first_wait = client.ops.iter().position(|op| op.wait().is_some());
+        for op in client.ops.drain(..first_wait.map_or(client.ops.len(), |at| at + 1)) {
             let first = *elements;
-            *elements += if let Ask::Push { count, .. } = ask { count } else { 0 };
-            let commands = queues::encode(&ask, first..*elements, &mut client.unsent);
+            *elements += if let QueueOp::Push { count, .. } = op { count } else { 0 };
+            let commands = queues::encode(&op, first..*elements, &mut client.unsent);
             client.open.push_back((requests.len(), commands));
             requests.push(Request {
-                visit: id,
+                connection: id,
                 node: client.node,
-                ask,
+                op,
                 elements: first..*elements,
                 start_us: self.net.now_us,
                 end_us: None,
@@ -183,31 +187,32 @@ impl World<'_> {
                 is_cut_short: false,
             });
         }
-        self.write_visit(id);
+        self.write_queue_client(id);
     }
 
     /// Records, after a node's turn, its term, leader and peer links, and which of its clients are blocked or released.
-    pub(super) fn follow_visits(&mut self, id: usize) {
+    pub(super) fn follow_queue_clients(&mut self, id: usize) {
         let (host, now_us) = (&self.hosts[id], self.net.now_us);
-        let is_needed = !self.case.queues.is_empty() || !self.case.parties.is_empty();
+        let is_needed = !self.case.queues.is_empty() || !self.case.pubsub.is_empty();
         let Some(node) = host.node.as_deref().filter(|_| is_needed) else {
             return;
         };
-        let Queues { clients, connected, requests, standings, stirs_us, .. } = &mut self.queues;
+        let Queues { clients, connected, requests, topologies, topology_changes_us, .. } =
+            &mut self.queues;
         let mut links_to_nodes = host.ends();
         links_to_nodes.retain(|end| self.net.caller(*end) < self.hosts.len());
-        let standing =
-            Standing { term: node.raft().term(), leader: node.raft().leader(), links_to_nodes };
-        standings.resize(self.hosts.len(), Standing::default());
-        if standings[id] != standing {
-            standings[id] = standing;
-            stirs_us.push(now_us);
+        let topology =
+            Topology { term: node.raft().term(), leader: node.raft().leader(), links_to_nodes };
+        topologies.resize(self.hosts.len(), Topology::default());
+        if topologies[id] != topology {
+            topologies[id] = topology;
+            topology_changes_us.push(now_us);
         }
         // A leader that does not know of its successor yet also blocks clients, but that gives them no place in the
         // waiting order.
-        let is_current = standings.iter().all(|other| other.term <= standings[id].term);
-        connected.retain(|visit| {
-            let client = &clients[*visit];
+        let is_current = topologies.iter().all(|other| other.term <= topologies[id].term);
+        connected.retain(|connection| {
+            let client = &clients[*connection];
             let end = &self.net.ends[client.node_end];
             let link = match end.owner {
                 Owner::Node { node, link } if node == id => LinkId(link),
@@ -220,7 +225,7 @@ impl World<'_> {
                 if !is_held {
                     request.released_us = Some(now_us);
                 } else if is_current
-                    && request.ask.wait().is_some()
+                    && request.op.wait().is_some()
                     && node.claims().is_waiting(link)
                 {
                     request.parked_us.get_or_insert(now_us);

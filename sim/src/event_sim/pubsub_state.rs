@@ -1,12 +1,12 @@
-//! The state of the parties: subscribers, publishers and caching clients.
+//! The state of the Pub/Sub workload: subscribers, publishers and caching clients.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use super::net::EndId;
-use crate::{case::Deed, dialect::values::Reply, oracle::messages::History};
+use crate::{case::PubSubOp, dialect::values::Reply, oracle::messages::History};
 
 #[derive(Debug, Default)]
-pub(super) struct Parties {
+pub(super) struct PubSubState {
     /// The clients, in the same order as the transcripts in `history`.
     pub(super) clients: Vec<Client>,
     pub(super) history: History,
@@ -15,7 +15,7 @@ pub(super) struct Parties {
 #[derive(Debug, Default)]
 pub(super) struct Client {
     /// The requests that have not been sent yet, each with the time at which it is due.
-    pub(super) deeds: VecDeque<(u64, Deed)>,
+    pub(super) ops: VecDeque<(u64, PubSubOp)>,
     pub(super) leaves_us: Option<u64>,
     pub(super) has_begun: bool,
     /// The client's end of the connection, while it is open.
