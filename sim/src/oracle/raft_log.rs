@@ -26,7 +26,9 @@ pub struct RaftLog {
     leaders: BTreeMap<Term, usize>,
     /// The term of each committed entry that was seen, and the version of the tables after it if that was seen too.
     committed: BTreeMap<Index, (Term, Option<Version>)>,
-    digests: BTreeMap<Version, u128>,
+    /// The digest of the tables, by their version and the number by which a shard has raised its versions. A leader
+    /// that loses such a raise may have used the versions that the next leader reaches with a smaller one.
+    digests: BTreeMap<(Version, u64), u128>,
     /// For each node, as last seen: its applied position, the version of its tables, and whether it was the leader.
     seen: BTreeMap<usize, (Position, Version, bool)>,
     /// The term of the last disaster recovery start. Entries of earlier terms may be lost.
@@ -88,7 +90,8 @@ impl RaftLog {
             before.is_none_or(|(_, version, led)| (version, led) != (tables.version(), leads));
         if is_new && tables.version() != Version::NONE {
             let digest = tables.digest();
-            if *self.digests.entry(tables.version()).or_insert(digest) != digest {
+            let lift = tables.layout().map_or(0, |layout| layout.lift);
+            if *self.digests.entry((tables.version(), lift)).or_insert(digest) != digest {
                 return Err(failure(&format!(
                     "n{id} has other keys than were seen at version {}",
                     tables.version()

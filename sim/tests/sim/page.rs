@@ -95,7 +95,7 @@ fn the_page_agrees_with_the_trace() {
         let ended = rows(&data, "ops").iter().filter(|row| row[4] != -1).count();
         // Restored data counts as written before the run, but has no replies.
         let queued = report.queued.iter().filter(|request| request.end_us.is_some()).count();
-        let heard: usize = report.pubsub.transcripts.iter().map(|of| of.heard.len()).sum();
+        let heard: usize = report.pubsub.transcripts.iter().map(|of| of.received.len()).sum();
         let replies = ended - case.before().len() + queued + heard;
         assert_eq!(replies, count(EventKind::Reply), "seed {seed}");
         assert_eq!(rows(&data, "faults").len(), count(EventKind::FaultBegins), "seed {seed}");

@@ -14,8 +14,8 @@ use crate::{
 };
 
 /// The faults at a fixed time start between these two times.
-const START_MS: u64 = 300;
-const SPAN_MS: u64 = 5000;
+const START_MS: u64 = 100;
+const SPAN_MS: u64 = 3000;
 /// Choices for the duration of a fault. Links time out after 450 ms, and requests after 1800 ms.
 const DURATIONS_MS: [u64; 10] = [3, 10, 30, 100, 100, 300, 500, 600, 900, 2400];
 /// Duration of a fault with [`Severity::OneNode`]: long enough for a new leader to be elected and to answer the pending

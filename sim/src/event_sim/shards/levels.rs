@@ -24,6 +24,8 @@ const KEYS: usize = 8;
 const BUSY_HOPS: u64 = 16;
 /// Time after a flush during which no slots move, by any clock.
 const FLUSH_HOLD: u64 = 899 * MS;
+/// A write that a node has relayed takes effect within this time or never, even if that node dies (S9).
+const RELAY_SPAN: u64 = 901 * MS;
 
 #[derive(Clone, Copy, Debug)]
 enum Task {
@@ -57,6 +59,8 @@ pub(super) struct LevelClient<'a> {
     chance: Chance,
     keys: [Register; KEYS],
     sessions: Vec<Session>,
+    /// For each key, the time until which a write whose connection has broken may still take effect.
+    unsettled_until: [u64; KEYS],
     last_number: u64,
     /// The keys that remain to be read at the end of the run. `None` while the client still writes.
     unread: Option<Vec<usize>>,
@@ -78,6 +82,7 @@ impl<'a> LevelClient<'a> {
             chance: Chance::new(setup.seed, "shard levels", db.number().into()),
             keys: Default::default(),
             sessions: Vec::new(),
+            unsettled_until: [0; KEYS],
             last_number: 0,
             unread: None,
             busy_until: 0,
@@ -134,7 +139,11 @@ impl<'a> LevelClient<'a> {
         self.turn = world.now_us() + 1 + self.chance.below(pause);
         let is_idle = |key: &usize| self.sessions.iter().all(|session| !session.keys.contains(key));
         let mut idle = Vec::from_iter((0..KEYS).filter(is_idle));
-        idle.iter().try_for_each(|key| self.compare_members(world, *key))?;
+        for key in &idle {
+            if self.unsettled_until[*key] <= world.now_us() {
+                self.compare_members(world, *key)?;
+            }
+        }
         if let Some(unread) = &self.unread {
             let is_ready = |key: usize| self.db == Db::QUORUM || self.keys[key].is_agreed();
             idle.retain(|key| unread.contains(key) && is_ready(*key));
@@ -261,6 +270,9 @@ impl<'a> LevelClient<'a> {
                 if answer.is_none() || begins("INDOUBT") =>
             {
                 register.add_in_doubt(Value { ends: u64::MAX, ..value });
+                if answer.is_none() {
+                    self.unsettled_until[key] = world.now_us() + RELAY_SPAN;
+                }
                 return Ok(());
             }
             _ => return Err("that does not fit"),
