@@ -28,8 +28,8 @@ pub struct PubSubConnection {
 pub enum ClientKind {
     /// A RESP2 client. Once it has subscribed, it can only change its subscriptions.
     Resp2,
-    /// A RESP3 client. For each message it receives that should be in the journal (see `PubSubOp::Journal`), it checks that
-    /// it is.
+    /// A RESP3 client. For each message it receives that should be in the journal (see `PubSubOp::Journal`), it checks
+    /// that it is.
     Resp3,
     /// A RESP3 client that also caches what it reads, and reads invalidated keys again.
     Caches {

@@ -63,7 +63,7 @@ mod pubsub_state;
 mod queue_state;
 mod queues;
 mod restored;
-mod set_back;
+
 pub mod shards;
 mod stop;
 mod users;
@@ -181,7 +181,7 @@ impl<'c> World<'c> {
             impostor: None,
             impostor_hooks: vec![0; Hook::ALL.len()],
             snapshots: BTreeMap::new(),
-            history: Vec::new(),
+            history: case.before(),
             queues: queue_state::Queues::default(),
             pubsub: pubsub_state::PubSubState::default(),
             backups: Vec::new(),
@@ -220,7 +220,7 @@ impl<'c> World<'c> {
             stuck_since_us: None,
         };
         world.net.recording = recording;
-        world.restore();
+        restored::restore(case, &mut world.hosts);
         (0..config.nodes).for_each(|node| world.start(node));
         for (index, fault) in case.faults.iter().enumerate() {
             if let Some(at_ms) = fault.at_ms() {
@@ -314,8 +314,8 @@ impl<'c> World<'c> {
         Ok(())
     }
 
-    /// Returns the next event that can be handled by `until_us`, and advances the clock to it, or to `until_us` if there
-    /// is none.
+    /// Returns the next event that can be handled by `until_us`, and advances the clock to it, or to `until_us` if
+    /// there is none.
     fn next_event(&mut self, until_us: u64) -> Result<Option<Event>, Failure> {
         loop {
             let before_us = self.net.now_us;

@@ -377,8 +377,8 @@ impl Net {
         }
     }
 
-    /// Whether nothing more can arrive at this end. A client with TCP keepalive finds that out even if the other machine
-    /// has lost power.
+    /// Whether nothing more can arrive at this end. A client with TCP keepalive finds that out even if the other
+    /// machine has lost power.
     pub(super) fn is_dead(&self, end: EndId) -> bool {
         let End { closed, other, in_flight, .. } = self.ends[end];
         closed || (self.ends[other].closed && in_flight == 0)

@@ -3,7 +3,7 @@
 use base::record::{Ballot, Db, NodeId, Record, Version};
 use log::Entry;
 
-use super::World;
+use super::host::Host;
 use crate::{case::BackupRecord, node_config::EPOCH_MS};
 use crate::{case::Case, node_config::node_config};
 use log::{Home, Mode, OpenError};
@@ -14,24 +14,19 @@ const AGE_MS: u64 = 3_600_000;
 /// The incarnation that wrote the data in the backups, on a node of another cluster.
 const INCARNATION: u64 = 1;
 
-impl World<'_> {
-    /// Restores the backups of the case before any node starts.
-    pub(super) fn restore(&mut self) {
-        for (node, saved) in self.case.restored() {
-            let entries = saved.iter().map(|saved| Entry::Record(record(saved)));
-            let medium = &mut self.hosts[node].drive.medium;
-            if self.case.config.upgraded {
-                write_old_directory(self.case, node, medium, entries)
-                    .expect("a healthy disk takes a log");
-                continue;
-            }
-            memory_disk::backup(medium, entries)
-                .expect("a healthy disk without data takes a backup");
+/// Restores the backups of the case before any node starts.
+pub(super) fn restore(case: &Case, hosts: &mut [Host]) {
+    for (node, saved) in case.restored() {
+        let entries = saved.iter().map(|saved| Entry::Record(record(saved)));
+        let medium = &mut hosts[node].drive.medium;
+        if case.config.upgraded {
+            write_old_directory(case, node, medium, entries).expect("a healthy disk takes a log");
+            continue;
         }
-        if !self.case.config.restored.is_empty() {
-            self.hosts.iter_mut().for_each(|host| host.drive.forgotten = INCARNATION);
-        }
-        self.history = self.case.before();
+        memory_disk::backup(medium, entries).expect("a healthy disk without data takes a backup");
+    }
+    if !case.config.restored.is_empty() {
+        hosts.iter_mut().for_each(|host| host.drive.forgotten = INCARNATION);
     }
 }
 

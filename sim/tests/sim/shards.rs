@@ -1,4 +1,4 @@
-//! Tests of the shard simulator: its oracles find planted bugs, and idle shards cost little.
+//! Tests of the runs with shards: their oracles find planted bugs, and idle shards cost little.
 
 use sim::event_sim::shards::Idle;
 

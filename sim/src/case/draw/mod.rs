@@ -44,6 +44,17 @@ impl Case {
         Self::draw_sized(seed, Size::default())
     }
 
+    /// Draws the case with shards of a seed. `size` is the number of nodes in each shard, or `None` to let the seed
+    /// choose it.
+    pub fn draw_shards(seed: u64, size: Option<usize>) -> Self {
+        shards::draw(seed, size)
+    }
+
+    /// Returns a case with `clusters` clusters of `size` nodes, and without clients or faults.
+    pub fn idle_shards(clusters: usize, size: usize) -> Self {
+        shards::idle(clusters, size)
+    }
+
     /// Draws the case of `seed`, with the overrides in `size`.
     pub fn draw_sized(seed: u64, size: Size) -> Self {
         let faults = plan::Plan::draw(seed);

@@ -73,36 +73,31 @@ const HOOKS: [Hook; 5] = [
     Hook::VoteSent,
 ];
 
-impl Case {
-    /// Draws the case with shards of a seed. `size` is the number of nodes in each shard, or `None` to let the seed
-    /// choose it.
-    pub fn draw_shards(seed: u64, size: Option<usize>) -> Self {
-        let shards = draw_workload(seed, size);
-        let mut config = draw_config(seed, &shards);
-        let mut faults = draw_failures(seed, &config, &shards);
-        faults.extend(draw_full_shards(seed, &shards));
-        faults.extend(skew_clocks(seed, &mut config, shards.size));
-        Self::with_shards(seed, config, shards, faults)
-    }
+pub(super) fn draw(seed: u64, size: Option<usize>) -> Case {
+    let shards = draw_workload(seed, size);
+    let mut config = draw_config(seed, &shards);
+    let mut faults = draw_failures(seed, &config, &shards);
+    faults.extend(draw_full_shards(seed, &shards));
+    faults.extend(skew_clocks(seed, &mut config, shards.size));
+    with_shards(seed, config, shards, faults)
+}
 
-    /// Returns a case with `clusters` clusters of `size` nodes, and without clients or faults.
-    pub fn idle_shards(clusters: usize, size: usize) -> Self {
-        let config = Config { slots: 2 * clusters as u32, ..plain_config(clusters * size) };
-        Self::with_shards(0, config, Shards::idle(size), Vec::new())
-    }
+pub(super) fn idle(clusters: usize, size: usize) -> Case {
+    let config = Config { slots: 2 * clusters as u32, ..plain_config(clusters * size) };
+    with_shards(0, config, Shards::idle(size), Vec::new())
+}
 
-    const fn with_shards(seed: u64, config: Config, shards: Shards, faults: Vec<Fault>) -> Self {
-        Self {
-            version: VERSION,
-            why: String::new(),
-            seed,
-            config,
-            workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
-            queues: Vec::new(),
-            pubsub: Vec::new(),
-            shards: Some(shards),
-            faults,
-        }
+const fn with_shards(seed: u64, config: Config, shards: Shards, faults: Vec<Fault>) -> Case {
+    Case {
+        version: VERSION,
+        why: String::new(),
+        seed,
+        config,
+        workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
+        queues: Vec::new(),
+        pubsub: Vec::new(),
+        shards: Some(shards),
+        faults,
     }
 }
 

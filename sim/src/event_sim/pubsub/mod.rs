@@ -1,4 +1,5 @@
-//! Runs the Pub/Sub workload: subscribers, publishers and caching clients. Each records everything that it receives, in order.
+//! Runs the Pub/Sub workload: subscribers, publishers and caching clients. Each records everything that it receives, in
+//! order.
 
 use std::collections::{BTreeSet, VecDeque};
 

@@ -109,7 +109,8 @@ impl<'a> Source<'a> {
                 let set = Action::Set(key, self.numbers(1).start, None);
                 (Form::Watched(key), Action::Multi(vec![Action::Get(key), set]))
             }
-            // An eviction would look like an early expiry. Without such keys, the model shows that no other key is evicted.
+            // An eviction would look like an early expiry. Without such keys, the model shows that no other key is
+            // evicted.
             27..30 if !self.setup.evicts => {
                 let life = self.chance.pick(&[3, 20, 200, 1000]);
                 (Form::Plain, Action::Set(key, self.numbers(1).start, Some(life)))

@@ -64,7 +64,8 @@ struct Session {
     answers: Vec<Answer<'static>>,
     /// The number of data losses when the connection was opened.
     losses: u64,
-    /// Whether some node has been low on disk space since then. Such a node only caches a script, and does not store it.
+    /// Whether some node has been low on disk space since then. Such a node only caches a script, and does not store
+    /// it.
     has_met_low_disk: bool,
 }
 

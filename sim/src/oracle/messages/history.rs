@@ -1,4 +1,4 @@
-//! What the Pub/Sub and caching clients of a run have sent and received. A *client* is one such client connection.
+//! What the Pub/Sub and caching clients of a run have sent and received.
 
 use std::fmt;
 

@@ -1,8 +1,9 @@
 //! Subscribers of keyspace events, the writes that cause the events, and the oracles for those events and for eviction.
 //!
-//! Each key is set once and deleted at most once, so its events are known: `set`, then `expire` if it has an expiry, and
-//! then at most one of `del`, `expired` and `evicted`. Shards evict by a volatile policy, so a key without an expiry
-//! must never be evicted. At the end all keys are read, which shows which events each open subscriber must have got.
+//! Each key is set once and deleted at most once, so its events are known: `set`, then `expire` if it has an expiry,
+//! and then at most one of `del`, `expired` and `evicted`. Shards evict by a volatile policy, so a key without an
+//! expiry must never be evicted. At the end all keys are read, which shows which events each open subscriber must have
+//! got.
 
 use std::collections::BTreeMap;
 
