@@ -131,13 +131,9 @@ fn numbers_are_read_as_in_redis() {
     for number in ["x", "1.5", "+1", "01", "''", "9223372036854775808"] {
         check_error(&format!("INCRBY k {number}"), not_an_integer, not_an_integer);
         check_error(&format!("DECRBY k {number}"), not_an_integer, not_an_integer);
-        check_error(&format!("WAIT {number} 0"), not_an_integer, not_an_integer);
-        let words = "ERR timeout is not an integer or out of range";
-        check_error(&format!("WAIT 1 {number}"), words, words);
     }
     let words = "ERR decrement would overflow";
     check_error("DECRBY k -9223372036854775808", words, words);
-    check_error("WAIT 1 -1", "ERR timeout is negative", "ERR timeout is negative");
 }
 
 #[test]
@@ -208,7 +204,6 @@ fn sizes_have_limits_and_errors_say_both_numbers() {
     check_error(&format!("INCR {key}k"), words, words);
     check_error(&format!("MGET a {key}k"), words, words);
     check_error(&format!("MSET a b {key}k v"), words, words);
-    check_error(&format!("REPLICAS {key}k"), words, words);
     let value = "v".repeat(VALUE_SIZE_MAX);
     assert!(parse(&format!("SET k {value}")).is_ok());
     let words = "ERR string exceeds maximum allowed size (proto-max-bulk-len): it has 16777217 bytes, \

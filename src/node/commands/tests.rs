@@ -212,6 +212,13 @@ fn server_commands_check_their_arguments() {
         ("CLIENT LIST ID x", "ERR Invalid client ID"),
         ("SLOWLOG GET -2", "ERR count should be greater than or equal to -1"),
         ("SLOWLOG GET x", "ERR count should be greater than or equal to -1"),
+        ("WAIT 01 0", "ERR value is not an integer or out of range"),
+        ("WAIT 1 1.5", "ERR timeout is not an integer or out of range"),
+        ("WAIT 1 -1", "ERR timeout is negative"),
+        (
+            &format!("REPLICAS {}", "k".repeat(65_536)),
+            "ERR the key has 65536 bytes; the limit is 65535",
+        ),
         ("WAITAOF 2 0 0", "ERR value is out of range, value must between 0 and 1"),
         ("WAITAOF 1 -1 0", "ERR value is out of range, must be positive"),
         ("DEBUG SLEEP 60.001", "ERR DEBUG SLEEP takes at most 60 seconds"),
