@@ -38,7 +38,7 @@ pub struct MemoryDisk {
     renames: Vec<Rename>,
     next_file: u64,
     changes: u64,
-    trouble: Option<Trouble>,
+    injected: Option<InjectedFault>,
     /// Where the next write to a segment or a checkpoint lands instead of its intended place.
     misdirection: Option<Misdirection>,
     /// The ranges that misdirected writes have overwritten or failed to write: inode, offset and the correct bytes.
@@ -53,7 +53,7 @@ pub struct MemoryFile(u64);
 
 /// A failure to inject. The numbers count changes as `MemoryDisk::changes` does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Trouble {
+pub enum InjectedFault {
     /// The change with this number is applied only in part, and every later change fails.
     Crash(u64),
     /// The disk is full from the change with this number on: writes are partial, and no file can be created.
@@ -120,8 +120,8 @@ impl MemoryDisk {
     }
 
     /// Sets the failure to inject, or clears it.
-    pub const fn set_trouble(&mut self, trouble: Option<Trouble>) {
-        self.trouble = trouble;
+    pub const fn set_fault(&mut self, injected: Option<InjectedFault>) {
+        self.injected = injected;
     }
 
     /// Misdirects the next write to a segment or a checkpoint, if the target `to` exists at that time.
@@ -210,7 +210,7 @@ impl MemoryDisk {
         fate: &mut dyn FnMut() -> Fate,
         names_kept: &mut dyn FnMut(usize) -> usize,
     ) {
-        self.trouble = None;
+        self.injected = None;
         let kept = names_kept(self.renames.len());
         for change in self.renames.drain(..).take(kept) {
             apply(&mut self.named, &change);
@@ -242,11 +242,11 @@ impl MemoryDisk {
 
     fn change(&mut self, action: &'static str, file: impl Display) -> Result<(), DiskError> {
         self.changes += 1;
-        match self.trouble {
-            Some(Trouble::Crash(at)) if self.changes >= at => {
+        match self.injected {
+            Some(InjectedFault::Crash(at)) if self.changes >= at => {
                 Err(failure(action, &file.to_string(), "crash"))
             }
-            Some(Trouble::Full(at)) if self.changes >= at && action == "create" => {
+            Some(InjectedFault::Full(at)) if self.changes >= at && action == "create" => {
                 Err(DiskError { full: true, ..failure(action, &file.to_string(), "no space left") })
             }
             _ => Ok(()),
@@ -393,7 +393,7 @@ impl Disk for MemoryDisk {
         offset: u64,
         into: &mut [u8],
     ) -> Result<usize, DiskError> {
-        if self.trouble == Some(Trouble::ReadFails) {
+        if self.injected == Some(InjectedFault::ReadFails) {
             return Err(failure("read", &file.0.to_string(), "input/output error"));
         }
         let offset = usize::try_from(offset).unwrap_or(usize::MAX);
@@ -406,8 +406,8 @@ impl Disk for MemoryDisk {
     fn write(&mut self, file: &MemoryFile, offset: u64, bytes: &[u8]) -> Result<(), DiskError> {
         let before = self.changes;
         let changed = self.change("write", file.0);
-        let full = matches!(self.trouble, Some(Trouble::Full(at)) if self.changes >= at);
-        let stopped = matches!(self.trouble, Some(Trouble::Crash(at)) if before >= at);
+        let full = matches!(self.injected, Some(InjectedFault::Full(at)) if self.changes >= at);
+        let stopped = matches!(self.injected, Some(InjectedFault::Crash(at)) if before >= at);
         let part = if full || changed.is_err() { bytes.len() / 2 } else { bytes.len() };
         if !stopped {
             if part == bytes.len() && self.write_misdirected(*file, offset as usize, bytes) {
@@ -439,8 +439,8 @@ impl Disk for MemoryDisk {
 
     fn sync(&mut self, file: &MemoryFile) -> Result<(), DiskError> {
         self.change("sync", file.0)?;
-        if matches!(self.trouble, Some(Trouble::SyncFails(at)) if self.changes >= at) {
-            self.trouble = None;
+        if matches!(self.injected, Some(InjectedFault::SyncFails(at)) if self.changes >= at) {
+            self.injected = None;
             let inode = self.inode(*file)?;
             inode.dirty.clear();
             inode.resized = false;

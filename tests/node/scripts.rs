@@ -102,7 +102,7 @@ impl Script {
             "forget" => self.cluster.forget_incarnation(at(0)),
             "start" => self.cluster.start(at(0)),
             "restart" => self.cluster.restart(at(0)),
-            "cold" => self.cluster.restart_cold(at(0)),
+            "cold" => self.cluster.restart_after_disaster(at(0)),
             "sync" => self.cluster.sync(at(0)),
             "damage" => self.cluster.damage(at(0)),
             "outage" => {

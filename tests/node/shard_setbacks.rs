@@ -8,7 +8,7 @@ use std::ops::Range;
 
 impl Stage {
     fn members(&self, shard: usize) -> Range<usize> {
-        let count = self.cluster.fellows(0).len();
+        let count = self.cluster.cluster_of(0).len();
         shard * count..(shard + 1) * count
     }
 
@@ -34,7 +34,7 @@ impl Stage {
         for node in self.members(shard) {
             if is_cold {
                 self.cluster.lose_tail(node);
-                self.cluster.restart_cold(node);
+                self.cluster.restart_after_disaster(node);
             } else {
                 self.cluster.roll_disk_back(node);
                 self.cluster.restart(node);

@@ -27,14 +27,14 @@ impl Cluster {
 /// Addresses, and the replacement of nodes.
 impl Cluster {
     /// Permanently retires a node that is down. Returns the address of its replacement.
-    pub fn make_way(&mut self, node: usize) -> MemberAddress {
+    pub fn retire(&mut self, node: usize) -> MemberAddress {
         let host = &mut self.hosts[node];
         assert!(host.node.is_none(), "node {node} is up");
         host.endpoint = host.endpoint.successor();
         MemberAddress::parse(&host.endpoint.name()).expect("a name of a test cluster")
     }
 
-    /// Starts the replacement from `make_way` with an empty disk, and with a configuration that lists its address.
+    /// Starts the replacement from `retire` with an empty disk, and with a configuration that lists its address.
     pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
         self.hosts[node].endpoint.joined =
             Some(Members::joining(map, address).expect("it is listed"));
@@ -54,7 +54,7 @@ impl Cluster {
     pub(super) fn members_at_start(&self, node: usize) -> Members {
         self.hosts[node].endpoint.joined.clone().unwrap_or_else(|| {
             let founder = |at| Endpoint::of_founder(at).name();
-            let peers = Vec::from_iter(self.fellows(node).map(founder));
+            let peers = Vec::from_iter(self.cluster_of(node).map(founder));
             Members::form(&founder(node), &peers).expect("names of a test cluster")
         })
     }

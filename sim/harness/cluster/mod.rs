@@ -205,7 +205,7 @@ impl Cluster {
     }
 
     /// Like `restart`, but as a disaster recovery start.
-    pub fn restart_cold(&mut self, node: usize) {
+    pub fn restart_after_disaster(&mut self, node: usize) {
         self.restart_as(node, true);
     }
 

@@ -36,12 +36,13 @@ impl Cluster {
 
     /// Returns the leader with the highest term in the cluster of `node`.
     pub fn leader_beside(&self, node: usize) -> Option<usize> {
-        let terms = self.fellows(node).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
+        let terms =
+            self.cluster_of(node).filter_map(|at| Some((self.node(at)?.raft().leads()?, at)));
         terms.max().map(|(_, at)| at)
     }
 
     /// Returns the indexes of all nodes in the cluster of `node`.
-    pub const fn fellows(&self, node: usize) -> std::ops::Range<usize> {
+    pub const fn cluster_of(&self, node: usize) -> std::ops::Range<usize> {
         let first = node - node % self.setup.nodes;
         first..first + self.setup.nodes
     }

@@ -10,7 +10,7 @@
 
 use base::record::{Ballot, Db, NodeId, Record, Version};
 use log::{CheckpointWriter, Disk, Entry, Home, Mode, OpenError, Seq};
-use memory_disk::{MemoryDisk, Trouble, open, verify};
+use memory_disk::{InjectedFault, MemoryDisk, open, verify};
 
 /// An upper bound on the number of entries that any input can hold.
 const ENTRIES_MAX: usize = 100_000;
@@ -34,7 +34,7 @@ pub fn log(data: &[u8]) {
         Err(OpenError::Disk(error)) => panic!("this disk does not fail: {error}"),
         Err(error) => {
             assert!(!error.to_string().is_empty());
-            disk.set_trouble(Some(Trouble::ReadFails));
+            disk.set_fault(Some(InjectedFault::ReadFails));
             assert!(replay(&mut disk, &mode).is_err());
         }
     }

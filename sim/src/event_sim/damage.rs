@@ -138,7 +138,7 @@ impl Drive {
     /// Returns a copy of the disk with its damage undone, or `None` if it is not damaged.
     fn sound(&self) -> Option<MemoryDisk> {
         let mut medium = self.medium.clone();
-        medium.set_trouble(None);
+        medium.set_fault(None);
         if let Some((name, bit)) = &self.rotten {
             let mut bytes = medium.bytes(name)?.to_vec();
             *bytes.get_mut(bit / 8)? ^= 1 << (bit % 8);

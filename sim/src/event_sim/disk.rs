@@ -15,7 +15,7 @@ use log::{
     Appender, Batch, CheckpointWriter, Chunk, Disk as _, DiskError, Entry, Extent, Home, Loss,
     Mode, OpenError, RunInfo, Seq,
 };
-use memory_disk::{Fate, MemoryDisk, Trouble};
+use memory_disk::{Fate, InjectedFault, MemoryDisk};
 use node::{Append, ClusterOptions, Found, Node, NodeConfig};
 use requests::{Job, Part};
 use std::collections::VecDeque;
@@ -248,7 +248,7 @@ impl Drive {
     /// whether the process was closing its log.
     pub(super) fn end_process(&mut self, closes: bool, chance: &mut Chance) {
         let at = self.medium.changes() + 1 + chance.below(6);
-        self.medium.set_trouble(Some(Trouble::Crash(at)));
+        self.medium.set_fault(Some(InjectedFault::Crash(at)));
         // Errors do not matter here, only what reached the disk.
         if closes && chance.percent(50) {
             let _ = self.close(0);
@@ -256,7 +256,7 @@ impl Drive {
             let _ = self.work(0);
         }
         while chance.percent(50) && !self.parts.is_empty() && self.work_image().is_ok() {}
-        self.medium.set_trouble(None);
+        self.medium.set_fault(None);
         self.medium.misdirect(None);
         (self.job, self.appender, self.writer, self.segment) = (None, None, None, None);
         (self.failed, self.excused, self.read) = (None, false, None);
@@ -331,7 +331,7 @@ impl Drive {
     /// Returns a copy of the disk's contents, without the injected I/O errors.
     pub(super) fn copy(&self) -> MemoryDisk {
         let mut copy = self.medium.clone();
-        copy.set_trouble(None);
+        copy.set_fault(None);
         copy
     }
 
@@ -345,7 +345,7 @@ impl Drive {
 
     /// Makes the next sync fail. The data that it should have persisted is lost in the next power failure.
     pub(super) fn fail_next_sync(&mut self) {
-        self.medium.set_trouble(Some(Trouble::SyncFails(self.medium.changes())));
+        self.medium.set_fault(Some(InjectedFault::SyncFails(self.medium.changes())));
         self.sync_fails = true;
     }
 
@@ -353,10 +353,10 @@ impl Drive {
     pub(super) fn plan_trouble(&mut self) {
         let trouble = match (self.full, self.unreadable) {
             (0, 0) => None,
-            (_, 1..) => Some(Trouble::ReadFails),
-            (1.., 0) => Some(Trouble::Full(self.medium.changes())),
+            (_, 1..) => Some(InjectedFault::ReadFails),
+            (1.., 0) => Some(InjectedFault::Full(self.medium.changes())),
         };
-        self.medium.set_trouble(trouble);
+        self.medium.set_fault(trouble);
     }
 
     /// Removes the faults that have not taken effect yet.

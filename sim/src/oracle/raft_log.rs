@@ -241,7 +241,7 @@ mod tests {
         for id in 0..3 {
             cluster.lose_power(id);
         }
-        (0..3).for_each(|id| cluster.restart_cold(id));
+        (0..3).for_each(|id| cluster.restart_after_disaster(id));
         elect(&mut cluster);
         oracles[0].on_disaster_start();
         assert_eq!(look(&mut oracles[0], &cluster), Ok(true));

@@ -2,7 +2,7 @@
 //! startup.
 
 use log::{Mode, OpenError};
-use quorate_disk::{Fate, MemoryDisk, Trouble};
+use quorate_disk::{Fate, InjectedFault, MemoryDisk};
 
 use super::{
     entry, reopen, replay,
@@ -25,7 +25,7 @@ fn crash_everywhere(script: &[Step], tally: &mut Tally) {
     let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
     for at in 1..=whole.disk.changes() + 1 {
         let mut disk = MemoryDisk::default();
-        disk.set_trouble(Some(Trouble::Crash(at)));
+        disk.set_fault(Some(InjectedFault::Crash(at)));
         let world = World::play(disk, script, SEGMENT_SIZE);
         tally.points += 1;
         for loss in Loss::all(&world.disk) {
@@ -44,7 +44,7 @@ fn crash_everywhere(script: &[Step], tally: &mut Tally) {
 fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
     for at in disk.changes() + 1.. {
         let mut crashed = disk.clone();
-        crashed.set_trouble(Some(Trouble::Crash(at)));
+        crashed.set_fault(Some(InjectedFault::Crash(at)));
         let done = match replay(&mut crashed, &Mode::Normal) {
             Ok(_) => true,
             Err(OpenError::Disk(_)) => false,
@@ -58,7 +58,7 @@ fn crash_in_open(world: &World, disk: &MemoryDisk, tally: &mut Tally) {
         }
         // If a sync fails during startup, the next startup sees data in the cache that is not durable.
         let mut failed = disk.clone();
-        failed.set_trouble(Some(Trouble::SyncFails(at)));
+        failed.set_fault(Some(InjectedFault::SyncFails(at)));
         if replay(&mut failed, &Mode::Normal).is_err() {
             check(world, failed, tally);
         }
@@ -130,7 +130,7 @@ fn a_failed_sync_misleads_no_startup() {
         let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
         for at in 1..=whole.disk.changes() {
             let mut disk = MemoryDisk::default();
-            disk.set_trouble(Some(Trouble::SyncFails(at)));
+            disk.set_fault(Some(InjectedFault::SyncFails(at)));
             let world = World::play(disk, script, SEGMENT_SIZE);
             let mut tally = Tally::default();
             let mut disk = world.disk.clone();
@@ -149,10 +149,10 @@ fn a_failed_sync_leaves_no_hole() {
         let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
         for at in 1..=whole.disk.changes() {
             let mut disk = MemoryDisk::default();
-            disk.set_trouble(Some(Trouble::SyncFails(at)));
+            disk.set_fault(Some(InjectedFault::SyncFails(at)));
             let mut disk = World::play(disk, script, SEGMENT_SIZE).disk;
             Loss::Kill.inflict(&mut disk);
-            disk.set_trouble(None);
+            disk.set_fault(None);
             let (mut opened, mut shown) = replay(&mut disk, &Mode::Normal).expect("no damage");
             let appender = &mut opened.appender;
             appender.append(&mut disk, &entry(1000, 9), false).expect("no trouble");
@@ -171,17 +171,17 @@ fn a_full_disk_is_an_error_and_with_room_again_nothing_is_missing() {
         let whole = World::play(MemoryDisk::default(), script, SEGMENT_SIZE);
         for at in 1..=whole.disk.changes() {
             let mut disk = MemoryDisk::default();
-            disk.set_trouble(Some(Trouble::Full(at)));
+            disk.set_fault(Some(InjectedFault::Full(at)));
             let mut world = World::play(disk, script, SEGMENT_SIZE);
             let mut disk = std::mem::take(&mut world.disk);
             // Startup may fail while the disk is full, but must not damage anything.
-            disk.set_trouble(Some(Trouble::Full(0)));
+            disk.set_fault(Some(InjectedFault::Full(0)));
             match replay(&mut disk, &Mode::Normal) {
                 Ok(_) => {}
                 Err(OpenError::Disk(error)) => assert!(error.full, "{error}"),
                 Err(error) => panic!("{error}"),
             }
-            disk.set_trouble(None);
+            disk.set_fault(None);
             check(&world, disk.clone(), &mut Tally::default());
             Loss::All(Fate::Lost, 0).inflict(&mut disk);
             check(&world, disk, &mut Tally::default());
@@ -192,10 +192,10 @@ fn a_full_disk_is_an_error_and_with_room_again_nothing_is_missing() {
 #[test]
 fn what_cannot_be_read_is_no_damage() {
     let mut world = World::play(MemoryDisk::default(), SCRIPTS[1], SEGMENT_SIZE);
-    world.disk.set_trouble(Some(Trouble::ReadFails));
+    world.disk.set_fault(Some(InjectedFault::ReadFails));
     let error = replay(&mut world.disk, &Mode::Normal).map(|_| ()).expect_err("unreadable");
     assert!(matches!(error, OpenError::Disk(_)), "{error}");
-    world.disk.set_trouble(None);
+    world.disk.set_fault(None);
     check(&world, world.disk.clone(), &mut Tally::default());
 }
 

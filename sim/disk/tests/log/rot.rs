@@ -2,7 +2,7 @@
 //! entry, or cut the log below a mark (the highest frame that a later frame records as synced).
 
 use log::{Fault, Mode, OpenError, Seq, recovered};
-use quorate_disk::{Fate, MemoryDisk, Trouble, verify};
+use quorate_disk::{Fate, InjectedFault, MemoryDisk, verify};
 
 use super::{
     Replayed, number, reopen, replay,
@@ -154,7 +154,7 @@ fn repair_and_crash(disk: &MemoryDisk, whole: &Replayed, name: &str) {
 
     for at in disk.changes() + 1.. {
         let mut crashed = disk.clone();
-        crashed.set_trouble(Some(Trouble::Crash(at)));
+        crashed.set_fault(Some(InjectedFault::Crash(at)));
         let done = replay(&mut crashed, &repair()).is_ok();
         for loss in Loss::FEW {
             let mut disk = crashed.clone();

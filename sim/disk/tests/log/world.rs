@@ -254,7 +254,7 @@ impl Loss {
         let mut thing = 0;
         let mut chance = 0;
         let mut fate: Box<dyn FnMut() -> Fate> = match self {
-            Self::Kill => return disk.set_trouble(None),
+            Self::Kill => return disk.set_fault(None),
             Self::All(fate, _) => Box::new(move || fate),
             Self::One(one, first, others) => Box::new(move || {
                 thing += 1;
