@@ -1,6 +1,10 @@
 //! Tests of the runs with shards: their oracles find planted bugs, and idle shards cost little.
 
-use sim::event_sim::shards::Idle;
+use sim::{
+    case::Case,
+    event_sim::shards::Idle,
+    runner::{Simulator, run_case, run_twice},
+};
 
 /// Any change to the node's code changes what a seed does, so the test searches for a failing seed. Each of these bugs
 /// shows with one of the first few seeds.
@@ -8,10 +12,7 @@ use sim::event_sim::shards::Idle;
 #[test]
 fn the_oracles_find_planted_bugs() {
     use base::probe::Flaw;
-    use sim::{
-        case::Case,
-        runner::{Simulator, run_case},
-    };
+
     for (flaw, oracle) in [
         (Flaw::FinishesUncommitted, "owners"),
         (Flaw::KeepsOwnVersions, "versions"),
@@ -29,6 +30,19 @@ fn the_oracles_find_planted_bugs() {
         });
         assert!(failures.any(|failure| failure.oracle == oracle), "{flaw:?}");
     }
+}
+
+#[test]
+fn a_leader_does_not_keep_trying_to_evict_the_keys_of_a_moving_slot() {
+    let case = Case::from_json(include_str!("eviction_during_a_move.json")).expect("a case");
+    assert_eq!(run_case(&case, Simulator::Event, false).failure, None);
+}
+
+#[test]
+fn a_seed_with_shards_gives_one_hash() {
+    let report = run_twice(&Case::draw_shards(10, None), Simulator::Event);
+    assert_eq!(report.failure, None);
+    assert!(report.coverage.answered > 0);
 }
 
 #[test]
