@@ -77,9 +77,9 @@ impl Failure {
             Self::Node(NodeError::Data { error: OpenError::Disk(_), .. } | NodeError::Disk(_)) => {
                 3.into()
             }
-            Self::Node(NodeError::Data { .. } | NodeError::Tls(_) | NodeError::Unfit { .. }) => {
-                2.into()
-            }
+            Self::Node(
+                NodeError::Data { .. } | NodeError::Tls(_) | NodeError::Incompatible { .. },
+            ) => 2.into(),
             Self::Node(NodeError::System(_)) | Self::Remote(_) => 1.into(),
         }
     }

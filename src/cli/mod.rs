@@ -128,7 +128,7 @@ fn command_line() -> clap::Command {
 
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
-    os::end_on_signals()?;
+    os::exit_on_signals()?;
     let arguments = arguments::normal(std::env::args_os());
     let is_node =
         arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));

@@ -43,7 +43,7 @@ impl Inbox {
             return;
         }
         let short = node.client_buffers() + self.inputs.len() * SHORT_REPLY_MAX;
-        let inputs = self.inputs.iter().map(|(link, place)| (*link, &self.bytes[place.clone()]));
+        let inputs = self.inputs.iter().map(|(link, range)| (*link, &self.bytes[range.clone()]));
         if inputs.len() > 1 {
             node.prefetch_inputs(inputs.clone());
         }

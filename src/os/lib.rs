@@ -19,9 +19,9 @@ mod reactor;
 mod startup;
 mod tokens;
 
-pub use disk::directory::{Directory, PRIVATE_FILE, PRIVATE_FOLDER};
+pub use disk::directory::{Directory, PRIVATE_DIR_MODE, PRIVATE_FILE_MODE};
 pub use network::{
-    join::{JoinAnswer, ask_to_join},
+    join::{JoinResponse, send_join_request},
     listener::{BindError, Listeners},
     own_address::{ListenError, OwnMembers, listen_addresses, own_members},
 };
@@ -29,7 +29,7 @@ pub use process::{
     memory::avoid_huge_pages,
     open_files::links_max,
     service::Configuration,
-    stop::{Stopper, defer_hang_up, end_on_signals, on_signals_caught},
+    stop::{Stopper, defer_sighup, exit_on_signals, on_signals_caught},
 };
 pub use reactor::Reactor;
 pub use startup::{

@@ -18,7 +18,7 @@ use tracing::{debug, info, warn};
 
 use super::{
     config::Fsync,
-    disk::{DiskThreads, reports::Done},
+    disk::{DiskThreads, reports::Completion},
     inbox::Inbox,
     network::{
         encryption::Encryption,
@@ -113,7 +113,7 @@ enum Phase {
 
 impl Reactor {
     /// Starts a node of `members` on `listeners`, with at most `links_max` links at a time. Its data is
-    /// recovered when this returns; `say` is called with the progress once a second.
+    /// recovered when this returns; `report` is called with the progress once a second.
     pub fn new(
         mut listeners: Listeners,
         members: Members,
@@ -121,7 +121,7 @@ impl Reactor {
         timing: Timing,
         access: AccessOptions,
         options: &DataOptions,
-        say: &mut dyn FnMut(Recovering),
+        report: &mut dyn FnMut(Recovering),
     ) -> Result<Self, NodeError> {
         let (mut poll, clock) = (Poll::new()?, Clock::start());
         let (now, stopper) = (clock.now(), Stopper::new(poll.registry(), WAKER)?);
@@ -146,8 +146,8 @@ impl Reactor {
             links: EarlyLinks::default(),
         };
         let recover = || {
-            let mut note = loading.note_and(say);
-            recovery::open(options, &members, SLOTS, now, &mut node, &mut note)
+            let mut on_progress = loading.note_and(report);
+            recovery::open(options, &members, SLOTS, now, &mut node, &mut on_progress)
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
         let opened = opened?;
@@ -155,7 +155,7 @@ impl Reactor {
         early.hand_over(&mut node, clock.now());
         let disk = DiskThreads::start(&opened.directory, opened.appender, options.fsync, &stopper)?;
         let keepalive = Keepalive::start(clock, timing, &stopper)?;
-        sockets.set_keepalive(keepalive.orders());
+        sockets.set_keepalive(keepalive.commands());
         Ok(Self {
             poll,
             clock,
@@ -196,7 +196,7 @@ impl Reactor {
     }
 
     /// Starts asking these seed nodes for their addresses whenever a member is unreachable.
-    pub fn ask_seeds(
+    pub fn start_seed_queries(
         &mut self,
         seeds: &[MemberAddress],
         tls: Option<TlsOptions>,
@@ -244,7 +244,7 @@ impl Reactor {
         }
         self.disk.close()?;
         if self.phase == Phase::Forced {
-            warn!("stopped at once by a second signal: some replies may not have been sent");
+            warn!("stopped immediately by a second signal: some replies may not have been sent");
         } else {
             info!("stopped");
         }
@@ -255,19 +255,19 @@ impl Reactor {
         self.begin_turn(now);
         while let Some(done) = self.disk.poll()? {
             match done {
-                Done::Durable(batch) => self.node.handle_durable(now, batch),
-                Done::Saved => self.node.handle_saved(now),
-                Done::NotSaved => self.node.handle_not_saved(now),
-                Done::LogRead(chunk) => self.node.handle_log_read(chunk),
-                Done::Written => {}
+                Completion::Durable(batch) => self.node.handle_durable(now, batch),
+                Completion::Saved => self.node.handle_saved(now),
+                Completion::NotSaved => self.node.handle_not_saved(now),
+                Completion::LogRead(chunk) => self.node.handle_log_read(chunk),
+                Completion::Written => {}
             }
         }
         self.measure(now);
         self.report_failures(now);
-        self.hear_seeds(now);
+        self.poll_seeds(now);
         for event in events {
             match event.token() {
-                WAKER if self.stopper.is_asked() => self.stop(now),
+                WAKER if self.stopper.is_stop_requested() => self.stop(now),
                 WAKER => {}
                 SIGNALS => self.take_signals(now),
                 Token(token) if token > usize::MAX - RESERVED => {
@@ -277,7 +277,7 @@ impl Reactor {
                 }
                 _ => {
                     let change = self.sockets.on_event(event);
-                    self.tell_change(now, change);
+                    self.handle_link_event(now, change);
                 }
             }
         }
@@ -327,7 +327,7 @@ impl Reactor {
 
     /// Hands the node system measurements every [`MEASURE_EVERY`], and when the disk fills up.
     fn measure(&mut self, now: Now) {
-        if now.mono >= self.measure_at || self.disk.room.has_changed() {
+        if now.mono >= self.measure_at || self.disk.free_space.has_changed() {
             let (resident_bytes, peak_bytes) = memory::resident_bytes();
             let (system_bytes, allowed_bytes) = self.memory;
             let mut measured = Measured {
@@ -350,7 +350,7 @@ impl Reactor {
         }
     }
 
-    fn hear_seeds(&mut self, now: Now) {
+    fn poll_seeds(&mut self, now: Now) {
         let Some(seeds) = &self.seeds else { return };
         seeds.set_wanted(self.node.misses_members());
         while let Some(((member, address), map)) = seeds.poll() {
@@ -372,7 +372,7 @@ impl Reactor {
         }
     }
 
-    fn tell_change(&mut self, now: Now, change: Change) {
+    fn handle_link_event(&mut self, now: Now, change: Change) {
         match change {
             Change::DialFailed(peer) => self.node.handle_dial_failed(now, peer),
             Change::Gone(link) => self.node.handle_close(now, link),
@@ -444,13 +444,13 @@ impl Reactor {
         let signalled = self.signals.as_mut().map(StopSignals::take).unwrap_or_default();
         if signalled.stop && self.signalled {
             self.phase = Phase::Forced;
-        } else if signalled.hang_up
+        } else if signalled.sighup
             && !signalled.stop
             && let Some(service) = &mut self.service
         {
             service.configuration.reload(&mut self.node);
             self.sockets.reload();
-        } else if signalled.stop || signalled.hang_up {
+        } else if signalled.stop || signalled.sighup {
             self.signalled |= signalled.stop;
             self.stop(now);
         }
@@ -459,7 +459,9 @@ impl Reactor {
     fn stop(&mut self, now: Now) {
         if self.phase == Phase::Serving {
             info!("stopping");
-            self.service.iter().for_each(Service::on_stop);
+            if let Some(service) = &self.service {
+                service.on_stop();
+            }
             self.phase = Phase::Draining;
             // Close the listeners, so that new clients are refused at once and can try another node.
             self.listeners = None;
@@ -490,7 +492,7 @@ fn node_config(
     fsync: Fsync,
 ) -> Result<NodeConfig, NodeError> {
     let (clients_max, buffers_total) =
-        (clients_max(links_max, members), memory::for_clients(memory::limits().1));
+        (clients_max(links_max, members), memory::client_buffers_limit(memory::limits().1));
     Ok(NodeConfig {
         members: members.clone(),
         incarnation: 0,

@@ -52,8 +52,8 @@ pub fn read_private(path: &Path) -> Result<String, FileError> {
                 return Err(Problem::OpenToAll { mode, is_read_only });
             }
             tracing::warn!(
-                "every user here may read {} (mode {mode:o}); it is used because its mount is read-only; to hide it, \
-                 give it mode 440 or 400 where it is mounted from",
+                "every user of this machine may read {} (mode {mode:o}); it is used because its mount is read-only; \
+                 to hide it, give it mode 440 or 400 where it is mounted from",
                 path.display()
             );
         }

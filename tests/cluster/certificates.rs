@@ -141,7 +141,7 @@ fn a_handshake_that_spans_a_reload_is_judged_by_the_new_secrets() {
     });
     private_file(nodes.data.path(), "secret", &kept.text());
     node.signal("HUP");
-    wait_until("a reload", || node.logged().contains("read the files for TLS again"));
+    wait_until("a reload", || node.logged().contains("reloaded the TLS files"));
     ask(&mut with_old, "PING").expect_err("its secret was removed");
     wait_until("the cause", || node.logged().contains("its certificate is not from this cluster"));
     assert_eq!(ask(&mut with_kept, "PING").expect("its secret has stayed"), "PONG");
@@ -299,10 +299,10 @@ fn errors_name_the_file_and_the_cause() {
         ("der key ca", "der: ", "openssl x509 -inform der"),
         ("reversed key ca", "reversed: ", "must come first"),
         ("critical key ca", "critical: ", "unknown extension that is marked critical"),
-        ("authority key ca", "authority: ", "is that of an authority"),
+        ("authority key ca", "authority: ", "is a CA certificate"),
         ("client key ca", "client: ", "serverAuth"),
         ("sha1 key ca", "sha1: ", "SHA-1"),
-        ("by-p521 key p521", "by-p521: ", "its authority needs RSA, ECDSA with P-256"),
+        ("by-p521 key p521", "by-p521: ", "its CA needs RSA, ECDSA with P-256"),
         ("by-weak key weak", "by-weak: ", "fewer than 2048 bits"),
         ("good key other", "good: ", "other lacks \"CN=root\""),
         ("good key namesake", "good: ", "the \"CN=root\" in namesake has another key"),

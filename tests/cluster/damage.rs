@@ -94,7 +94,7 @@ fn an_incomplete_last_frame_is_removed_and_reported() {
     assert!(verified.stdout.contains(&told), "{}", verified.stdout);
     nodes.restart(0);
     let process = nodes.process(0);
-    wait_until("word of it", || process.logged().contains("cut off the end of the log"));
+    wait_until("word of it", || process.logged().contains("truncated the end of the log"));
     let mut client = nodes.client(0);
     assert_eq!(client.ask("GET k18"), "18");
     assert_eq!(client.ask("GET k19"), "Not Found");

@@ -44,9 +44,8 @@ fn start(nodes: &mut Nodes, node: usize, flags: &[&str]) {
 /// Writes the node's file, and lets it read that again.
 fn reload(nodes: &mut Nodes, node: usize, secrets: &[&Secret]) {
     write_secrets(nodes, node, secrets);
-    let read = |nodes: &mut Nodes| {
-        nodes.process(node).logged().matches("read the files for TLS again").count()
-    };
+    let read =
+        |nodes: &mut Nodes| nodes.process(node).logged().matches("reloaded the TLS files").count();
     let before = read(nodes);
     nodes.process(node).signal("HUP");
     wait_until("a node that reads its secret again", || read(nodes) > before);
@@ -106,7 +105,7 @@ fn a_secret_is_changed_node_by_node_while_clients_write() {
     // A file that can't be used changes nothing.
     fs::write(file(&nodes, 2), "hunter2").expect("it is ours");
     nodes.process(2).signal("HUP");
-    let said = "secret2: line 1: this is no secret";
+    let said = "secret2: line 1: this is not a secret";
     wait_until("a complaint", || nodes.process(2).logged().contains(said));
     restart(&mut nodes, 1);
     assert!(!nodes.process(2).logged().contains("hunter2"));
@@ -124,7 +123,7 @@ fn nodes_without_the_secret_are_refused() {
     nodes.kill(2);
     write_secrets(&nodes, 2, &[&wrong]);
     start(&mut nodes, 2, &[]);
-    let cause = "it has another cluster secret";
+    let cause = "it has a different cluster secret";
     wait_until("the cause at both sides", || {
         [0, 2].iter().all(|node| nodes.process(*node).logged().contains(cause))
     });

@@ -67,8 +67,8 @@ fn shards_need_the_same_secret() {
     });
     let [first, second, stranger, plain] = [(0, &*same), (1, &same), (2, &other), (3, "")]
         .map(|(at, flags)| Single::start("127.0.0.1", ports[at], data.path(), flags));
-    first.add(&stranger, "was not added: it has another cluster secret");
-    let line = format!("{}, of another shard: it has another cluster secret", ports[2]);
+    first.add(&stranger, "was not added: it has a different cluster secret");
+    let line = format!("{} in another shard: it has a different cluster secret", ports[2]);
     wait_until("the cause in the log", || first.process.logged().contains(&line));
     first.add(&plain, "was not added: it has no TLS");
     first.add(&second, "active");
@@ -105,6 +105,6 @@ fn own_certificates_count_for_the_hosts_of_shards_only() {
     // A shard needs the flag no more, and a reload keeps the hosts.
     drop(second);
     first.process.signal("HUP");
-    wait_until("a reload", || first.process.logged().contains("read the files for TLS again"));
+    wait_until("a reload", || first.process.logged().contains("reloaded the TLS files"));
     assert_one_cluster(&[&first, &start(1, ""), &third]);
 }

@@ -73,7 +73,7 @@ fn after_an_orderly_stop_a_single_node_reports_no_loss() {
     assert!(verified.stdout.contains("the log ends here"), "{}", verified.stdout);
     nodes.restart(0);
     let process = nodes.process(0);
-    wait_until("word of it", || process.logged().contains("the log was longer once"));
+    wait_until("word of it", || process.logged().contains("the end of the log is missing"));
     assert!(process.printed().contains("with losses"), "{}", process.printed());
 }
 

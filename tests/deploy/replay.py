@@ -210,7 +210,7 @@ def check_protection(cluster: Cluster) -> None:
         assert "Uid:\t0\t" not in status
         for path in ("/tmp/file", "/secrets/file"):
             assert "Read-only file system" in container.execute("touch", path).stderr, path
-        assert "every user here may read" not in container.log.read_text()
+        assert "every user of this machine may read" not in container.log.read_text()
         with tls.wrap_socket(socket.create_connection((container.address, port), PATIENCE_S)) as link:
             assert ("DNS", name) in (link.getpeercert() or {})["subjectAltName"]
             link.sendall(request("GET", "key"))

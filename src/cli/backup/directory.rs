@@ -60,7 +60,7 @@ pub(super) fn read_directory(
     path: &Path,
     visit: &mut dyn FnMut(Item<'_>),
 ) -> Result<DirectoryRead, Failure> {
-    let mut directory = Directory::look(path).map_err(Failure::refused)?;
+    let mut directory = Directory::open_read_only(path).map_err(Failure::refused)?;
     let (mut strong, mut malformed) =
         (Replay::new(is_alone(Home::read(&mut directory).as_ref())), None);
     let mut take = |entry: Entry<'_>| match entry {

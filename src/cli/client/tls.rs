@@ -5,9 +5,9 @@ use std::{io, path::PathBuf, sync::Arc};
 
 use clap::Args;
 use os::tls::{
-    Holder,
+    ClientCertificate, bare_name, certificate_problem,
     files::{Authorities, certified_key},
-    flaw, provider,
+    provider,
 };
 use rustls::{
     AlertDescription, CertificateError, ClientConfig, ClientConnection, Error, RootCertStore,
@@ -86,11 +86,11 @@ impl Tls {
         };
         let config = match (&flags.cert, &flags.key) {
             (Some(cert), Some(key)) => {
-                let own = certified_key([cert, key], &authorities, &provider)
-                    .map_err(Failure::refused)?;
+                let own =
+                    certified_key(cert, key, &authorities, &provider).map_err(Failure::refused)?;
                 let now_s = UnixTime::now().as_secs();
                 if let Some(warning) =
-                    Holder::of(&own.cert, now_s).and_then(|own| own.warning(now_s))
+                    ClientCertificate::of(&own.cert, now_s).and_then(|own| own.warning(now_s))
                 {
                     tracing::warn!("{}: {warning}", cert.display());
                 }
@@ -186,7 +186,7 @@ fn of_certificate(error: &CertificateError) -> String {
             "the server's certificate is for another name; use that name, or give it with --sni"
         }
         CertificateError::NotValidForNameContext { expected, presented } => {
-            let names: Vec<&str> = presented.iter().map(|name| bare(name)).collect();
+            let names: Vec<&str> = presented.iter().map(|name| bare_name(name)).collect();
             let names = if names.is_empty() { "no name".to_owned() } else { names.join(", ") };
             return format!(
                 "the server's certificate is for {names}, and not for {}; connect by a name that it has, or \
@@ -195,15 +195,9 @@ fn of_certificate(error: &CertificateError) -> String {
             );
         }
         CertificateError::Revoked => "the server's certificate was revoked",
-        error => return format!("the server's certificate {}", flaw(error)),
+        error => return format!("the server's certificate {}", certificate_problem(error)),
     };
     text.to_owned()
-}
-
-/// Extracts the name from `DnsName("db1")` or `IpAddress(10.0.0.1)`.
-fn bare(presented: &str) -> &str {
-    let inside = presented.split_once('(').and_then(|(_, rest)| rest.strip_suffix(')'));
-    inside.unwrap_or(presented).trim_matches('"')
 }
 
 /// A verifier that accepts every certificate, but still requires proof that the server has its private key.

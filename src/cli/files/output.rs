@@ -14,7 +14,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use os::PRIVATE_FILE;
+use os::PRIVATE_FILE_MODE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 
@@ -45,7 +45,7 @@ impl OutputFile {
             }
             let file = File::from(io::stdout().as_fd().try_clone_to_owned()?);
             if file.metadata()?.is_file()
-                && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE))
+                && let Err(error) = file.set_permissions(Permissions::from_mode(PRIVATE_FILE_MODE))
             {
                 warn(format_args!("can't make the output readable for its owner only: {error}"));
             }
@@ -62,7 +62,9 @@ impl OutputFile {
             (file, None)
         } else {
             let mut builder = tempfile::Builder::new();
-            builder.prefix(".quorate-backup-").permissions(Permissions::from_mode(PRIVATE_FILE));
+            builder
+                .prefix(".quorate-backup-")
+                .permissions(Permissions::from_mode(PRIVATE_FILE_MODE));
             let made = builder.tempfile_in(&folder).map_err(|error| refusal(&name, &error))?;
             let (file, hidden) = made.into_parts();
             (file, Some(hidden))
@@ -106,7 +108,7 @@ fn handle(file: &File) -> PathBuf {
 fn unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{OFlags, open};
     let file =
-        open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, PRIVATE_FILE.into());
+        open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, PRIVATE_FILE_MODE.into());
     file.ok().map(File::from).filter(|file| handle(file).exists())
 }
 

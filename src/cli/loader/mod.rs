@@ -17,7 +17,7 @@ use std::{
 };
 
 use clap::Args;
-use os::PRIVATE_FILE;
+use os::PRIVATE_FILE_MODE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
@@ -258,7 +258,7 @@ impl Loader {
 
 fn write_note(path: &Path, text: &str) -> io::Result<()> {
     let mut options = File::options();
-    options.write(true).create(true).truncate(true).mode(PRIVATE_FILE);
+    options.write(true).create(true).truncate(true).mode(PRIVATE_FILE_MODE);
     options.open(path)?.write_all(text.as_bytes())
 }
 

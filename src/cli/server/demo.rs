@@ -12,8 +12,8 @@ use base::limits::Timing;
 use clap::Args;
 use node::{ClusterOptions, SentinelOptions};
 use os::{
-    AccessOptions, DataOptions, Listeners, PRIVATE_FOLDER, Reactor, Stopper,
-    config::{Config, Fsync, Place},
+    AccessOptions, DataOptions, Listeners, PRIVATE_DIR_MODE, Reactor, Stopper,
+    config::{AddressOptions, Config, Fsync},
     links_max,
 };
 use tracing::info_span;
@@ -78,7 +78,7 @@ impl Demo {
             None => {
                 let created = tempfile::Builder::new()
                     .prefix("quorate-demo-")
-                    .permissions(Permissions::from_mode(PRIVATE_FOLDER))
+                    .permissions(Permissions::from_mode(PRIVATE_DIR_MODE))
                     .tempdir()?;
                 temporary.insert(created).path().to_owned()
             }
@@ -139,7 +139,11 @@ impl Demo {
         for shard in ports.chunks(NODES.into()) {
             let peers: Vec<String> = shard.iter().map(|port| format!("localhost:{port}")).collect();
             for &port in shard {
-                let config = Config::new(Place { port, peers: &peers, ..Place::default() })?;
+                let config = Config::new(AddressOptions {
+                    port,
+                    peers: &peers,
+                    ..AddressOptions::default()
+                })?;
                 bound.push((Listeners::bind(port, config.listen())?, config));
             }
         }

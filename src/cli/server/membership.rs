@@ -11,7 +11,7 @@ use std::{
 use base::members::{MemberAddress, Members};
 use log::{Disk as _, Home, OpenError};
 use os::{
-    DataOptions, Directory, JoinAnswer, NodeError, ask_to_join,
+    DataOptions, Directory, JoinResponse, NodeError, send_join_request,
     tls::{Tls, TlsFiles, TlsOptions},
 };
 
@@ -33,7 +33,7 @@ pub(super) fn listed_by_peers(
     data: &Path,
     tls: Option<&TlsOptions>,
 ) -> Option<Members> {
-    let names = Directory::look(data).and_then(|mut directory| directory.names());
+    let names = Directory::open_read_only(data).and_then(|mut directory| directory.names());
     if names.is_ok_and(|names| names.iter().any(|name| name == "identity" || is_data(name))) {
         return None;
     }
@@ -41,14 +41,15 @@ pub(super) fn listed_by_peers(
     let (flagged, (sender, listed)) = (flagged.clone(), mpsc::channel());
     let ask = move || {
         let own = &flagged.own().address;
-        let mut ask = |peer| ask_to_join(flagged.address(peer), (own, false), tls.as_mut()).ok();
+        let mut ask =
+            |peer| send_join_request(flagged.address(peer), own, false, tls.as_mut()).ok();
         let members = flagged.peers().find_map(|peer| match ask(peer)? {
-            JoinAnswer::Map { map, .. }
+            JoinResponse::Map { map, .. }
                 if !map.is_first() && map.cluster != flagged.cluster_id() =>
             {
                 Members::joining(map, own)
             }
-            JoinAnswer::Map { .. } | JoinAnswer::Refused(_) => None,
+            JoinResponse::Map { .. } | JoinResponse::Refused(_) => None,
         });
         // The receiver is gone if this took too long.
         let _ = sender.send(members);
@@ -74,11 +75,11 @@ pub(super) struct Place<'a> {
 
 impl Place<'_> {
     pub(super) fn members(&self) -> Result<Members, Failure> {
-        let home = Directory::look(&self.data.path)
+        let home = Directory::open_read_only(&self.data.path)
             .ok()
             .and_then(|mut directory| Home::read(&mut directory));
         let is_of_other_release = || {
-            Directory::look(&self.data.path)
+            Directory::open_read_only(&self.data.path)
                 .is_ok_and(|mut directory| Home::has_unknown_format(&mut directory))
         };
         match home {
@@ -133,8 +134,8 @@ impl Place<'_> {
         }
         let mut tls = self.tls()?;
         for member in self.join.iter().filter(|member| *member != own) {
-            let Ok(JoinAnswer::Map { map, from, .. }) =
-                ask_to_join(member, (own, false), tls.as_mut())
+            let Ok(JoinResponse::Map { map, from, .. }) =
+                send_join_request(member, own, false, tls.as_mut())
             else {
                 continue;
             };
@@ -184,8 +185,8 @@ impl Place<'_> {
             .cycle()
             .take_while(|_| Instant::now() < until)
         {
-            why = match ask_to_join(member, (own, true), tls.as_mut()) {
-                Ok(JoinAnswer::Map { map, delay, .. }) if delay.is_empty() => {
+            why = match send_join_request(member, own, true, tls.as_mut()) {
+                Ok(JoinResponse::Map { map, delay, .. }) if delay.is_empty() => {
                     match Members::joining(map, own) {
                         Some(members) => {
                             let id = members.me().0;
@@ -197,12 +198,14 @@ impl Place<'_> {
                         None => format!("{member} is adding this node"),
                     }
                 }
-                Ok(JoinAnswer::Map { delay, .. }) => format!("{member} says: {delay}"),
-                Ok(JoinAnswer::Refused(why)) => {
+                Ok(JoinResponse::Map { delay, .. }) => format!("{member} says: {delay}"),
+                Ok(JoinResponse::Refused(why)) => {
                     return Err(Failure::Refused(format!("can't join {member}: {why}")));
                 }
                 Err(error)
-                    if self.tls.is_some_and(|tls| matches!(tls.files, TlsFiles::Own { .. })) =>
+                    if self
+                        .tls
+                        .is_some_and(|tls| matches!(tls.files, TlsFiles::Provided { .. })) =>
                 {
                     format!(
                         "{member}: {error}; a new host is let in after: quorate members add {own}"

@@ -25,7 +25,7 @@ use membership::{Place, listed_by_peers};
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
-    os::defer_hang_up()?;
+    os::defer_sighup()?;
     let loaded = Loaded::of(arguments)?;
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;
     let logs_elsewhere = loaded.logs.is_for_programs();
@@ -40,8 +40,8 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     loaded.warn_of_misspellings();
     let Loaded { node, network, .. } = &loaded;
     let (config, mut access) = network.settle(node)?;
-    let founders = config.founders().filter(|_| node.join.is_empty());
-    let listed = founders
+    let initial_members = config.initial_members().filter(|_| node.join.is_empty());
+    let listed = initial_members
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
     let mut listeners = Listeners::bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
@@ -77,7 +77,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
         &options,
         &mut say_progress,
     )?;
-    reactor.ask_seeds(&node.join, tls)?;
+    reactor.start_seed_queries(&node.join, tls)?;
     reactor.catch_signals(Some(Box::new(Running::new(arguments, loaded, password, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
     say(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
@@ -124,7 +124,9 @@ fn try_line(port: u16, access: &AccessOptions) -> String {
         TlsFiles::Secret(path) => {
             (format!("quorate ca --secret-file {} > ca.pem && ", path.display()), "ca.pem".into())
         }
-        TlsFiles::Own { authorities, .. } => (String::new(), authorities.display().to_string()),
+        TlsFiles::Provided { authorities, .. } => {
+            (String::new(), authorities.display().to_string())
+        }
     };
     let own = if tls.needs_certificate() { " --cert FILE --key FILE" } else { "" };
     format!("try        {make}redis-cli -p {port} --tls --cacert {authorities}{own}\n")
@@ -158,7 +160,7 @@ mod tests {
     use std::time::Duration;
 
     use log::Report;
-    use os::tls::{AskClients, TlsOptions};
+    use os::tls::{ClientAuth, TlsOptions};
 
     use super::*;
 
@@ -175,11 +177,11 @@ mod tests {
         assert!(data.contains("./d: recovered 3 entries, 99 B, in 12 ms; a write"), "{data}");
 
         assert!(try_line(7, &AccessOptions::default()).contains("nc localhost 7 "));
-        let (files, ask_clients) = (TlsFiles::Secret("s".into()), AskClients::Required);
+        let (files, client_auth) = (TlsFiles::Secret("s".into()), ClientAuth::Required);
         let tls = Some(TlsOptions {
             files,
             only: false,
-            ask_clients,
+            client_auth,
             names: Vec::new(),
             shard_hosts: Vec::new(),
         });

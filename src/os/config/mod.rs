@@ -26,7 +26,7 @@ pub enum Fsync {
 
 /// The addresses of a node and of its peers, before validation.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Place<'a> {
+pub struct AddressOptions<'a> {
     /// The node's port, or 0 to let the system pick one.
     pub port: u16,
     /// The addresses to listen on besides localhost. Port 0 in an address stands for `port`.
@@ -49,8 +49,8 @@ pub struct Config {
 impl Config {
     /// # Errors
     /// If the members could not form a cluster, or anybody on the network could read and change the data.
-    pub fn new(place: Place<'_>) -> Result<Self, ConfigError> {
-        let Place { port, advertise, peers, protection, .. } = place;
+    pub fn new(options: AddressOptions<'_>) -> Result<Self, ConfigError> {
+        let AddressOptions { port, advertise, peers, protection, .. } = options;
         if port == 0 && !peers.is_empty() {
             return Err(ConfigError::PortUnknownToPeers);
         }
@@ -59,19 +59,19 @@ impl Config {
             None if port == 0 => None,
             None => Some(Members::form(&format!("localhost:{port}"), peers)?),
         };
-        let mut listen = place.listen.to_vec();
+        let mut listen = options.listen.to_vec();
         let open = listen.iter().find(|address| !address.ip().is_loopback()).copied();
         if let Some(members) = &members {
-            let (near, far): (Vec<_>, Vec<_>) =
+            let (local, remote): (Vec<_>, Vec<_>) =
                 members.addresses().partition(|address| address.is_loopback());
-            if let Some(far) = far.first() {
+            if let Some(remote) = remote.first() {
                 if open.is_none() {
-                    return Err(ConfigError::NotReachable(far.to_string()));
+                    return Err(ConfigError::NotReachable(remote.to_string()));
                 }
-                if let Some(near) = near.first() {
-                    return Err(ConfigError::Apart {
-                        near: near.to_string(),
-                        far: far.to_string(),
+                if let Some(local) = local.first() {
+                    return Err(ConfigError::MixedLoopback {
+                        local: local.to_string(),
+                        remote: remote.to_string(),
                     });
                 }
             }
@@ -83,7 +83,9 @@ impl Config {
             }
         }
         match open {
-            Some(open) if !protection.suffices() => Err(ConfigError::Open(open.ip(), protection)),
+            Some(open) if !protection.is_sufficient() => {
+                Err(ConfigError::Unprotected(open.ip(), protection))
+            }
             _ => Ok(Self { port, listen, members }),
         }
     }
@@ -104,7 +106,7 @@ impl Config {
     }
 
     /// Returns the initial members: this node and its peers. `None` if it has no peers.
-    pub fn founders(&self) -> Option<&Members> {
+    pub fn initial_members(&self) -> Option<&Members> {
         self.members.as_ref().filter(|members| members.len() > 1)
     }
 }
@@ -112,15 +114,15 @@ impl Config {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigError {
     /// One member is on loopback and another one is not.
-    Apart {
-        near: String,
-        far: String,
+    MixedLoopback {
+        local: String,
+        remote: String,
     },
     Members(MembersError),
     /// This member's address is not on loopback, but the node listens only on loopback.
     NotReachable(String),
     /// Other machines can reach this address, and the given protection is not sufficient.
-    Open(IpAddr, Protection),
+    Unprotected(IpAddr, Protection),
     /// A node with peers has port 0.
     PortUnknownToPeers,
 }
@@ -128,14 +130,14 @@ pub enum ConfigError {
 impl fmt::Display for ConfigError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Apart { near, far } => {
+            Self::MixedLoopback { local, remote } => {
                 write!(
                     f,
-                    "{near} means another node on each machine, and {far} is not on this one; give "
+                    "{local} means a different node on each machine, and {remote} is not on this one; list "
                 )?;
                 write!(
                     f,
-                    "all nodes, this one too, by the addresses at which the others reach them"
+                    "all nodes, including this one, by the addresses at which the others reach them"
                 )
             }
             Self::Members(error) => error.fmt(f),
@@ -150,7 +152,7 @@ impl fmt::Display for ConfigError {
                 )?;
                 write!(f, "or --listen 0.0.0.0 for all of them")
             }
-            Self::Open(ip, has) => protection::explain(*ip, *has, f),
+            Self::Unprotected(ip, has) => protection::explain(*ip, *has, f),
             Self::PortUnknownToPeers => {
                 write!(f, "with port 0 the system picks a port, which peers can't know; ")?;
                 write!(f, "choose a port, like 9000")
@@ -179,15 +181,15 @@ mod tests {
 
     #[test]
     fn a_node_is_localhost_unless_told_otherwise() {
-        let place = Place { port: 9000, peers: &peers(), ..Place::default() };
-        let config = Config::new(place).expect("valid");
+        let options = AddressOptions { port: 9000, peers: &peers(), ..AddressOptions::default() };
+        let config = Config::new(options).expect("valid");
         assert_eq!(config.listen(), []);
         let members = config.into_members(9000);
         assert_eq!(members.names(), ["localhost:9000", "localhost:9001"]);
         assert_eq!(members.name(members.me()), "localhost:9000");
 
-        let config =
-            Config::new(Place { advertise: Some("127.0.0.5:9100"), ..place }).expect("valid");
+        let config = Config::new(AddressOptions { advertise: Some("127.0.0.5:9100"), ..options })
+            .expect("valid");
         assert_eq!(config.listen(), [SocketAddr::from(([127, 0, 0, 5], 0))]);
         let members = config.into_members(9000);
         assert_eq!(members.name(members.me()), "127.0.0.5:9100");
@@ -195,7 +197,7 @@ mod tests {
 
     #[test]
     fn a_single_node_takes_the_port_that_the_system_picks() {
-        let config = Config::new(Place::default()).expect("valid");
+        let config = Config::new(AddressOptions::default()).expect("valid");
         assert_eq!((config.port(), config.listen()), (0, &[][..]));
         assert_eq!(config.into_members(4321).names(), ["localhost:4321"]);
     }
@@ -203,29 +205,38 @@ mod tests {
     #[test]
     fn peers_must_know_the_port() {
         for advertise in [None, Some("localhost:9000")] {
-            let error = Config::new(Place { advertise, peers: &peers(), ..Place::default() });
+            let error = Config::new(AddressOptions {
+                advertise,
+                peers: &peers(),
+                ..AddressOptions::default()
+            });
             assert_eq!(error, Err(ConfigError::PortUnknownToPeers));
         }
     }
 
     #[test]
     fn members_elsewhere_must_reach_this_one_and_have_one_name_for_it() {
-        let (far, listen) = (["db2:9000".to_owned()], [SocketAddr::from(([10, 0, 0, 1], 0))]);
-        let place = Place {
+        let (remote, listen) = (["db2:9000".to_owned()], [SocketAddr::from(([10, 0, 0, 1], 0))]);
+        let options = AddressOptions {
             port: 9000,
             listen: &listen,
             advertise: Some("db1:9000"),
-            peers: &far,
+            peers: &remote,
             protection: TRUSTED,
         };
-        assert_eq!(Config::new(place).expect("valid").listen(), listen);
-        let error = Config::new(Place { listen: &[], ..place });
+        assert_eq!(Config::new(options).expect("valid").listen(), listen);
+        let error = Config::new(AddressOptions { listen: &[], ..options });
         assert_eq!(error, Err(ConfigError::NotReachable("db1:9000".to_owned())));
-        let error = Config::new(Place { advertise: None, ..place })
+        let error = Config::new(AddressOptions { advertise: None, ..options })
             .expect_err("localhost is no name for it");
-        assert!(error.to_string().contains("localhost:9000 means another node on each"), "{error}");
+        assert!(
+            error.to_string().contains("localhost:9000 means a different node on each"),
+            "{error}"
+        );
         // Nodes that all run on one machine may still serve clients on other machines.
-        assert!(Config::new(Place { advertise: None, peers: &peers(), ..place }).is_ok());
+        assert!(
+            Config::new(AddressOptions { advertise: None, peers: &peers(), ..options }).is_ok()
+        );
     }
 
     #[test]
@@ -242,11 +253,11 @@ mod tests {
                 [("10.0.0.1", true), ("0.0.0.0", true), ("::", true), ("127.0.0.5", false)]
             {
                 let listen = [SocketAddr::new(ip.parse().expect("valid"), 0)];
-                let config = Config::new(Place {
+                let config = Config::new(AddressOptions {
                     port: 9000,
                     listen: &listen,
                     protection,
-                    ..Place::default()
+                    ..AddressOptions::default()
                 });
                 assert_eq!(config.is_ok(), fits || !is_open, "{ip} {protection:?}");
                 let text = config.map_or_else(|error| error.to_string(), |_| String::new());

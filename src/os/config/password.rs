@@ -25,7 +25,7 @@ impl Password {
     pub fn read(path: &Path) -> Result<Self, PasswordError> {
         let text = text_file::read_private(path)?;
         let password = text.trim_end_matches('\n');
-        let wrong = match password.len() {
+        let reason = match password.len() {
             0 => "is empty",
             _ if password.contains('\n') => "has more than one line",
             len if password.starts_with(SECRET.0) && len == SECRET.1 => {
@@ -34,8 +34,8 @@ impl Password {
             1..=SIZE_MAX => {
                 if password.trim() != password {
                     tracing::warn!(
-                        "the password in {} begins or ends with white space, which is part of it: clients \
-                         must send that too",
+                        "the password in {} begins or ends with white space, which is part of it: clients must send \
+                         it too",
                         path.display()
                     );
                 }
@@ -43,7 +43,7 @@ impl Password {
             }
             _ => "has more than 512 characters",
         };
-        Err(PasswordError::Wrong(path.to_owned(), wrong))
+        Err(PasswordError::Invalid(path.to_owned(), reason))
     }
 
     pub const fn as_bytes(&self) -> &[u8] {
@@ -61,7 +61,7 @@ impl fmt::Debug for Password {
 #[derive(Debug)]
 pub enum PasswordError {
     File(FileError),
-    Wrong(PathBuf, &'static str),
+    Invalid(PathBuf, &'static str),
 }
 
 impl From<FileError> for PasswordError {
@@ -74,8 +74,8 @@ impl fmt::Display for PasswordError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::File(error) => error.fmt(f),
-            Self::Wrong(path, wrong) => {
-                write!(f, "{} {wrong}; it must hold one line with the password", path.display())
+            Self::Invalid(path, reason) => {
+                write!(f, "{} {reason}; it must hold one line with the password", path.display())
             }
         }
     }

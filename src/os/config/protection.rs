@@ -15,14 +15,17 @@ pub struct Protection {
 
 impl Protection {
     /// Whether other machines may reach the node.
-    pub(super) const fn suffices(self) -> bool {
+    pub(super) const fn is_sufficient(self) -> bool {
         self.trusts_network || self.members && self.clients
     }
 }
 
 /// Writes the error message that explains what protection a node that listens on `ip` lacks.
 pub(super) fn explain(ip: IpAddr, has: Protection, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    writeln!(f, "other machines can reach {ip}, and whoever does could read and change all data.")?;
+    writeln!(
+        f,
+        "other machines can reach {ip}, and anyone who does could read and change all data."
+    )?;
     if !has.members {
         f.write_str(NODES)?;
     }
@@ -35,7 +38,7 @@ pub(super) fn explain(ip: IpAddr, has: Protection, f: &mut fmt::Formatter<'_>) -
 const NODES: &str = "
 Let nodes prove that they are members. Make a secret once, and copy the file to all of them:
   quorate secret > cluster.secret          then add --secret-file cluster.secret
-or use certificates of your own:
+or use your own certificates:
   --tls-cert node.pem --tls-key node.key --tls-ca ca.pem
 ";
 

@@ -8,16 +8,16 @@ use std::{
     sync::Arc,
 };
 
-use super::{free_space::Room, page_cache::Cached};
+use super::{free_space::FreeSpace, page_cache::CachedRange};
 use log::{Disk, DiskError};
 
 /// The name of the lock file. The process that holds its lock owns the directory. The file is never removed, because a
 /// lock on a removed file would keep nobody out.
 const LOCK: &str = "lock";
 /// The mode of a new file with keys, values or passwords: only its owner may use it.
-pub const PRIVATE_FILE: u32 = 0o600;
+pub const PRIVATE_FILE_MODE: u32 = 0o600;
 /// The mode of a new directory for such private files: only its owner may use it.
-pub const PRIVATE_FOLDER: u32 = 0o700;
+pub const PRIVATE_DIR_MODE: u32 = 0o700;
 
 /// The files of one data directory. Clones share its lock.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct Directory {
     /// The lock, held until the last clone is dropped or the process ends. `None` if the directory is opened read-only.
     _lock: Option<Arc<File>>,
     /// Makes writes wait for space while the disk is full. If `None`, they fail instead.
-    room: Option<Arc<Room>>,
+    free_space: Option<Arc<FreeSpace>>,
 }
 
 /// An open file, with its name for errors.
@@ -34,18 +34,18 @@ pub struct Directory {
 pub struct OpenFile {
     name: String,
     file: Arc<File>,
-    cached: Arc<Cached>,
+    cached: Arc<CachedRange>,
 }
 
 impl Directory {
     /// Opens and locks a directory, creating it if it does not exist.
     pub fn own(path: &Path) -> Result<Self, DiskError> {
-        let mut directory = Self { path: path.to_owned(), _lock: None, room: None };
-        let made = folders_above(path).take_while(|folder| !folder.exists()).count();
+        let mut directory = Self { path: path.to_owned(), _lock: None, free_space: None };
+        let made = ancestors(path).take_while(|folder| !folder.exists()).count();
         create_private(path).map_err(|e| directory.error("create", "", &e))?;
         sync_parents(path, made).map_err(|e| directory.error("sync a parent folder of", "", &e))?;
         let mut options = OpenOptions::new();
-        options.mode(PRIVATE_FILE);
+        options.mode(PRIVATE_FILE_MODE);
         let lock = options.create(true).truncate(false).write(true).open(path.join(LOCK));
         let lock = lock.map_err(|e| directory.error("open", LOCK, &e))?;
         match lock.try_lock() {
@@ -63,8 +63,8 @@ impl Directory {
     }
 
     /// Opens a directory read-only, without taking the lock.
-    pub fn look(path: &Path) -> Result<Self, DiskError> {
-        let directory = Self { path: path.to_owned(), _lock: None, room: None };
+    pub fn open_read_only(path: &Path) -> Result<Self, DiskError> {
+        let directory = Self { path: path.to_owned(), _lock: None, free_space: None };
         fs::read_dir(path).map_err(|e| directory.error("read", "", &e))?;
         Ok(directory)
     }
@@ -74,14 +74,14 @@ impl Directory {
     }
 
     /// Returns a clone whose writes wait for space while the disk is full.
-    pub(crate) fn waiting_for(&self, room: &Arc<Room>) -> Self {
-        Self { room: Some(Arc::clone(room)), ..self.clone() }
+    pub(crate) fn waiting_for_space(&self, free_space: &Arc<FreeSpace>) -> Self {
+        Self { free_space: Some(Arc::clone(free_space)), ..self.clone() }
     }
 
-    fn with_room<T>(&self, mut act: impl FnMut() -> io::Result<T>) -> io::Result<T> {
-        match &self.room {
-            Some(room) => room.insist(act),
-            None => act(),
+    fn retry_if_full<T>(&self, mut operation: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        match &self.free_space {
+            Some(free_space) => free_space.retry_while_full(operation),
+            None => operation(),
         }
     }
 
@@ -103,7 +103,7 @@ impl Directory {
 
 /// Returns the ancestors of `path`, nearest first. Each holds the directory entry of the previous one, so all must be
 /// synced to make a new directory durable.
-fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
+fn ancestors(path: &Path) -> impl Iterator<Item = &Path> {
     let above = path.ancestors().skip(1);
     above.map(|folder| if folder.as_os_str().is_empty() { Path::new(".") } else { folder })
 }
@@ -111,7 +111,7 @@ fn folders_above(path: &Path) -> impl Iterator<Item = &Path> {
 /// Creates a directory that only its owner may use, if it does not exist. Its ancestors get the default mode.
 fn create_private(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)?;
-    DirBuilder::new().recursive(true).mode(PRIVATE_FOLDER).create(path)
+    DirBuilder::new().recursive(true).mode(PRIVATE_DIR_MODE).create(path)
 }
 
 /// Makes the directory entry of `path` durable, and those of its `made` newly created ancestors.
@@ -125,7 +125,7 @@ fn sync_parents(path: &Path, made: usize) -> io::Result<()> {
         matches!(error.kind(), InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported)
     };
     let mut is_refused = false;
-    for (index, folder) in folders_above(path).enumerate() {
+    for (index, folder) in ancestors(path).enumerate() {
         match sync_directory(folder) {
             Err(error) if index <= made && is_refusal(&error) => is_refused = true,
             Err(error) if index <= made => return Err(error),
@@ -186,8 +186,8 @@ impl Disk for Directory {
     fn create(&mut self, name: &str) -> Result<OpenFile, DiskError> {
         let path = self.path.join(name);
         let mut options = OpenOptions::new();
-        options.read(true).write(true).create_new(true).mode(PRIVATE_FILE);
-        let file = self.with_room(|| options.open(&path));
+        options.read(true).write(true).create_new(true).mode(PRIVATE_FILE_MODE);
+        let file = self.retry_if_full(|| options.open(&path));
         let file = file.map_err(|e| self.error("create", name, &e))?;
         Ok(OpenFile { name: name.to_owned(), file: file.into(), cached: Arc::default() })
     }
@@ -231,7 +231,7 @@ impl Disk for Directory {
         parts: [&[u8]; N],
     ) -> Result<(), DiskError> {
         file.cached.on_written(offset);
-        self.with_room(|| write_all_at(&file.file, offset, &mut parts.map(IoSlice::new)))
+        self.retry_if_full(|| write_all_at(&file.file, offset, &mut parts.map(IoSlice::new)))
             .map_err(|e| self.error("write", &file.name, &e))
     }
 
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn a_new_directory_lasts_with_all_folders_above_it() {
-        let above = |path| folders_above(Path::new(path)).map(|f| f.display().to_string());
+        let above = |path| ancestors(Path::new(path)).map(|f| f.display().to_string());
         assert!(above("/a/b/c").eq(["/a/b", "/a", "/"]));
         assert!(above("a/b").eq(["a", "."]) && above("a").eq(["."]));
         let parent = tempfile::tempdir().expect("a place for tests");

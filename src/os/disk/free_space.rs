@@ -32,10 +32,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Monitors the free space on the disk that holds a directory. Shared by the event loop and the disk threads.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct FreeSpace {
     path: PathBuf,
     state: Mutex<State>,
-    /// Whether the loop should call [`Room::look`].
+    /// Whether the loop should call [`FreeSpace::measure`].
     has_changed: AtomicBool,
     waker: Stopper,
 }
@@ -46,13 +46,13 @@ struct State {
     ballast: Option<File>,
     fullness: Fullness,
     /// Number of bytes that can be written before free space must be checked again.
-    unwatched: u64,
+    bytes_until_check: u64,
     /// Number of writes that are waiting for space.
     waiting: usize,
-    gives_up: bool,
+    is_stopping: bool,
 }
 
-impl Room {
+impl FreeSpace {
     pub(super) fn new(path: &Path, waker: &Stopper) -> Self {
         let (path, waker) = (path.to_owned(), waker.clone());
         Self { path, state: Mutex::default(), has_changed: AtomicBool::new(false), waker }
@@ -63,7 +63,7 @@ impl Room {
     }
 
     /// Measures the free space, and allocates the ballast file if it is missing and there is room for it.
-    pub(super) fn look(&self) -> Space {
+    pub(super) fn measure(&self) -> Space {
         self.has_changed.store(false, Ordering::Relaxed);
         let found = rustix::fs::statvfs(&self.path).ok().filter(|found| found.f_blocks > 0);
         let bytes =
@@ -77,10 +77,10 @@ impl Room {
             free -= if taken.is_ok() { reserve } else { 0 };
             state.ballast = taken.ok();
         }
-        state.unwatched = free.saturating_sub(reserve) / 2;
+        state.bytes_until_check = free.saturating_sub(reserve) / 2;
         state.fullness = match state.waiting {
             0 if lacks_ballast => Fullness::Full,
-            0 => judge(state.fullness, free, total),
+            0 => classify(state.fullness, free, total),
             _ => Fullness::Stalled,
         };
         Space { fullness: state.fullness, bytes }
@@ -89,22 +89,22 @@ impl Room {
     /// Records that the log has grown, so that a fast writer cannot run past the reserve between two checks.
     pub(super) fn on_written(&self, bytes: usize) {
         let mut state = self.lock();
-        state.unwatched = state.unwatched.saturating_sub(bytes as u64);
-        if state.unwatched == 0 && state.fullness < Fullness::Full {
+        state.bytes_until_check = state.bytes_until_check.saturating_sub(bytes as u64);
+        if state.bytes_until_check == 0 && state.fullness < Fullness::Full {
             self.has_changed.store(true, Ordering::Relaxed);
         }
     }
 
     /// Whether this many bytes can be written without coming close to filling the disk.
     pub(super) fn has_spare(&self, bytes: u64) -> bool {
-        self.lock().unwatched > 4 * bytes
+        self.lock().bytes_until_check > 4 * bytes
     }
 
-    /// Runs `act`, and retries it while the disk is full, until it succeeds, fails for another reason, or the node
-    /// stops.
-    pub(super) fn insist<T>(
+    /// Runs `operation`, and retries it while the disk is full, until it succeeds, fails for another reason, or the
+    /// node stops.
+    pub(super) fn retry_while_full<T>(
         &self,
-        mut act: impl FnMut() -> std::io::Result<T>,
+        mut operation: impl FnMut() -> std::io::Result<T>,
     ) -> std::io::Result<T> {
         let is_full = |outcome: &std::io::Result<T>| {
             matches!(
@@ -112,23 +112,23 @@ impl Room {
                 Some(Errno::NOSPC | Errno::DQUOT)
             )
         };
-        let mut outcome = act();
+        let mut outcome = operation();
         if !is_full(&outcome) {
             return outcome;
         }
         self.change(|state| (state.ballast, state.waiting) = (None, state.waiting + 1));
-        outcome = act();
-        while is_full(&outcome) && !self.lock().gives_up {
+        outcome = operation();
+        while is_full(&outcome) && !self.lock().is_stopping {
             thread::sleep(RETRY_PAUSE);
-            outcome = act();
+            outcome = operation();
         }
         self.change(|state| state.waiting -= 1);
         outcome
     }
 
     /// Stops all writes from waiting for space, because the node is shutting down.
-    pub(super) fn give_up(&self) {
-        self.lock().gives_up = true;
+    pub(super) fn stop_waiting(&self) {
+        self.lock().is_stopping = true;
     }
 
     fn change(&self, change: impl FnOnce(&mut State)) {
@@ -159,7 +159,7 @@ fn reserve(total: u64) -> u64 {
 }
 
 /// Classifies the free space, with hysteresis: a state is left only at 1.5 times the free space at which it is entered.
-fn judge(was: Fullness, free: u64, total: u64) -> Fullness {
+fn classify(was: Fullness, free: u64, total: u64) -> Fullness {
     let bounds = [(Fullness::Full, reserve(total)), (Fullness::Low, LOW_MAX.min(total / LOW_PART))];
     let holds =
         |(state, bound): &(Fullness, u64)| free < bound + if was >= *state { bound / 2 } else { 0 };
@@ -170,18 +170,18 @@ fn judge(was: Fullness, free: u64, total: u64) -> Fullness {
 mod tests {
     use super::{
         Fullness::{Fine, Full, Low},
-        judge,
+        classify,
     };
 
     #[test]
     fn a_state_lasts_until_there_is_clearly_more_room() {
         let mut state = Fine;
         let states = [500, 101, 99, 120, 31, 45, 48, 149, 151, 101].map(|mib: u64| {
-            state = judge(state, mib << 20, 1000 << 20);
+            state = classify(state, mib << 20, 1000 << 20);
             state
         });
         assert_eq!(states, [Fine, Fine, Low, Low, Full, Full, Low, Low, Fine, Fine]);
-        let large = [5000, 4000, 65, 63].map(|mib: u64| judge(Fine, mib << 20, 10_000 << 30));
+        let large = [5000, 4000, 65, 63].map(|mib: u64| classify(Fine, mib << 20, 10_000 << 30));
         assert_eq!(large, [Fine, Low, Low, Full]);
     }
 }

@@ -25,7 +25,7 @@ use tracing::warn;
 
 use log::{Extent, Seq};
 
-const MEMORY: &str = "/dev/shm";
+const SHARED_MEMORY: &str = "/dev/shm";
 const PREFIX: &str = "quorate-";
 /// The size of the four numbers of an [`Extent`]. In a page, the path of the data directory follows them.
 const SIZE: usize = 32;
@@ -33,7 +33,7 @@ const SIZE: usize = 32;
 const PAGE_SIZE_MAX: u64 = SIZE as u64 + 4096;
 /// Maximum number of directory entries that the cleanup at startup examines, so that a crowded directory does not delay
 /// it.
-const SWEPT_MAX: usize = 10_000;
+const CLEANUP_ENTRIES_MAX: usize = 10_000;
 
 /// The page of one data directory, while its node runs.
 pub(crate) struct LogEnd {
@@ -49,15 +49,15 @@ impl LogEnd {
     }
 
     /// Returns the end of the log in `directory`, as an earlier incarnation recorded it.
-    pub(crate) fn recall(directory: &Path) -> Option<Extent> {
-        Self::recall_in(memory()?, directory)
+    pub(crate) fn read(directory: &Path) -> Option<Extent> {
+        Self::read_in(memory()?, directory)
     }
 
     /// Records a new position. If that fails the page is removed, because with the old position a later start would
     /// mistake a truncated log for a complete one.
-    pub(crate) fn note(self, extent: Extent) -> Option<Self> {
+    pub(crate) fn record_end(self, extent: Extent) -> Option<Self> {
         let Err(error) = self.page.write_all_at(&encode(extent), 0) else { return Some(self) };
-        warn_of(&self.path, &error);
+        warn_of_failure(&self.path, &error);
         self.end();
         None
     }
@@ -68,13 +68,15 @@ impl LogEnd {
     }
 
     fn begin_in(memory: &Path, directory: &Path, extent: Extent) -> Option<Self> {
-        sweep(memory);
-        let path = page_of(memory, directory)?;
-        Self::create(&path, directory, extent).inspect_err(|error| warn_of(&path, error)).ok()
+        remove_stale_pages(memory);
+        let path = page_path(memory, directory)?;
+        Self::create(&path, directory, extent)
+            .inspect_err(|error| warn_of_failure(&path, error))
+            .ok()
     }
 
-    fn recall_in(memory: &Path, directory: &Path) -> Option<Extent> {
-        let (_, bytes) = read_own(&page_of(memory, directory)?)?;
+    fn read_in(memory: &Path, directory: &Path) -> Option<Extent> {
+        let (_, bytes) = read_own(&page_path(memory, directory)?)?;
         decode(&bytes)
     }
 
@@ -92,9 +94,9 @@ impl LogEnd {
     }
 }
 
-fn warn_of(page: &Path, error: &io::Error) {
+fn warn_of_failure(page: &Path, error: &io::Error) {
     warn!(
-        "can't note the length of the log in {}: {error}; after a crash this node relies on its peers to notice a \
+        "can't record the length of the log in {}: {error}; after a crash this node relies on its peers to notice a \
          shortened log",
         page.display()
     );
@@ -105,13 +107,13 @@ fn memory() -> Option<&'static Path> {
     let mounts = fs::read_to_string("/proc/self/mounts").ok()?;
     let in_memory = |line: &str| {
         let mut words = line.split(' ').skip(1);
-        words.next() == Some(MEMORY) && words.next() == Some("tmpfs")
+        words.next() == Some(SHARED_MEMORY) && words.next() == Some("tmpfs")
     };
-    mounts.lines().any(in_memory).then(|| Path::new(MEMORY))
+    mounts.lines().any(in_memory).then(|| Path::new(SHARED_MEMORY))
 }
 
 /// Returns the path of a data directory's page. It depends on the device and inode, not on the directory's name.
-fn page_of(memory: &Path, directory: &Path) -> Option<PathBuf> {
+fn page_path(memory: &Path, directory: &Path) -> Option<PathBuf> {
     let of = fs::metadata(directory).ok()?;
     Some(memory.join(format!("{PREFIX}{:x}-{:x}", of.dev(), of.ino())))
 }
@@ -132,13 +134,13 @@ fn read_own(path: &Path) -> Option<(File, Vec<u8>)> {
 }
 
 /// Removes the pages of killed nodes whose directories are gone.
-fn sweep(memory: &Path) {
-    let names = fs::read_dir(memory).into_iter().flatten().take(SWEPT_MAX).flatten();
+fn remove_stale_pages(memory: &Path) {
+    let names = fs::read_dir(memory).into_iter().flatten().take(CLEANUP_ENTRIES_MAX).flatten();
     let is_page = |name: &fs::DirEntry| name.file_name().as_bytes().starts_with(PREFIX.as_bytes());
     for page in names.filter(is_page).map(|name| name.path()) {
         let Some((file, bytes)) = read_own(&page) else { continue };
         let Some(of) = bytes.get(SIZE..).filter(|of| !of.is_empty()) else { continue };
-        if page_of(memory, Path::new(OsStr::from_bytes(of))).as_ref() != Some(&page)
+        if page_path(memory, Path::new(OsStr::from_bytes(of))).as_ref() != Some(&page)
             && file.try_lock().is_ok()
         {
             let _ = fs::remove_file(&page);
@@ -179,53 +181,55 @@ mod tests {
     }
 
     /// Returns a stand-in for `/dev/shm`, a data directory, and the path of its page.
-    fn places() -> (TempDir, TempDir, PathBuf) {
+    fn fixture() -> (TempDir, TempDir, PathBuf) {
         let [memory, data] = [(); 2].map(|()| tempfile::tempdir().expect("a place for tests"));
-        let page = page_of(memory.path(), data.path()).expect("it is there");
+        let page = page_path(memory.path(), data.path()).expect("it is there");
         (memory, data, page)
     }
 
     #[test]
     fn what_was_noted_last_outlives_whoever_noted_it() {
-        let (memory, data, page) = places();
+        let (memory, data, page) = fixture();
         let begin =
             |last| LogEnd::begin_in(memory.path(), data.path(), extent(last)).expect("room");
-        let recall = || LogEnd::recall_in(memory.path(), data.path());
-        drop(begin(2).note(extent(5)));
-        assert_eq!(recall(), Some(extent(5)));
+        let read = || LogEnd::read_in(memory.path(), data.path());
+        drop(begin(2).record_end(extent(5)));
+        assert_eq!(read(), Some(extent(5)));
         let next = begin(6);
-        assert_eq!(recall(), Some(extent(6)));
+        assert_eq!(read(), Some(extent(6)));
         next.end();
-        assert_eq!(recall(), None);
+        assert_eq!(read(), None);
         drop(begin(7));
-        sweep(memory.path());
+        remove_stale_pages(memory.path());
         assert!(page.exists());
         drop(data);
-        sweep(memory.path());
+        remove_stale_pages(memory.path());
         assert!(!page.exists(), "nobody will ask for it");
     }
 
     #[test]
     fn the_layout_of_a_page_is_that_of_earlier_releases() {
-        let (memory, data, page) = places();
+        let (memory, data, page) = fixture();
         let numbers = b"\x03\0\0\0\0\0\0\0\x07\0\0\0\0\0\0\0\x05\x01\0\0\0\0\0\0\x02\0\0\0\0\0\0\0";
         let name = fs::canonicalize(data.path()).expect("it is there");
         let bytes = [numbers, name.as_os_str().as_bytes()].concat();
         fs::write(&page, &bytes).expect("room");
-        assert_eq!(LogEnd::recall_in(memory.path(), data.path()), Some(extent(0x105)));
-        LogEnd::begin_in(memory.path(), data.path(), extent(2)).expect("room").note(extent(0x105));
+        assert_eq!(LogEnd::read_in(memory.path(), data.path()), Some(extent(0x105)));
+        LogEnd::begin_in(memory.path(), data.path(), extent(2))
+            .expect("room")
+            .record_end(extent(0x105));
         assert_eq!(fs::read(&page).expect("it is there"), bytes);
     }
 
     #[test]
     fn a_truncated_page_is_written_again_and_one_that_fails_is_removed() {
-        let (memory, data, page) = places();
+        let (memory, data, page) = fixture();
         let log_end = LogEnd::begin_in(memory.path(), data.path(), extent(2)).expect("room");
         fs::write(&page, "").expect("it is ours");
-        let log_end = log_end.note(extent(5)).expect("room");
-        assert_eq!(LogEnd::recall_in(memory.path(), data.path()), Some(extent(5)));
+        let log_end = log_end.record_end(extent(5)).expect("room");
+        assert_eq!(LogEnd::read_in(memory.path(), data.path()), Some(extent(5)));
         let read_only = LogEnd { page: File::open(&page).expect("it is there"), ..log_end };
-        assert!(read_only.note(extent(6)).is_none() && !page.exists());
+        assert!(read_only.record_end(extent(6)).is_none() && !page.exists());
     }
 
     /// Creates something at `path` that is not a valid page. Returns false if this user lacks the permission.
@@ -249,7 +253,7 @@ mod tests {
     #[test]
     fn what_is_no_page_of_this_user_is_neither_read_nor_swept() {
         for kind in ["FIFO", "folder", "link", "huge", "another user's"] {
-            let (memory, data, page) = places();
+            let (memory, data, page) = fixture();
             let other = memory.path().join("quorate-x");
             if !plant(kind, &other) || !plant(kind, &page) {
                 eprintln!("SKIPPED: only root can make another user's file");
@@ -258,9 +262,9 @@ mod tests {
             let (done, outcome) = mpsc::channel();
             let (folder, directory) = (memory.path().to_owned(), data.path().to_owned());
             thread::spawn(move || {
-                let found = LogEnd::recall_in(&folder, &directory);
+                let found = LogEnd::read_in(&folder, &directory);
                 drop(LogEnd::begin_in(&folder, &directory, extent(2)));
-                done.send((found, LogEnd::recall_in(&folder, &directory)))
+                done.send((found, LogEnd::read_in(&folder, &directory)))
             });
             let outcome = outcome.recv_timeout(Duration::from_secs(30)).expect(kind);
             assert_eq!(outcome, (None, (kind != "folder").then(|| extent(2))), "{kind}");

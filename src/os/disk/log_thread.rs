@@ -25,7 +25,7 @@ use tracing::{info, warn};
 
 use super::{
     directory::Directory,
-    free_space::Room,
+    free_space::FreeSpace,
     log_end::LogEnd,
     reports::{Report, Reporter},
 };
@@ -39,7 +39,7 @@ const SYNC_EVERY: Duration = Duration::from_secs(1);
 const PROBE_EVERY: Duration = Duration::from_secs(2);
 /// The largest batch that the loop writes itself. A larger one goes to the log thread, and the loop collects the next
 /// one meanwhile.
-const AT_ONCE_SIZE_MAX: usize = 1024 * 1024;
+const INLINE_SIZE_MAX: usize = 1024 * 1024;
 /// Once this many bytes are unsynced, a sync starts without waiting for the second to end. A new segment needs
 /// everything before it to be synced, and writes wait for that.
 const UNSYNCED_MAX: u64 = 2 * 1024 * 1024;
@@ -77,12 +77,12 @@ pub(super) struct Syncs {
 }
 
 /// Whether the loop has written a batch itself.
-pub(super) enum AtOnce {
-    /// The batch is written. If `sooner` is set, the next sync is due earlier than before, and the log thread must be
-    /// told.
-    Written { sooner: bool },
+pub(super) enum InlineWrite {
+    /// The batch is written. If `sync_sooner` is set, the next sync is due earlier than before, and the log thread must
+    /// be told.
+    Written { sync_sooner: bool },
     /// The batch is not written, so the log thread must write it.
-    NotNow,
+    Deferred,
 }
 
 /// The open log, shared by the event loop and the log thread. One thread at a time writes it.
@@ -99,19 +99,19 @@ pub(super) struct LogWriter {
     unsynced: u64,
     batches: u64,
     syncs: Arc<SyncTimes>,
-    room: Arc<Room>,
+    free_space: Arc<FreeSpace>,
     log_end: Option<LogEnd>,
 }
 
 impl LogWriter {
     pub(super) fn new(
         loop_disk: Directory,
-        room: Arc<Room>,
+        free_space: Arc<FreeSpace>,
         appender: Appender<Directory>,
         fsync: Fsync,
         syncs: Arc<SyncTimes>,
     ) -> Self {
-        let disk = loop_disk.waiting_for(&room);
+        let disk = loop_disk.waiting_for_space(&free_space);
         let log_end = LogEnd::begin(disk.path(), appender.extent());
         Self {
             disk,
@@ -122,51 +122,58 @@ impl LogWriter {
             unsynced: 0,
             batches: 0,
             syncs,
-            room,
+            free_space,
             log_end,
         }
     }
 
     /// Records the log's current extent in shared memory. Called after each append and sync.
-    fn note(&mut self) {
-        self.log_end = self.log_end.take().and_then(|page| page.note(self.appender.extent()));
+    fn record_end(&mut self) {
+        self.log_end = self.log_end.take().and_then(|page| page.record_end(self.appender.extent()));
     }
 
     /// Records the log's end in the data directory. Called once the log is closed and nothing else writes there. If the
     /// disk has no space for that, the page in shared memory is kept.
     pub(super) fn end(&mut self) {
         match log::ended(&mut self.disk, &self.appender) {
-            Ok(()) => self.log_end.take().into_iter().for_each(LogEnd::end),
+            Ok(()) => {
+                if let Some(page) = self.log_end.take() {
+                    page.end();
+                }
+            }
             Err(error) => warn!("can't save the position of the log's end: {error}"),
         }
     }
 
     /// Writes a batch if it is small and needs no sync.
-    pub(super) fn write_at_once(&mut self, append: &mut Append<'_>) -> Result<AtOnce, DiskError> {
+    pub(super) fn write_inline(
+        &mut self,
+        append: &mut Append<'_>,
+    ) -> Result<InlineWrite, DiskError> {
         let Append { entries, sync, rotate, .. } = append;
-        let fits = entries.len() <= AT_ONCE_SIZE_MAX && self.unsynced < BACKLOG_MAX;
+        let fits = entries.len() <= INLINE_SIZE_MAX && self.unsynced < BACKLOG_MAX;
         if self.fsync == Fsync::Always || *sync || *rotate || !fits || self.appender.is_full() {
-            return Ok(AtOnce::NotNow);
+            return Ok(InlineWrite::Deferred);
         }
         if !self.appender.append_if_room(&mut self.loop_disk, entries)? {
-            return Ok(AtOnce::NotNow);
+            return Ok(InlineWrite::Deferred);
         }
-        self.room.on_written(entries.len());
-        self.note();
+        self.free_space.on_written(entries.len());
+        self.record_end();
         self.batches += 1;
-        let sooner = self.schedule_sync(entries.len());
+        let sync_sooner = self.schedule_sync(entries.len());
         entries.clear();
-        Ok(AtOnce::Written { sooner })
+        Ok(InlineWrite::Written { sync_sooner })
     }
 
     fn append(&mut self, entries: &[u8], sync: bool, rotate: bool) -> Result<(), DiskError> {
         // Padding must not fill the disk before there was a warning.
-        let pads = self.fsync == Fsync::Always && self.room.has_spare(PADDING);
+        let pads = self.fsync == Fsync::Always && self.free_space.has_spare(PADDING);
         self.appender.set_padding(if pads { PADDING } else { 0 });
         let begins_segment = rotate || self.appender.is_full();
         self.appender.append(&mut self.disk, entries, rotate)?;
-        self.room.on_written(entries.len());
-        self.note();
+        self.free_space.on_written(entries.len());
+        self.record_end();
         self.batches += 1;
         if sync || begins_segment || self.fsync == Fsync::Always {
             return self.sync();
@@ -201,7 +208,7 @@ impl LogWriter {
     }
 
     fn end_sync(&mut self, began: Instant) {
-        self.note();
+        self.record_end();
         lock(&self.syncs).durations.record(began.elapsed().as_micros() as u64, 1);
     }
 
@@ -232,15 +239,15 @@ pub(super) fn run(writer: &Mutex<LogWriter>, jobs: &Receiver<LogJob>, reporter: 
 }
 
 /// Syncs the log without holding the lock, so that the loop can keep writing.
-fn sync_aside(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
-    let mut held = lock(writer);
-    let is_probe = held.sync_at.is_none();
-    let Some((file, last)) = held.appender.unsynced_file() else {
-        return if is_probe { Ok(()) } else { held.sync() };
+fn sync_unlocked(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
+    let mut guard = lock(writer);
+    let is_probe = guard.sync_at.is_none();
+    let Some((file, last)) = guard.appender.unsynced_file() else {
+        return if is_probe { Ok(()) } else { guard.sync() };
     };
-    let (file, mut disk, syncs) = (file.clone(), held.disk.clone(), Arc::clone(&held.syncs));
-    let began = held.begin_sync();
-    drop(held);
+    let (file, mut disk, syncs) = (file.clone(), guard.disk.clone(), Arc::clone(&guard.syncs));
+    let began = guard.begin_sync();
+    drop(guard);
     {
         let mut syncs = lock(&syncs);
         syncs.begun += 1;
@@ -248,10 +255,10 @@ fn sync_aside(writer: &Mutex<LogWriter>) -> Result<(), DiskError> {
     }
     let result = disk.sync(&file);
     lock(&syncs).running = None;
-    let mut held = lock(writer);
-    held.appender.on_synced(last, result)?;
+    let mut guard = lock(writer);
+    guard.appender.on_synced(last, result)?;
     if !is_probe {
-        held.end_sync(began);
+        guard.end_sync(began);
     }
     Ok(())
 }
@@ -266,10 +273,10 @@ fn work(
         let wait = sync_at.map_or(PROBE_EVERY, |at| at.saturating_duration_since(Instant::now()));
         match jobs.recv_timeout(wait) {
             Ok(LogJob::Append { batch, mut entries, sync, rotate }) => {
-                let mut held = lock(writer);
-                held.append(&entries, sync, rotate)?;
-                let segment = if rotate { held.appender.segment() } else { None };
-                drop(held);
+                let mut guard = lock(writer);
+                guard.append(&entries, sync, rotate)?;
+                let segment = if rotate { guard.appender.segment() } else { None };
+                drop(guard);
                 entries.clear();
                 entries.shrink_to(SPARE_SIZE_MAX);
                 reporter.send(Ok(Report::Durable { batch, spare: entries, segment }));
@@ -277,15 +284,15 @@ fn work(
             // A batch may be queued behind this job, so check for one before syncing.
             Ok(LogJob::Written) => continue,
             Ok(LogJob::Close) => {
-                let mut held = lock(writer);
-                let LogWriter { disk, appender, .. } = &mut *held;
+                let mut guard = lock(writer);
+                let LogWriter { disk, appender, .. } = &mut *guard;
                 return appender.close(disk);
             }
-            Err(RecvTimeoutError::Timeout) => sync_aside(writer)?,
+            Err(RecvTimeoutError::Timeout) => sync_unlocked(writer)?,
             Err(RecvTimeoutError::Disconnected) => return Ok(()),
         }
         if lock(writer).sync_at.is_some_and(|at| at <= Instant::now()) {
-            sync_aside(writer)?;
+            sync_unlocked(writer)?;
         }
     }
 }

@@ -9,8 +9,8 @@
 //!    | <---- done + wake ---------------------------------------'
 //! ```
 //!
-//! [`log_thread`] describes the log thread, and when the loop writes the log itself. Checkpoints (`image` in
-//! identifiers) have their own thread, so that the log never waits for one.
+//! [`log_thread`] describes the log thread, and when the loop writes the log itself. Checkpoints have their own thread,
+//! so that the log never waits for one.
 //!
 //! The first failure ends both threads. The loop receives the error once, and the node must then stop. A full disk does
 //! not count as a failure ([`free_space`]).
@@ -39,25 +39,25 @@ use tracing::{debug, info};
 use super::{config::Fsync, process::stop::Stopper};
 use base::members::Map;
 use directory::Directory;
-use free_space::Room;
+use free_space::FreeSpace;
 use log::{Appender, CheckpointWriter, DiskError, Seq};
-use log_thread::{AtOnce, LogJob, LogWriter, SyncTimes};
+use log_thread::{InlineWrite, LogJob, LogWriter, SyncTimes};
 use node::{
     Append, ImagePart, LogRead, Measured,
     turn::{Appended, Storage},
 };
-use pacing::Pace;
-use reports::{Done, Report, Reporter, ReportsPanic};
+use pacing::Pacer;
+use reports::{Completion, PanicGuard, Report, Reporter};
 use unmerged::UnmergedFile;
 
 /// Maximum number of checkpoint parts in flight: enough that the thread never waits for the loop.
-const IMAGE_PARTS_MAX: usize = 8;
+const CHECKPOINT_PARTS_MAX: usize = 8;
 
 /// The event loop's handle to the log thread and the checkpoint thread.
 pub(super) struct DiskThreads {
     log: Option<Sender<LogJob>>,
     writer: Arc<Mutex<LogWriter>>,
-    image: Option<Sender<ImageJob>>,
+    checkpoint: Option<Sender<CheckpointJob>>,
     reports: Receiver<Result<Report, DiskError>>,
     reporter: Reporter,
     threads: Vec<JoinHandle<()>>,
@@ -70,14 +70,14 @@ pub(super) struct DiskThreads {
     /// Number of jobs, mostly checkpoint parts, that the checkpoint thread has not finished.
     parts: usize,
     syncs: Arc<SyncTimes>,
-    pub(super) room: Arc<Room>,
+    pub(super) free_space: Arc<FreeSpace>,
     unmerged: UnmergedFile,
     /// Whether saving unmerged writes has failed. The log must then not record their removal.
     has_failed: bool,
 }
 
 #[derive(Debug)]
-enum ImageJob {
+enum CheckpointJob {
     Begin {
         start: Seq,
         is_urgent: bool,
@@ -106,47 +106,49 @@ impl DiskThreads {
         waker: &Stopper,
     ) -> io::Result<Self> {
         let (log, log_jobs) = mpsc::channel();
-        let (image, image_jobs) = mpsc::channel();
+        let (checkpoint, checkpoint_jobs) = mpsc::channel();
         let (sender, reports) = mpsc::channel();
         let reporter = Reporter { sender, waker: waker.clone() };
         let owner = appender.owner();
         let syncs = Arc::new(SyncTimes::default());
-        let room = Arc::new(Room::new(directory.path(), waker));
+        let free_space = Arc::new(FreeSpace::new(directory.path(), waker));
         let writer = LogWriter::new(
             directory.clone(),
-            Arc::clone(&room),
+            Arc::clone(&free_space),
             appender,
             fsync,
             Arc::clone(&syncs),
         );
         let writer = Arc::new(Mutex::new(writer));
         let log_thread = thread::Builder::new().name("log".to_owned());
-        let panics = ReportsPanic(reporter.clone());
+        let panics = PanicGuard(reporter.clone());
         let log_writer = Arc::clone(&writer);
         let log_thread = log_thread.spawn(move || {
             log_thread::run(&log_writer, &log_jobs, &panics.0);
         })?;
-        let disks = (directory.clone(), directory.waiting_for(&room));
-        let image_thread = thread::Builder::new().name("checkpoint".to_owned());
-        let panics = ReportsPanic(reporter.clone());
-        let image_thread = image_thread.spawn(move || {
-            if let Err(error) = run_image(disks, owner, &image_jobs, &panics.0) {
+        let (disk, waiting_disk) = (directory.clone(), directory.waiting_for_space(&free_space));
+        let checkpoint_thread = thread::Builder::new().name("checkpoint".to_owned());
+        let panics = PanicGuard(reporter.clone());
+        let checkpoint_thread = checkpoint_thread.spawn(move || {
+            if let Err(error) =
+                write_checkpoints(disk, waiting_disk, owner, &checkpoint_jobs, &panics.0)
+            {
                 panics.0.send(Err(error));
             }
         })?;
         Ok(Self {
             log: Some(log),
             writer,
-            image: Some(image),
+            checkpoint: Some(checkpoint),
             reports,
             reporter,
-            threads: vec![log_thread, image_thread],
+            threads: vec![log_thread, checkpoint_thread],
             is_busy: false,
             spare: Vec::new(),
             segment: None,
             parts: 0,
             syncs,
-            room,
+            free_space,
             unmerged: UnmergedFile::new(directory.path()),
             has_failed: false,
         })
@@ -155,20 +157,20 @@ impl DiskThreads {
     pub(super) fn measure(&self, measured: &mut Measured) {
         let syncs = *log_thread::lock(&self.syncs);
         (measured.log_syncs, measured.running_sync) = (syncs.durations, syncs.running);
-        measured.space = self.room.look();
+        measured.space = self.free_space.measure();
     }
 
     /// Returns the next completed disk operation, if there is one.
-    pub(super) fn poll(&mut self) -> Result<Option<Done>, DiskError> {
+    pub(super) fn poll(&mut self) -> Result<Option<Completion>, DiskError> {
         let Ok(report) = self.reports.try_recv() else { return Ok(None) };
         Ok(Some(match report? {
             Report::Durable { batch, spare, segment } => {
                 self.is_busy = false;
                 self.spare = spare;
                 self.segment = segment.or(self.segment);
-                Done::Durable(batch)
+                Completion::Durable(batch)
             }
-            Report::Image(done) => {
+            Report::Checkpoint(done) => {
                 self.parts -= 1;
                 done
             }
@@ -177,10 +179,10 @@ impl DiskThreads {
 
     /// Closes the log for a graceful shutdown and waits for both threads. A checkpoint in progress is left unfinished.
     pub(super) fn close(mut self) -> Result<(), DiskError> {
-        self.room.give_up();
-        self.ask_log(LogJob::Close);
+        self.free_space.stop_waiting();
+        self.send_log_job(LogJob::Close);
         self.log = None;
-        self.image = None;
+        self.checkpoint = None;
         for thread in self.threads.drain(..) {
             if let Err(panicked) = thread.join() {
                 std::panic::resume_unwind(panicked);
@@ -194,25 +196,25 @@ impl DiskThreads {
     }
 
     /// Writes a batch on the calling thread, if that is possible without waiting.
-    fn write_at_once(&self, append: &mut Append<'_>) -> Result<AtOnce, DiskError> {
+    fn write_inline(&self, append: &mut Append<'_>) -> Result<InlineWrite, DiskError> {
         match self.writer.try_lock() {
-            Ok(mut writer) => writer.write_at_once(append),
+            Ok(mut writer) => writer.write_inline(append),
             // A thread that panicked reports that itself.
-            Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => Ok(AtOnce::NotNow),
+            Err(TryLockError::WouldBlock | TryLockError::Poisoned(_)) => Ok(InlineWrite::Deferred),
         }
     }
 
-    fn ask_log(&self, job: LogJob) {
+    fn send_log_job(&self, job: LogJob) {
         if let Some(log) = &self.log {
             // If the thread has ended, it has reported why.
             let _ = log.send(job);
         }
     }
 
-    fn send_image(&mut self, job: ImageJob) {
+    fn send_checkpoint_job(&mut self, job: CheckpointJob) {
         self.parts += 1;
-        if let Some(image) = &self.image {
-            let _ = image.send(job);
+        if let Some(checkpoint) = &self.checkpoint {
+            let _ = checkpoint.send(job);
         }
     }
 }
@@ -223,14 +225,14 @@ impl Storage for DiskThreads {
     }
 
     fn append(&mut self, mut append: Append<'_>) -> Appended {
-        match self.write_at_once(&mut append) {
-            Ok(AtOnce::Written { sooner }) => {
-                if sooner {
-                    self.ask_log(LogJob::Written);
+        match self.write_inline(&mut append) {
+            Ok(InlineWrite::Written { sync_sooner }) => {
+                if sync_sooner {
+                    self.send_log_job(LogJob::Written);
                 }
                 return Appended::Durable;
             }
-            Ok(AtOnce::NotNow) => {}
+            Ok(InlineWrite::Deferred) => {}
             Err(error) => {
                 self.is_busy = true;
                 self.reporter.send(Err(error));
@@ -240,31 +242,33 @@ impl Storage for DiskThreads {
         let Append { batch, entries, sync, rotate } = append;
         let entries = std::mem::replace(entries, std::mem::take(&mut self.spare));
         self.is_busy = true;
-        self.ask_log(LogJob::Append { batch, entries, sync, rotate });
+        self.send_log_job(LogJob::Append { batch, entries, sync, rotate });
         Appended::UnderWay
     }
 
     fn has_image_room(&self) -> bool {
-        self.parts < IMAGE_PARTS_MAX && !self.has_failed
+        self.parts < CHECKPOINT_PARTS_MAX && !self.has_failed
     }
 
     fn write_image(&mut self, part: ImagePart<'_>) {
         match part {
             ImagePart::Begin { is_urgent } => {
                 let start = self.segment.expect("a checkpoint begins after its segment");
-                self.send_image(ImageJob::Begin { start, is_urgent });
+                self.send_checkpoint_job(CheckpointJob::Begin { start, is_urgent });
             }
-            ImagePart::Entries(entries) => self.send_image(ImageJob::Entries(entries.to_vec())),
-            ImagePart::End => self.send_image(ImageJob::End),
+            ImagePart::Entries(entries) => {
+                self.send_checkpoint_job(CheckpointJob::Entries(entries.to_vec()))
+            }
+            ImagePart::End => self.send_checkpoint_job(CheckpointJob::End),
         }
     }
 
     fn save_format(&mut self, format: log::Format) {
-        self.send_image(ImageJob::Format(format));
+        self.send_checkpoint_job(CheckpointJob::Format(format));
     }
 
     fn save_incarnation(&mut self, incarnation: u64) {
-        self.send_image(ImageJob::Incarnation(incarnation));
+        self.send_checkpoint_job(CheckpointJob::Incarnation(incarnation));
     }
 
     fn save_unmerged(&mut self, commands: &[u8]) {
@@ -275,68 +279,73 @@ impl Storage for DiskThreads {
     }
 
     fn save_map(&mut self, map: &Map) {
-        self.send_image(ImageJob::Map(map.clone()));
+        self.send_checkpoint_job(CheckpointJob::Map(map.clone()));
     }
 
     fn read_log(&mut self, read: LogRead) -> bool {
-        self.send_image(ImageJob::ReadLog(read));
+        self.send_checkpoint_job(CheckpointJob::ReadLog(read));
         true
     }
 
     fn set_recovered(&mut self) {
-        self.send_image(ImageJob::Recovered);
+        self.send_checkpoint_job(CheckpointJob::Recovered);
     }
 }
 
 /// Writes checkpoints until the event loop ends. A checkpoint that runs out of disk space is abandoned, because the log
 /// needs the space more.
-fn run_image(
-    (mut disk, mut waiting_disk): (Directory, Directory),
+fn write_checkpoints(
+    mut disk: Directory,
+    mut waiting_disk: Directory,
     owner: log::Owner,
-    jobs: &Receiver<ImageJob>,
+    jobs: &Receiver<CheckpointJob>,
     reporter: &Reporter,
 ) -> Result<(), DiskError> {
-    let (mut writer, disk, mut pace) = (None, &mut disk, Pace::new(false));
+    let (mut writer, disk, mut pacer) = (None, &mut disk, Pacer::new(false));
     while let Ok(job) = jobs.recv() {
         let started = Instant::now();
-        let mut done = if matches!(job, ImageJob::End) { Done::NotSaved } else { Done::Written };
+        let mut done = if matches!(job, CheckpointJob::End) {
+            Completion::NotSaved
+        } else {
+            Completion::Written
+        };
         let outcome = match job {
-            ImageJob::Begin { start, is_urgent } => {
-                pace = Pace::new(is_urgent);
+            CheckpointJob::Begin { start, is_urgent } => {
+                pacer = Pacer::new(is_urgent);
                 let begun = CheckpointWriter::begin(disk, owner, start);
-                begun.and_then(|begun| sync_if_due(writer.insert(begun), disk, &mut pace))
+                begun.and_then(|begun| sync_if_due(writer.insert(begun), disk, &mut pacer))
             }
-            ImageJob::Entries(entries) => writer.as_mut().map_or(Ok(()), |writer| {
+            CheckpointJob::Entries(entries) => writer.as_mut().map_or(Ok(()), |writer| {
                 writer.write(disk, &entries)?;
-                sync_if_due(writer, disk, &mut pace)
+                sync_if_due(writer, disk, &mut pacer)
             }),
-            ImageJob::ReadLog(LogRead { from, size }) => {
-                done = Done::LogRead(log::read_chunk(disk, from, size));
+            CheckpointJob::ReadLog(LogRead { from, size }) => {
+                done = Completion::LogRead(log::read_chunk(disk, from, size));
                 Ok(())
             }
-            ImageJob::End => writer.take().map_or(Ok(()), |writer| {
+            CheckpointJob::End => writer.take().map_or(Ok(()), |writer| {
                 let saved = writer.finish(disk)?;
                 debug!(bytes = saved.bytes, entries = saved.records, "checkpoint synced");
-                done = Done::Saved;
+                done = Completion::Saved;
                 Ok(())
             }),
-            ImageJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
-            ImageJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
-            ImageJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
-            ImageJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
+            CheckpointJob::Incarnation(number) => Ok(log::renumbered(&mut waiting_disk, number)?),
+            CheckpointJob::Map(map) => Ok(log::save_map(&mut waiting_disk, map)?),
+            CheckpointJob::Format(format) => Ok(log::upgraded(&mut waiting_disk, format)?),
+            CheckpointJob::Recovered => Ok(log::recovered(&mut waiting_disk)?),
         };
         match outcome {
             Err(error) if error.full => {
-                info!("checkpoint given up: {}", error.reason);
+                info!("checkpoint abandoned: {}", error.reason);
                 writer = None;
                 CheckpointWriter::discard(disk)?;
             }
             outcome => outcome?,
         }
-        if matches!(done, Done::Written) {
-            thread::sleep(pace.sleep_after(started.elapsed()));
+        if matches!(done, Completion::Written) {
+            thread::sleep(pacer.sleep_after(started.elapsed()));
         }
-        reporter.send(Ok(Report::Image(done)));
+        reporter.send(Ok(Report::Checkpoint(done)));
     }
     Ok(())
 }
@@ -344,12 +353,12 @@ fn run_image(
 fn sync_if_due(
     writer: &mut CheckpointWriter<Directory>,
     disk: &mut Directory,
-    pace: &mut Pace,
+    pacer: &mut Pacer,
 ) -> Result<(), DiskError> {
-    if pace.wants_sync(writer.unsynced()) {
+    if pacer.wants_sync(writer.unsynced()) {
         let began = Instant::now();
         writer.sync(disk)?;
-        pace.on_synced(began.elapsed());
+        pacer.on_synced(began.elapsed());
     }
     Ok(())
 }
@@ -385,7 +394,7 @@ mod tests {
     /// Waits until the log thread has written a batch.
     fn wait_for(disk: &mut DiskThreads, events: &mut (Poll, Events)) {
         for _ in 0..200 {
-            if matches!(disk.poll().expect("the disk is sound"), Some(Done::Durable(_))) {
+            if matches!(disk.poll().expect("the disk is sound"), Some(Completion::Durable(_))) {
                 return;
             }
             let step = Duration::from_millis(100);
@@ -396,8 +405,8 @@ mod tests {
 
     #[test]
     fn the_loop_writes_what_is_small_and_needs_no_sync() {
-        let place = tempfile::tempdir().expect("a place for tests");
-        let (directory, opened, _) = open(place.path());
+        let folder = tempfile::tempdir().expect("a place for tests");
+        let (directory, opened, _) = open(folder.path());
         let poll = Poll::new().expect("an event queue");
         let waker = Stopper::new(poll.registry(), Token(0)).expect("a waker");
         let mut events = (poll, Events::with_capacity(1));
@@ -427,13 +436,13 @@ mod tests {
         wait_for(&mut disk, &mut events);
         // Hold the lock, as the log thread does while it syncs.
         let writer = Arc::clone(&disk.writer);
-        let held = log_thread::lock(&writer);
+        let guard = log_thread::lock(&writer);
         assert_eq!(append(&mut disk, 1, false, false), Appended::UnderWay);
-        drop(held);
+        drop(guard);
         wait_for(&mut disk, &mut events);
         disk.close().expect("the disk is sound");
         drop((directory, writer));
-        assert_eq!(open(place.path()).2, 3 + 1 + large as u64 + 1, "all of them, each once");
+        assert_eq!(open(folder.path()).2, 3 + 1 + large as u64 + 1, "all of them, each once");
     }
 
     #[test]
@@ -442,14 +451,14 @@ mod tests {
         let waker = Stopper::new(poll.registry(), Token(0)).expect("a waker");
         let (sender, reports) = mpsc::channel();
         // The clone keeps the waker, and with it the event, after the thread has ended.
-        let panics = ReportsPanic(Reporter { sender, waker: waker.clone() });
+        let panics = PanicGuard(Reporter { sender, waker: waker.clone() });
         let thread = thread::spawn(move || {
             let _reports_when_dropped = panics;
             panic!("a bug, as this test wants it");
         });
         thread.join().expect_err("it panicked");
         let error = reports.recv().expect("a report").expect_err("an error");
-        assert!(error.to_string().starts_with("can't go on writing to the data"), "{error}");
+        assert!(error.to_string().starts_with("can't continue writing to the data"), "{error}");
         let mut events = Events::with_capacity(1);
         poll.poll(&mut events, Some(Duration::from_secs(20))).expect("an event queue");
         assert!(!events.is_empty(), "the loop was woken");

@@ -11,14 +11,14 @@ const SYNC_SIZE_MAX: u64 = 32 * 1024 * 1024;
 const THROUGHPUT: u64 = 64 * 1024;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pace {
+pub(super) struct Pacer {
     /// Whether the checkpoint stores a snapshot. The node then does not count towards a majority until it is complete.
     is_urgent: bool,
     /// The duration of this checkpoint's fastest sync. The first sync has only the header to write.
     latency: Option<Duration>,
 }
 
-impl Pace {
+impl Pacer {
     pub(super) const fn new(is_urgent: bool) -> Self {
         Self { is_urgent, latency: None }
     }
@@ -49,13 +49,13 @@ mod tests {
 
     /// Returns the checkpoint rate in MiB per second on a disk where every sync takes `sync_ms`, whatever its size.
     fn rate(is_urgent: bool, sync_ms: u64) -> f64 {
-        let (mut pace, sync) = (Pace::new(is_urgent), Duration::from_millis(sync_ms));
+        let (mut pacer, sync) = (Pacer::new(is_urgent), Duration::from_millis(sync_ms));
         let (mut unsynced, mut elapsed) = (0, Duration::ZERO);
         for _ in 0..1024 {
             unsynced += 1024 * 1024;
-            if pace.wants_sync(unsynced) {
-                pace.on_synced(sync);
-                (unsynced, elapsed) = (0, elapsed + sync + pace.sleep_after(sync));
+            if pacer.wants_sync(unsynced) {
+                pacer.on_synced(sync);
+                (unsynced, elapsed) = (0, elapsed + sync + pacer.sleep_after(sync));
             }
         }
         1024.0 / elapsed.as_secs_f64()
@@ -68,8 +68,8 @@ mod tests {
 
     #[test]
     fn a_disk_with_little_throughput_gets_small_syncs() {
-        let mut pace = Pace::new(false);
-        [1, 500].into_iter().for_each(|ms| pace.on_synced(Duration::from_millis(ms)));
-        assert!(pace.wants_sync(SYNC_SIZE_MIN) && !pace.wants_sync(SYNC_SIZE_MIN - 1));
+        let mut pacer = Pacer::new(false);
+        [1, 500].into_iter().for_each(|ms| pacer.on_synced(Duration::from_millis(ms)));
+        assert!(pacer.wants_sync(SYNC_SIZE_MIN) && !pacer.wants_sync(SYNC_SIZE_MIN - 1));
     }
 }

@@ -13,13 +13,13 @@ const STEP: u64 = 1024 * 1024;
 
 /// Tracks which part of a sequentially written file is still cached.
 #[derive(Debug, Default)]
-pub(super) struct Cached {
+pub(super) struct CachedRange {
     /// The offset at which the last write started. Later writes may overwrite its padding, but nothing before it.
     finished: AtomicU64,
     released: AtomicU64,
 }
 
-impl Cached {
+impl CachedRange {
     pub(super) fn on_written(&self, offset: u64) {
         self.finished.store(offset, Relaxed);
     }

@@ -7,7 +7,7 @@ use log::{Batch, Chunk, DiskError, Seq};
 
 /// A completed disk operation.
 #[derive(Debug)]
-pub(crate) enum Done {
+pub(crate) enum Completion {
     /// This batch and all before it are durable.
     Durable(Batch),
     /// A checkpoint is complete.
@@ -29,7 +29,7 @@ pub(crate) enum Report {
         segment: Option<Seq>,
     },
     /// The checkpoint thread has finished a job.
-    Image(Done),
+    Checkpoint(Completion),
 }
 
 /// Sends a thread's reports to the loop.
@@ -49,15 +49,15 @@ impl Reporter {
 }
 
 /// A guard that reports a panic of its thread when it is dropped. Otherwise the loop would wait forever.
-pub(crate) struct ReportsPanic(pub(crate) Reporter);
+pub(crate) struct PanicGuard(pub(crate) Reporter);
 
-impl Drop for ReportsPanic {
+impl Drop for PanicGuard {
     fn drop(&mut self) {
         if thread::panicking() {
             self.0.send(Err(DiskError {
-                action: "go on writing to",
+                action: "continue writing to",
                 file: "the data directory".to_owned(),
-                reason: "a bug ended the thread that writes; see the message above".to_owned(),
+                reason: "a writer thread panicked; see the message above".to_owned(),
                 full: false,
             }));
         }

@@ -51,7 +51,7 @@ impl UnmergedFile {
         File::open(&self.directory)?.sync_all()?;
         tracing::warn!(
             "this node has old writes of databases 1 or 2 that the other members have deleted or never \
-             had. They are removed here and saved in {0}. To write them again, over newer values: \
+             had. They are removed here and saved in {0}. To restore them, overwriting newer values: \
              redis-cli -p PORT --pipe < {0}",
             path.display()
         );

@@ -53,7 +53,7 @@ impl Encryption {
 
     pub(crate) fn set_shards(&mut self, members: Vec<MemberAddress>) {
         self.shards = members;
-        self.tls.set_guests(&self.options, &self.shards);
+        self.tls.set_shard_hosts(&self.options, &self.shards);
     }
 
     pub(crate) fn is_member(&self, id: NodeId) -> bool {
@@ -71,8 +71,8 @@ impl Encryption {
 
     /// Warns if the client of this link has a certificate that expires soon.
     pub(crate) fn warn_of_expiry(&mut self, link: &Link) {
-        let Some(holder) = link.holder() else { return };
-        if let Some(warning) = self.warnings.on_used(holder, UnixTime::now().as_secs()) {
+        let Some(certificate) = link.certificate() else { return };
+        if let Some(warning) = self.warnings.on_used(certificate, UnixTime::now().as_secs()) {
             warn!("{warning}");
         }
     }
@@ -81,11 +81,13 @@ impl Encryption {
     pub(crate) fn reload(&mut self) {
         match Tls::read(&self.options, &self.members) {
             Ok(tls) => {
-                tls.set_guests(&self.options, &self.shards);
+                tls.set_shard_hosts(&self.options, &self.shards);
                 self.tls = tls;
-                info!("read the files for TLS again; new connections use them");
+                info!("reloaded the TLS files; new connections use them");
             }
-            Err(error) => error!("the files for TLS stay as they were read before: {error}"),
+            Err(error) => {
+                error!("can't reload the TLS files, so the previous ones stay in use: {error}")
+            }
         }
     }
 }
@@ -102,7 +104,7 @@ pub(crate) mod bench {
     use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 
     use super::*;
-    use crate::tls::{AskClients, Secret, TlsFiles, authorities, client_certificate, provider};
+    use crate::tls::{ClientAuth, Secret, TlsFiles, authorities, client_certificate, provider};
     use node::Proof;
     use rustls::pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _};
 
@@ -113,11 +115,11 @@ pub(crate) mod bench {
         std::fs::write(&path, secret.text()).expect("a place for tests");
         let mode = std::fs::Permissions::from_mode(0o600);
         std::fs::set_permissions(&path, mode).expect("it is ours");
-        let (files, ask_clients) = (TlsFiles::Secret(path), AskClients::Optional);
+        let (files, client_auth) = (TlsFiles::Secret(path), ClientAuth::Optional);
         let options = TlsOptions {
             files,
             only: false,
-            ask_clients,
+            client_auth,
             names: Vec::new(),
             shard_hosts: Vec::new(),
         };

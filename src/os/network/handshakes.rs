@@ -14,14 +14,14 @@ const HANDSHAKES_MAX: usize = 1000;
 /// Number of additional handshakes allowed from this machine, so that its operator can always connect.
 const RESERVED: usize = 50;
 /// The handshake timeout: enough for four round trips on a bad mobile connection.
-const WITHIN: Millis = Millis(10_000);
+const TIMEOUT: Millis = Millis(10_000);
 /// Maximum number of handshake steps in one turn. With the slowest key exchange (P-384), a step takes two milliseconds.
 const STEPS_MAX: usize = 5;
 
 /// The pending handshakes with their deadlines, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Handshakes {
-    begun: VecDeque<(Instant, LinkId)>,
+    pending: VecDeque<(Instant, LinkId)>,
     /// Number of handshake steps attempted in this turn.
     steps: usize,
 }
@@ -30,16 +30,16 @@ impl Handshakes {
     /// Registers the handshake of a link. Returns false if too many are pending.
     pub(super) fn begin(&mut self, now: Instant, link: LinkId, is_local: bool) -> bool {
         let reserved = if is_local { RESERVED } else { 0 };
-        let fits = self.begun.len() < HANDSHAKES_MAX + reserved;
+        let fits = self.pending.len() < HANDSHAKES_MAX + reserved;
         if fits {
-            self.begun.push_back((now + WITHIN, link));
+            self.pending.push_back((now + TIMEOUT, link));
         }
         fits
     }
 
     /// Removes a link whose handshake has ended, or that has closed.
     pub(super) fn end(&mut self, link: LinkId) {
-        self.begun.retain(|(_, begun)| *begun != link);
+        self.pending.retain(|(_, pending)| *pending != link);
     }
 
     /// Counts a handshake step, and returns whether it is still allowed in this turn.
@@ -54,17 +54,17 @@ impl Handshakes {
 
     /// Extends the deadlines of all pending handshakes by `span`.
     pub(super) fn postpone(&mut self, span: Millis) {
-        self.begun.iter_mut().for_each(|(until, _)| *until = *until + span);
+        self.pending.iter_mut().for_each(|(until, _)| *until = *until + span);
     }
 
     /// Removes and returns a link whose handshake has timed out.
-    pub(super) fn pop_late(&mut self, now: Instant) -> Option<LinkId> {
-        self.begun.pop_front_if(|(until, _)| *until <= now).map(|(_, link)| link)
+    pub(super) fn pop_expired(&mut self, now: Instant) -> Option<LinkId> {
+        self.pending.pop_front_if(|(until, _)| *until <= now).map(|(_, link)| link)
     }
 
     /// When the next handshake times out.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        self.begun.front().map(|(until, _)| *until)
+        self.pending.front().map(|(until, _)| *until)
     }
 }
 
@@ -82,13 +82,13 @@ mod tests {
         assert!(!handshakes.begin(start, more, false));
         assert!(handshakes.begin(start + Millis(1), more, true));
         handshakes.end(LinkId(0));
-        assert_eq!(handshakes.due_at(), Some(start + WITHIN));
-        assert_eq!(handshakes.pop_late(start), None);
-        let late = std::iter::from_fn(|| handshakes.pop_late(start + WITHIN));
+        assert_eq!(handshakes.due_at(), Some(start + TIMEOUT));
+        assert_eq!(handshakes.pop_expired(start), None);
+        let late = std::iter::from_fn(|| handshakes.pop_expired(start + TIMEOUT));
         assert_eq!(late.count(), HANDSHAKES_MAX - 1);
-        assert_eq!(handshakes.due_at(), Some(start + Millis(1) + WITHIN));
+        assert_eq!(handshakes.due_at(), Some(start + Millis(1) + TIMEOUT));
         handshakes.postpone(Millis(30_000));
-        assert_eq!(handshakes.due_at(), Some(start + Millis(30_001) + WITHIN));
+        assert_eq!(handshakes.due_at(), Some(start + Millis(30_001) + TIMEOUT));
     }
 
     #[test]

@@ -18,12 +18,12 @@ use node::wire::{Frame, FrameStep, HELLO_SIZE_MAX, PEER_BYTE};
 /// The timeout for connecting, and for each read of the response.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-const NO_MEMBER: &str =
-    "it does not answer as a member; does it run this release, with the same secret or authority?";
+const NOT_A_MEMBER: &str =
+    "it does not answer as a member; does it run this release, with the same secret or CA?";
 
 /// A member's response to a join request.
 #[derive(Clone, Debug)]
-pub enum JoinAnswer {
+pub enum JoinResponse {
     Map {
         map: Map,
         /// The id and address of the member that responded.
@@ -36,12 +36,13 @@ pub enum JoinAnswer {
 
 /// Asks `member` for the cluster configuration. If `add` is set, the member also starts adding this node, whose address
 /// is `own`.
-pub fn ask_to_join(
+pub fn send_join_request(
     member: &MemberAddress,
-    (own, add): (&MemberAddress, bool),
+    own: &MemberAddress,
+    add: bool,
     tls: Option<&mut Tls>,
-) -> io::Result<JoinAnswer> {
-    let (mut stream, mut request, mut answer) = (connect(member)?, vec![PEER_BYTE], Vec::new());
+) -> io::Result<JoinResponse> {
+    let (mut stream, mut request, mut response) = (connect(member)?, vec![PEER_BYTE], Vec::new());
     Frame::Join { add, address: own.to_string().as_bytes() }.encode(&mut request);
     let tls = tls.map(|tls| Link::dial(tls, member).map(|link| (link, tls))).transpose();
     let mut tls = tls.map_err(|failed| io::Error::other(failed.0))?;
@@ -57,29 +58,29 @@ pub fn ask_to_join(
         let count = stream.read(&mut buffer)?;
         match &mut tls {
             Some((link, tls)) if count > 0 => {
-                link.receive(tls, &buffer[..count], &mut answer)
+                link.receive(tls, &buffer[..count], &mut response)
                     .map_err(|failed| io::Error::other(failed.0))?;
             }
-            Some(_) | None => answer.extend_from_slice(&buffer[..count]),
+            Some(_) | None => response.extend_from_slice(&buffer[..count]),
         }
-        let answer = match Frame::next(&answer, HELLO_SIZE_MAX) {
+        let response = match Frame::next(&response, HELLO_SIZE_MAX) {
             FrameStep::Incomplete { .. } if count > 0 => continue,
-            FrameStep::Complete { frame, .. } => read_answer(frame),
+            FrameStep::Complete { frame, .. } => read_response(frame),
             FrameStep::Incomplete { .. } | FrameStep::Broken(_) => None,
         };
-        return answer.ok_or_else(|| io::Error::other(NO_MEMBER));
+        return response.ok_or_else(|| io::Error::other(NOT_A_MEMBER));
     }
 }
 
-fn read_answer(frame: Frame<'_>) -> Option<JoinAnswer> {
+fn read_response(frame: Frame<'_>) -> Option<JoinResponse> {
     let text = |bytes| String::from_utf8_lossy(bytes).replace(char::is_control, " ");
     Some(match frame {
-        Frame::Joined { from, address, delay, map } => JoinAnswer::Map {
+        Frame::Joined { from, address, delay, map } => JoinResponse::Map {
             map: Map::decode(map)?,
             from: (from, MemberAddress::decode(address)?),
             delay: text(delay),
         },
-        Frame::Refuse { reason, .. } => JoinAnswer::Refused(text(reason)),
+        Frame::Refuse { reason, .. } => JoinResponse::Refused(text(reason)),
         _ => return None,
     })
 }

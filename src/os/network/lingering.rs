@@ -25,9 +25,9 @@ struct LingeringClose {
     /// Bytes dropped so far.
     size: usize,
     /// When the link is closed in any case.
-    end: Instant,
+    deadline: Instant,
     /// When the link is closed if no more bytes arrive.
-    silent: Instant,
+    idle_deadline: Instant,
 }
 
 /// All lingering links, oldest first.
@@ -37,8 +37,8 @@ pub(super) struct LingeringCloses(VecDeque<LingeringClose>);
 impl LingeringCloses {
     /// Adds a link. Returns the oldest one if there are too many: it must be closed.
     pub(super) fn add(&mut self, now: Instant, link: LinkId) -> Option<LinkId> {
-        let (end, silent) = (now + TIME_MAX, now + SILENCE_MAX);
-        self.0.push_back(LingeringClose { link, size: 0, end, silent });
+        let (deadline, idle_deadline) = (now + TIME_MAX, now + SILENCE_MAX);
+        self.0.push_back(LingeringClose { link, size: 0, deadline, idle_deadline });
         if self.0.len() > LINKS_MAX { self.pop() } else { None }
     }
 
@@ -62,38 +62,39 @@ impl LingeringCloses {
         now: Instant,
         mut drop_unread: impl FnMut(LinkId) -> Option<usize>,
     ) -> Vec<LinkId> {
-        let mut over = Vec::new();
+        let mut expired = Vec::new();
         self.0.retain_mut(|lingering| {
-            let goes_on =
-                drop_unread(lingering.link).is_some_and(|size| lingering.goes_on(now, size));
-            if !goes_on {
-                over.push(lingering.link);
+            let keeps_lingering = drop_unread(lingering.link)
+                .is_some_and(|size| lingering.keeps_lingering(now, size));
+            if !keeps_lingering {
+                expired.push(lingering.link);
             }
-            goes_on
+            keeps_lingering
         });
-        over
+        expired
     }
 
     /// Extends the deadlines of all links by `span`.
     pub(super) fn postpone(&mut self, span: Millis) {
         for lingering in &mut self.0 {
-            (lingering.end, lingering.silent) = (lingering.end + span, lingering.silent + span);
+            (lingering.deadline, lingering.idle_deadline) =
+                (lingering.deadline + span, lingering.idle_deadline + span);
         }
     }
 
     /// When the next link times out if no more bytes arrive.
     pub(super) fn due_at(&self) -> Option<Instant> {
-        self.0.iter().map(|lingering| lingering.end.min(lingering.silent)).min()
+        self.0.iter().map(|lingering| lingering.deadline.min(lingering.idle_deadline)).min()
     }
 }
 
 impl LingeringClose {
     /// Records that `size` bytes have arrived. Returns whether the link may keep lingering.
-    fn goes_on(&mut self, now: Instant, size: usize) -> bool {
+    fn keeps_lingering(&mut self, now: Instant, size: usize) -> bool {
         self.size += size;
         if size > 0 {
-            self.silent = now + SILENCE_MAX;
+            self.idle_deadline = now + SILENCE_MAX;
         }
-        now < self.end.min(self.silent) && self.size <= SIZE_MAX
+        now < self.deadline.min(self.idle_deadline) && self.size <= SIZE_MAX
     }
 }

@@ -208,7 +208,7 @@ impl Listeners {
     /// Pauses accepting briefly. Connections wait in the backlog.
     pub(crate) fn pause(&mut self, now: Instant, reason: std::fmt::Arguments<'_>) {
         self.paused_until = Some(now + PAUSE);
-        self.warn(now, format_args!("new connections wait: {reason}"));
+        self.warn(now, format_args!("accepting new connections is paused: {reason}"));
     }
 
     fn warn(&mut self, now: Instant, what: std::fmt::Arguments<'_>) {

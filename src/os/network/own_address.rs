@@ -23,24 +23,25 @@ const LOOKUP_MAX: Duration = Duration::from_secs(5);
 ///
 /// If an address is malformed or does not resolve, or if it is a host name that other machines use for this one but
 /// that resolves to loopback here.
-pub fn listen_addresses(asked: &[String]) -> Result<Vec<SocketAddr>, ListenError> {
+pub fn listen_addresses(addresses: &[String]) -> Result<Vec<SocketAddr>, ListenError> {
     let mut all = Vec::new();
-    for text in asked {
-        let failed = |why| ListenError { address: without_password(text).to_owned(), why };
+    for text in addresses {
+        let failed = |kind| ListenError { address: without_password(text).to_owned(), kind };
         let Address { host, port, password, database, .. } =
-            Address::parse(text).map_err(|error| failed(Why::Malformed(error)))?;
+            Address::parse(text).map_err(|error| failed(ListenErrorKind::Malformed(error)))?;
         if password.is_some() || database.is_some() {
-            return Err(failed(Why::Malformed(AddressError::TooMuch)));
+            return Err(failed(ListenErrorKind::Malformed(AddressError::TooMuch)));
         }
         let port = port.unwrap_or_default();
         let found = match host.parse::<IpAddr>() {
             Ok(ip) => vec![SocketAddr::new(ip, port)],
-            Err(_) => addresses_of(&host, port).map_err(|error| failed(Why::NotFound(error)))?,
+            Err(_) => addresses_of(&host, port)
+                .map_err(|error| failed(ListenErrorKind::NotFound(error)))?,
         };
         let is_name = host.parse::<IpAddr>().is_err() && !host.eq_ignore_ascii_case("localhost");
         match found.first() {
             Some(first) if is_name && found.iter().all(|found| found.ip().is_loopback()) => {
-                return Err(failed(Why::Loopback(first.ip())));
+                return Err(failed(ListenErrorKind::Loopback(first.ip())));
             }
             _ => all.extend(found),
         }
@@ -66,7 +67,7 @@ pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
     let mut unknown: Vec<String> = members.iter().map(ToString::to_string).collect();
     for member in members {
         let sender = sender.clone();
-        let look = move || {
+        let resolve = move || {
             let is_own = match &member {
                 MemberAddress::Ip(address) => Ok(is_own(address.ip())),
                 MemberAddress::Name(host, port) => addresses_of(host, *port)
@@ -75,7 +76,7 @@ pub fn own_members(members: &[String], ports: &[u16]) -> OwnMembers {
             // The receiver is gone if the lookup has timed out.
             let _ = is_own.map(|is_own| sender.send((member.to_string(), is_own)));
         };
-        if thread::Builder::new().name("resolver".to_owned()).spawn(look).is_err() {
+        if thread::Builder::new().name("resolver".to_owned()).spawn(resolve).is_err() {
             break;
         }
     }
@@ -101,11 +102,11 @@ fn is_own(ip: IpAddr) -> bool {
 #[derive(Debug)]
 pub struct ListenError {
     address: String,
-    why: Why,
+    kind: ListenErrorKind,
 }
 
 #[derive(Debug)]
-enum Why {
+enum ListenErrorKind {
     /// The host name resolves to this loopback address on this machine.
     Loopback(IpAddr),
     Malformed(AddressError),
@@ -114,30 +115,30 @@ enum Why {
 
 impl ListenError {
     /// Whether the error may be temporary: a name did not resolve, but might on a later start.
-    pub const fn may_pass(&self) -> bool {
-        matches!(self.why, Why::NotFound(_))
+    pub const fn is_temporary(&self) -> bool {
+        matches!(self.kind, ListenErrorKind::NotFound(_))
     }
 }
 
 impl fmt::Display for ListenError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let address = &self.address;
-        match &self.why {
-            Why::Loopback(ip) => {
+        match &self.kind {
+            ListenErrorKind::Loopback(ip) => {
                 write!(
                     f,
-                    "can't listen on {address} for other machines: on this one the name means {ip} "
+                    "can't listen on {address} for other machines: on this one the name resolves to {ip} "
                 )?;
                 write!(f, "(see /etc/hosts); give the IP address, or 0.0.0.0 for all")
             }
-            Why::Malformed(error) => {
+            ListenErrorKind::Malformed(error) => {
                 write!(
                     f,
                     "bad address {address:?} in --listen: {error}; expected an address of this machine "
                 )?;
                 write!(f, "like 10.0.0.1, db1 or [2001:db8::1]:7000, or 0.0.0.0 or [::] for all")
             }
-            Why::NotFound(error) => {
+            ListenErrorKind::NotFound(error) => {
                 write!(f, "can't find the address of {address} in --listen: {error}")
             }
         }

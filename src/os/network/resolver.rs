@@ -14,20 +14,20 @@ use base::record::NodeId;
 const ADDRESSES_MAX: usize = 16;
 
 /// The result of a lookup.
-pub(super) type Found = io::Result<Vec<SocketAddr>>;
+pub(super) type LookupResult = io::Result<Vec<SocketAddr>>;
 
 /// Runs lookups for the event loop, and wakes it when one finishes.
 pub(super) struct Resolver {
     waker: Stopper,
-    sender: Sender<(NodeId, Found)>,
-    found: Receiver<(NodeId, Found)>,
-    under_way: usize,
+    sender: Sender<(NodeId, LookupResult)>,
+    found: Receiver<(NodeId, LookupResult)>,
+    in_progress: usize,
 }
 
 impl Resolver {
     pub(super) fn new(waker: &Stopper) -> Self {
         let (sender, found) = mpsc::channel();
-        Self { waker: waker.clone(), sender, found, under_way: 0 }
+        Self { waker: waker.clone(), sender, found, in_progress: 0 }
     }
 
     /// Starts resolving the host of a member. The caller starts no other lookup for that member until this one has
@@ -40,7 +40,7 @@ impl Resolver {
                 waker.wake();
             }
         };
-        self.under_way += 1;
+        self.in_progress += 1;
         if let Err(error) = thread::Builder::new().name("resolver".to_owned()).spawn(run) {
             // Report the failure as the lookup's result, which the next turn picks up.
             let _ = self.sender.send((member, Err(error)));
@@ -49,12 +49,12 @@ impl Resolver {
     }
 
     /// Returns the result of a finished lookup, if there is one.
-    pub(super) fn poll(&mut self) -> Option<(NodeId, Found)> {
-        if self.under_way == 0 {
+    pub(super) fn poll(&mut self) -> Option<(NodeId, LookupResult)> {
+        if self.in_progress == 0 {
             return None;
         }
         let found = self.found.try_recv().ok()?;
-        self.under_way -= 1;
+        self.in_progress -= 1;
         Some(found)
     }
 }
@@ -64,7 +64,7 @@ impl Resolver {
 /// # Errors
 ///
 /// If the host has no address at which another machine could be reached.
-pub(super) fn addresses_of(host: &str, port: u16) -> Found {
+pub(super) fn addresses_of(host: &str, port: u16) -> LookupResult {
     // Some name servers answer 0.0.0.0 for names that they block.
     let found = (host, port).to_socket_addrs()?.filter(|address| !address.ip().is_unspecified());
     let found: Vec<SocketAddr> = found.take(ADDRESSES_MAX).collect();

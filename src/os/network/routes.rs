@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 
 use tracing::{info, warn};
 
-use super::resolver::{Found, Resolver};
+use super::resolver::{LookupResult, Resolver};
 use crate::process::stop::Stopper;
 use base::{
     limits::Timing,
@@ -20,10 +20,10 @@ use base::{
 
 /// How long the result of a lookup is cached. Without this a slow lookup would be out of date before a dial can use it,
 /// and rapid dials would query the name server each time.
-const FRESH: Millis = Millis(1000);
+const LOOKUP_TTL: Millis = Millis(1000);
 /// A link that lasts this long really leads to the member. Any other link would have been closed for its silence by
 /// then.
-const LASTING: Millis = Millis(2 * Timing::SILENCE_MAX.0);
+const STABLE_LINK_AGE: Millis = Millis(2 * Timing::SILENCE_MAX.0);
 
 /// The addresses and dial state of all members.
 pub(super) struct Routes {
@@ -41,7 +41,7 @@ struct Route {
     left: usize,
     lookup: Lookup,
     /// Whether the last lookup failed, which has then been logged.
-    is_lost: bool,
+    lookup_failed: bool,
     /// When the last dial succeeded.
     opened: Option<Instant>,
 }
@@ -50,7 +50,7 @@ struct Route {
 enum Lookup {
     Done(Instant),
     Never,
-    UnderWay,
+    InProgress,
 }
 
 impl Routes {
@@ -94,7 +94,7 @@ impl Routes {
 
     /// Whether the current dial is waiting for a lookup.
     pub(super) fn is_looking_up(&self, member: NodeId) -> bool {
-        self.routes.get(&member).is_some_and(|route| route.lookup == Lookup::UnderWay)
+        self.routes.get(&member).is_some_and(|route| route.lookup == Lookup::InProgress)
     }
 
     /// Records that the last address from [`Routes::next`] was reached.
@@ -108,8 +108,8 @@ impl Routes {
         // The member may have moved meanwhile.
         self.routes
             .get_mut(&member)
-            .filter(|route| route.lookup == Lookup::UnderWay)?
-            .on_found(now, found);
+            .filter(|route| route.lookup == Lookup::InProgress)?
+            .on_lookup_done(now, found);
         Some(member)
     }
 }
@@ -120,22 +120,22 @@ impl Route {
             MemberAddress::Ip(address) => VecDeque::from([*address]),
             MemberAddress::Name(..) => VecDeque::new(),
         };
-        Self { address, known, left: 0, lookup: Lookup::Never, is_lost: false, opened: None }
+        Self { address, known, left: 0, lookup: Lookup::Never, lookup_failed: false, opened: None }
     }
 
     /// Starts a dial. Returns whether a new lookup is needed.
     fn begin(&mut self, now: Instant) -> bool {
-        if self.opened.take().is_some_and(|opened| now.since(opened) >= LASTING) {
+        if self.opened.take().is_some_and(|opened| now.since(opened) >= STABLE_LINK_AGE) {
             self.known.rotate_right(1);
         }
         self.left = self.known.len();
         if matches!(self.address, MemberAddress::Ip(_)) {
             return false;
         }
-        let is_fresh = matches!(self.lookup, Lookup::Done(at) if now.since(at) < FRESH);
-        let is_new = !is_fresh && self.lookup != Lookup::UnderWay;
+        let is_fresh = matches!(self.lookup, Lookup::Done(at) if now.since(at) < LOOKUP_TTL);
+        let is_new = !is_fresh && self.lookup != Lookup::InProgress;
         if !is_fresh {
-            (self.left, self.lookup) = (0, Lookup::UnderWay);
+            (self.left, self.lookup) = (0, Lookup::InProgress);
         }
         is_new
     }
@@ -147,7 +147,7 @@ impl Route {
     }
 
     /// Applies the result of a lookup. Addresses that were already known keep their order, after the new ones.
-    fn on_found(&mut self, now: Instant, found: Found) {
+    fn on_lookup_done(&mut self, now: Instant, found: LookupResult) {
         self.lookup = Lookup::Done(now);
         let name = &self.address;
         match found {
@@ -155,14 +155,14 @@ impl Route {
                 self.known.retain(|known| found.contains(known));
                 let new = found.iter().filter(|found| !self.known.contains(found));
                 self.known = new.chain(&self.known).copied().collect();
-                if std::mem::take(&mut self.is_lost) {
+                if std::mem::take(&mut self.lookup_failed) {
                     info!("found the address of {name}");
                 }
             }
             // Keep the known addresses, which may still be right.
             Err(error) => {
-                if !std::mem::replace(&mut self.is_lost, true) {
-                    warn!("can't find the address of {name}, and will go on trying: {error}");
+                if !std::mem::replace(&mut self.lookup_failed, true) {
+                    warn!("can't find the address of {name}, and will keep trying: {error}");
                 }
             }
         }
@@ -180,7 +180,7 @@ mod tests {
         SocketAddr::from(([10, 0, 0, last], 9000))
     }
 
-    fn found(last: &[u8]) -> Found {
+    fn found(last: &[u8]) -> LookupResult {
         Ok(last.iter().copied().map(address).collect())
     }
 
@@ -211,33 +211,33 @@ mod tests {
         let mut route = route("db1:9000");
         assert!(route.begin(seconds(0)));
         assert_eq!(rest(&mut route), []);
-        route.on_found(seconds(0), found(&[1, 2, 3]));
+        route.on_lookup_done(seconds(0), found(&[1, 2, 3]));
         assert_eq!(rest(&mut route), [1, 2, 3].map(address), "all refuse");
 
         // No address responds, so each dial is abandoned after its first address.
         for (second, turn) in [(2, 1), (4, 2), (6, 3), (8, 1)] {
             assert!(route.begin(seconds(second)));
-            route.on_found(seconds(second), found(&[3, 2, 1]));
+            route.on_lookup_done(seconds(second), found(&[3, 2, 1]));
             assert_eq!(route.next(), Some(address(turn)));
         }
         // The name resolves to different addresses, except for one.
         assert!(route.begin(seconds(10)));
-        route.on_found(seconds(10), found(&[2, 9]));
+        route.on_lookup_done(seconds(10), found(&[2, 9]));
         assert_eq!(rest(&mut route), [9, 2].map(address));
     }
 
     #[test]
     fn the_address_of_a_lasting_link_is_the_first_again() {
         let mut route = route("db1:9000");
-        let lasting = LASTING.0 / 1000;
+        let lasting = STABLE_LINK_AGE.0 / 1000;
         for (opened, lost, first) in [(0, lasting, 2), (1000, 1000 + lasting - 1, 1)] {
             route.known = [1, 2].map(address).into();
             route.begin(seconds(opened));
-            route.on_found(seconds(opened), found(&[1, 2]));
+            route.on_lookup_done(seconds(opened), found(&[1, 2]));
             assert_eq!([route.next(), route.next()], [1, 2].map(|last| Some(address(last))));
             route.opened = Some(seconds(opened));
             route.begin(seconds(lost));
-            route.on_found(seconds(lost), found(&[1, 2]));
+            route.on_lookup_done(seconds(lost), found(&[1, 2]));
             assert_eq!(route.next(), Some(address(first)));
         }
     }
@@ -247,12 +247,12 @@ mod tests {
         let mut route = route("db1:9000");
         assert!(route.begin(seconds(0)));
         assert!(!route.begin(seconds(2)), "one lookup at a time");
-        route.on_found(seconds(3), found(&[1]));
+        route.on_lookup_done(seconds(3), found(&[1]));
         assert_eq!(rest(&mut route), [address(1)]);
         assert!(!route.begin(Instant::from_micros(3_900_000)), "the answer is new");
         assert_eq!(rest(&mut route), [address(1)]);
         assert!(route.begin(seconds(4)));
-        route.on_found(seconds(5), Err(io::ErrorKind::TimedOut.into()));
+        route.on_lookup_done(seconds(5), Err(io::ErrorKind::TimedOut.into()));
         assert_eq!(rest(&mut route), [address(1)], "the last answer may still be right");
     }
 }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use super::join::{JoinAnswer, ask_to_join};
+use super::join::{JoinResponse, send_join_request};
 use crate::{
     process::stop::Stopper,
     tls::{Tls, TlsOptions},
@@ -29,20 +29,20 @@ use base::{
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The id and address of a member that has responded, and its cluster configuration.
-type Found = ((NodeId, MemberAddress), Map);
+type SeedResponse = ((NodeId, MemberAddress), Map);
 
 /// The handle to the thread that asks the seeds. The thread ends when this is dropped.
 pub(crate) struct Seeds {
     is_wanted: Arc<AtomicBool>,
-    found: Receiver<Found>,
+    found: Receiver<SeedResponse>,
 }
 
-struct Asker {
+struct SeedWorker {
     seeds: Vec<MemberAddress>,
     members: Members,
     tls: Option<TlsOptions>,
     is_wanted: Weak<AtomicBool>,
-    found: SyncSender<Found>,
+    found: SyncSender<SeedResponse>,
     waker: Stopper,
 }
 
@@ -61,7 +61,7 @@ impl Seeds {
         }
         let (is_wanted, (sender, found)) = (Arc::default(), mpsc::sync_channel(MEMBERS_MAX));
         let (members, waker) = (members.clone(), waker.clone());
-        let asker = Asker {
+        let worker = SeedWorker {
             seeds,
             members,
             tls,
@@ -69,7 +69,7 @@ impl Seeds {
             found: sender,
             waker,
         };
-        thread::Builder::new().name("seeds".to_owned()).spawn(move || asker.run())?;
+        thread::Builder::new().name("seeds".to_owned()).spawn(move || worker.run())?;
         Ok(Some(Self { is_wanted, found }))
     }
 
@@ -77,12 +77,12 @@ impl Seeds {
         self.is_wanted.store(is_wanted, Ordering::Relaxed);
     }
 
-    pub(crate) fn poll(&self) -> Option<Found> {
+    pub(crate) fn poll(&self) -> Option<SeedResponse> {
         self.found.try_recv().ok()
     }
 }
 
-impl Asker {
+impl SeedWorker {
     fn run(&self) {
         // Read the TLS files again for each search, because they may have been replaced. The reactor reports unusable
         // ones.
@@ -94,17 +94,17 @@ impl Asker {
         {
             search = if is_wanted { search.or_else(read) } else { None };
             if let Some(tls) = &mut search {
-                self.ask_all(tls);
+                self.query_all(tls);
             }
             thread::sleep(PAUSE);
         }
     }
 
-    fn ask_all(&self, tls: &mut Option<Tls>) {
+    fn query_all(&self, tls: &mut Option<Tls>) {
         let own = self.members.address(self.members.me());
         for seed in &self.seeds {
-            if let Ok(JoinAnswer::Map { map, from, .. }) =
-                ask_to_join(seed, (own, false), tls.as_mut())
+            if let Ok(JoinResponse::Map { map, from, .. }) =
+                send_join_request(seed, own, false, tls.as_mut())
                 && map.cluster == self.members.cluster_id()
                 && self.found.try_send((from, map)).is_ok()
             {

@@ -31,7 +31,7 @@ pub(super) struct Socket {
     /// Whether the system may hold bytes or an end of stream that we have not read.
     pub(super) unread: bool,
     /// Whether there is an urgent mark among the unread bytes.
-    marked: bool,
+    has_urgent_mark: bool,
     /// Whether an end of stream or an error follows the unread bytes.
     pub(super) hung_up: bool,
     /// Whether the end of the stream has been read.
@@ -39,7 +39,7 @@ pub(super) struct Socket {
     /// Whether the last write was short, so that the node is waiting for the socket to accept more.
     short: bool,
     /// Whether the socket is also registered for WRITABLE.
-    wants_room: bool,
+    wants_writable: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +75,7 @@ pub(super) enum Keepalive {
 
 /// The result of one read.
 #[derive(Debug)]
-pub(super) enum Got {
+pub(super) enum ReadOutcome {
     Bytes(usize),
     /// The end of the stream. Reported only once.
     End,
@@ -85,7 +85,7 @@ pub(super) enum Got {
 
 impl Socket {
     pub(super) const fn new(stream: TcpStream, state: State, interest: Interest) -> Self {
-        let wants_room = interest.is_writable();
+        let wants_writable = interest.is_writable();
         let layer = if matches!(state, State::Open) { Layer::Unknown } else { Layer::Plain };
         Self {
             stream,
@@ -93,18 +93,18 @@ impl Socket {
             layer,
             keepalive: Keepalive::None,
             unread: false,
-            marked: false,
+            has_urgent_mark: false,
             hung_up: false,
             ended: false,
             short: false,
-            wants_room,
+            wants_writable,
         }
     }
 
     /// Records the read readiness from an event. Returns true if the socket has just become readable.
     pub(super) fn on_readable(&mut self, event: &Event) -> bool {
         let hung_up = is_gone(event) || event.is_read_closed();
-        self.marked |= is_marked(event);
+        self.has_urgent_mark |= has_urgent_data(event);
         if self.ended || !(hung_up || event.is_readable()) {
             return false;
         }
@@ -114,13 +114,13 @@ impl Socket {
 
     /// Records the write readiness from an event. Returns true if the node was waiting to write.
     pub(super) fn on_writable(&mut self, event: &Event) -> bool {
-        let told = self.short && (event.is_writable() || is_gone(event));
-        self.short &= !told;
-        told
+        let was_waiting = self.short && (event.is_writable() || is_gone(event));
+        self.short &= !was_waiting;
+        was_waiting
     }
 
     /// Whether the socket is closed both ways. While there may be unread bytes, only a read finds that out.
-    pub(super) fn is_over(&self, event: &Event) -> bool {
+    pub(super) fn is_closed(&self, event: &Event) -> bool {
         self.ended && is_gone(event)
     }
 
@@ -144,24 +144,24 @@ impl Socket {
         }
     }
 
-    pub(super) fn read(&mut self, scratch: &mut [u8]) -> Got {
+    pub(super) fn read(&mut self, scratch: &mut [u8]) -> ReadOutcome {
         match retry(|| self.stream.read(scratch)) {
             Ok(0) => {
                 self.unread = false;
                 self.ended = true;
-                Got::End
+                ReadOutcome::End
             }
             Ok(count) => {
                 // A short read has emptied the socket, and new bytes cause a new event. But an end of stream, or bytes
                 // after an urgent mark, may already be there, and their event will not come again.
-                self.unread = count == scratch.len() || self.hung_up || self.marked;
-                Got::Bytes(count)
+                self.unread = count == scratch.len() || self.hung_up || self.has_urgent_mark;
+                ReadOutcome::Bytes(count)
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                (self.unread, self.marked) = (false, false);
-                Got::Nothing
+                (self.unread, self.has_urgent_mark) = (false, false);
+                ReadOutcome::Nothing
             }
-            Err(error) => Got::Failed(error),
+            Err(error) => ReadOutcome::Failed(error),
         }
     }
 
@@ -179,7 +179,7 @@ impl Socket {
                 Err(error) => return (0, Err(error)),
             };
             self.short = taken < bytes.len();
-            return (taken, self.want_room(self.short, registry, token));
+            return (taken, self.set_write_interest(self.short, registry, token));
         }
         let mut taken = 0;
         while taken < bytes.len() {
@@ -191,21 +191,21 @@ impl Socket {
             }
         }
         self.short = taken < bytes.len();
-        (taken, self.want_room(self.short, registry, token))
+        (taken, self.set_write_interest(self.short, registry, token))
     }
 
     /// Registers or unregisters the socket for WRITABLE.
-    pub(super) fn want_room(
+    pub(super) fn set_write_interest(
         &mut self,
-        wants_room: bool,
+        wants_writable: bool,
         registry: &Registry,
         token: Token,
     ) -> io::Result<()> {
-        if self.wants_room == wants_room {
+        if self.wants_writable == wants_writable {
             return Ok(());
         }
-        self.wants_room = wants_room;
-        let interest = if wants_room { BOTH } else { READS };
+        self.wants_writable = wants_writable;
+        let interest = if wants_writable { BOTH } else { READS };
         registry.reregister(&mut self.stream, token, interest)
     }
 
@@ -219,7 +219,7 @@ impl Socket {
     }
 
     /// Tells the other side, if the link has TLS, that nothing more will come.
-    pub(super) fn say_end(&mut self) {
+    pub(super) fn send_close_notify(&mut self) {
         if let Layer::Tls(link) = &mut self.layer {
             link.end();
             self.flush();
@@ -239,9 +239,9 @@ impl Socket {
                 break;
             }
             match self.read(scratch) {
-                Got::Bytes(count) => size += count,
-                Got::End | Got::Failed(_) => return None,
-                Got::Nothing => {}
+                ReadOutcome::Bytes(count) => size += count,
+                ReadOutcome::End | ReadOutcome::Failed(_) => return None,
+                ReadOutcome::Nothing => {}
             }
         }
         Some(size)
@@ -267,12 +267,12 @@ fn is_gone(event: &Event) -> bool {
 }
 
 #[cfg(target_os = "linux")]
-fn is_marked(event: &Event) -> bool {
+fn has_urgent_data(event: &Event) -> bool {
     event.is_priority()
 }
 
 #[cfg(not(target_os = "linux"))]
-const fn is_marked(_: &Event) -> bool {
+const fn has_urgent_data(_: &Event) -> bool {
     false
 }
 

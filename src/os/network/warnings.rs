@@ -8,15 +8,15 @@ use tracing::warn;
 use base::time::{Instant, Millis};
 
 /// Minimum time before the same line is logged again.
-const EVERY: Millis = Millis(600_000);
-/// Maximum number of different lines logged within `EVERY`.
+const REPEAT_AFTER: Millis = Millis(600_000);
+/// Maximum number of different lines logged within `REPEAT_AFTER`.
 const LINES_MAX: usize = 32;
 
-/// The lines logged within the last `EVERY`, with their times, oldest first.
+/// The lines logged within the last `REPEAT_AFTER`, with their times, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct Notices(VecDeque<(Instant, String)>);
+pub(super) struct WarningLimiter(VecDeque<(Instant, String)>);
 
-impl Notices {
+impl WarningLimiter {
     pub(super) fn warn(&mut self, now: Instant, line: String) {
         if self.is_new(now, &line) {
             warn!("{line}");
@@ -25,7 +25,7 @@ impl Notices {
     }
 
     fn is_new(&mut self, now: Instant, line: &str) -> bool {
-        while self.0.pop_front_if(|(at, _)| now >= *at + EVERY).is_some() {}
+        while self.0.pop_front_if(|(at, _)| now >= *at + REPEAT_AFTER).is_some() {}
         self.0.len() < LINES_MAX && self.0.iter().all(|(_, known)| known != line)
     }
 }
@@ -36,14 +36,14 @@ mod tests {
 
     #[test]
     fn a_line_comes_once_in_a_while() {
-        let (mut notices, start) = (Notices::default(), Instant::ZERO);
-        notices.warn(start, "a".to_owned());
-        assert!(!notices.is_new(start + Millis(EVERY.0 - 1), "a"));
-        assert!(notices.is_new(start, "b"));
+        let (mut warnings, start) = (WarningLimiter::default(), Instant::ZERO);
+        warnings.warn(start, "a".to_owned());
+        assert!(!warnings.is_new(start + Millis(REPEAT_AFTER.0 - 1), "a"));
+        assert!(warnings.is_new(start, "b"));
         for line in 1..LINES_MAX {
-            notices.warn(start + Millis(1), line.to_string());
+            warnings.warn(start + Millis(1), line.to_string());
         }
-        assert!(!notices.is_new(start + Millis(1), "b"));
-        assert!(notices.is_new(start + EVERY, "a"));
+        assert!(!warnings.is_new(start + Millis(1), "b"));
+        assert!(warnings.is_new(start + REPEAT_AFTER, "a"));
     }
 }

@@ -65,7 +65,7 @@ pub(crate) fn allow_huge_pages() {
 #[cfg_attr(not(target_os = "linux"), expect(unused_variables))]
 fn set_huge_pages(are_allowed: bool) {
     #[cfg(target_os = "linux")]
-    if is_free_to_choose()
+    if may_choose_huge_pages()
         && let Err(error) = rustix::thread::disable_transparent_huge_pages(!are_allowed)
     {
         tracing::debug!("can't switch transparent huge pages: {error}");
@@ -74,7 +74,7 @@ fn set_huge_pages(are_allowed: bool) {
 
 /// Whether neither `MIMALLOC_ALLOW_THP` nor the parent process has decided about huge pages.
 #[cfg(target_os = "linux")]
-fn is_free_to_choose() -> bool {
+fn may_choose_huge_pages() -> bool {
     static IS_FREE: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     *IS_FREE.get_or_init(|| {
         std::env::var_os("MIMALLOC_ALLOW_THP").is_none()
@@ -85,26 +85,26 @@ fn is_free_to_choose() -> bool {
 /// Returns the current and the peak resident size in bytes.
 pub(crate) fn resident_bytes() -> (Option<u64>, Option<u64>) {
     let text = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    (figure(&text, "VmRSS:"), figure(&text, "VmHWM:"))
+    (parse_kib_field(&text, "VmRSS:"), parse_kib_field(&text, "VmHWM:"))
 }
 
 /// Returns the machine's memory and the memory that this process may use, in bytes. The second is lower if a container
 /// limits it.
 pub(crate) fn limits() -> (Option<u64>, Option<u64>) {
     let machine = fs::read_to_string("/proc/meminfo").ok();
-    let machine = machine.and_then(|text| figure(&text, "MemTotal:"));
+    let machine = machine.and_then(|text| parse_kib_field(&text, "MemTotal:"));
     (machine, cgroup::memory_limit().into_iter().chain(machine).min())
 }
 
 /// The default limit on the buffers of all clients: half of the memory that this process may use, within bounds.
-pub(crate) fn for_clients(allowed: Option<u64>) -> usize {
-    const LEAST: usize = 512 * 1024 * 1024;
+pub(crate) fn client_buffers_limit(allowed: Option<u64>) -> usize {
+    const LIMIT_MIN: usize = 512 * 1024 * 1024;
     let half = allowed.and_then(|bytes| usize::try_from(bytes / 2).ok());
-    half.unwrap_or(usize::MAX).clamp(LEAST, Limits::DEFAULT.buffers_total)
+    half.unwrap_or(usize::MAX).clamp(LIMIT_MIN, Limits::DEFAULT.buffers_total)
 }
 
 /// Finds a line like `Name:   123 kB`, and returns its value in bytes.
-fn figure(text: &str, name: &str) -> Option<u64> {
+fn parse_kib_field(text: &str, name: &str) -> Option<u64> {
     let line = text.lines().find_map(|line| line.strip_prefix(name))?;
     let kib: u64 = line.trim().strip_suffix(" kB")?.parse().ok()?;
     Some(kib * 1024)
@@ -141,7 +141,7 @@ mod tests {
     #[test]
     fn clients_get_half_of_a_small_machine() {
         let gib = [Some(0), Some(2), Some(64), None]
-            .map(|gib: Option<u64>| for_clients(gib.map(|gib| gib << 30)));
+            .map(|gib: Option<u64>| client_buffers_limit(gib.map(|gib| gib << 30)));
         assert_eq!(gib, [512 << 20, 1 << 30, 3 << 30, 3 << 30]);
     }
 

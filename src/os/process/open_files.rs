@@ -45,15 +45,16 @@ pub fn links_max(reactors: u64) -> usize {
 
 /// Returns how many clients fit into `links_max` links. Logs a message if that is fewer than the default.
 pub(crate) fn clients_max(links_max: usize, members: &Members) -> usize {
-    let usual = Limits::DEFAULT.clients_max;
+    let default = Limits::DEFAULT.clients_max;
     let keepalives = 2 * members.peers().count();
     let reserved = members.links_reserved() + keepalives + SPARE;
-    let clients = links_max.saturating_sub(reserved).clamp(1, usual);
-    let why =
-        "because the system allows few open files; raise the limit (ulimit -n) to serve up to";
+    let clients = links_max.saturating_sub(reserved).clamp(1, default);
+    let why = "because the limit on open files is low; raise it (ulimit -n) to serve up to";
     match clients {
-        ..CLIENTS_FEW => warn!("this node serves at most {clients} clients, {why} {usual}"),
-        _ if clients < usual => info!("this node serves at most {clients} clients, {why} {usual}"),
+        ..CLIENTS_FEW => warn!("this node serves at most {clients} clients, {why} {default}"),
+        _ if clients < default => {
+            info!("this node serves at most {clients} clients, {why} {default}")
+        }
         _ => {}
     }
     clients

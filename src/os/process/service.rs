@@ -64,7 +64,9 @@ impl Service {
 
     pub(crate) fn tick(&mut self, now: Instant, settings: &Settings) {
         self.configuration.follow(settings);
-        self.watchdog.iter_mut().for_each(|watchdog| watchdog.feed(now));
+        if let Some(watchdog) = &mut self.watchdog {
+            watchdog.feed(now);
+        }
     }
 
     pub(crate) fn on_stop(&self) {

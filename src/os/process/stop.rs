@@ -3,7 +3,7 @@
 //! SIGHUP makes a node reload its configuration. Only the demo, which has no configuration, exits when its terminal
 //! closes, unless it was started with SIGHUP ignored, as by nohup.
 //!
-//! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`end_on_signals`].
+//! Before a reactor catches SIGTERM and SIGINT, they end the process at once: see [`exit_on_signals`].
 
 use std::fmt;
 use std::io;
@@ -23,12 +23,12 @@ use tracing::{error, info};
 
 /// True until something takes over SIGTERM and SIGINT.
 static UNCAUGHT: LazyLock<Arc<AtomicBool>> = LazyLock::new(|| Arc::new(AtomicBool::new(true)));
-/// Whether a SIGHUP has arrived. See [`defer_hang_up`].
-static HUNG_UP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
+/// Whether a SIGHUP has arrived. See [`defer_sighup`].
+static GOT_SIGHUP: LazyLock<Arc<AtomicBool>> = LazyLock::new(Arc::default);
 
 /// Makes SIGTERM and SIGINT end the first process of a container, as they end any other process. The system drops
 /// signals for process 1 unless it has a handler. The exit code is the one that a shell shows for a killed process.
-pub fn end_on_signals() -> io::Result<()> {
+pub fn exit_on_signals() -> io::Result<()> {
     if std::process::id() == 1 {
         for signal in [SIGTERM, SIGINT] {
             flag::register_conditional_shutdown(signal, 128 + signal, Arc::clone(&UNCAUGHT))?;
@@ -44,8 +44,8 @@ pub fn on_signals_caught() {
 
 /// Defers a SIGHUP until the reactor catches signals. It must not be dropped, because the files that it asks to reload
 /// may have been read before it arrived.
-pub fn defer_hang_up() -> io::Result<()> {
-    flag::register(SIGHUP, Arc::clone(&HUNG_UP)).map(drop)
+pub fn defer_sighup() -> io::Result<()> {
+    flag::register(SIGHUP, Arc::clone(&GOT_SIGHUP)).map(drop)
 }
 
 /// Stops one reactor, from any thread. Clones stop the same one.
@@ -53,19 +53,19 @@ pub fn defer_hang_up() -> io::Result<()> {
 pub struct Stopper(Arc<Shared>);
 
 struct Shared {
-    asked: AtomicBool,
+    is_requested: AtomicBool,
     waker: Waker,
 }
 
 impl Stopper {
     pub(crate) fn new(registry: &Registry, token: Token) -> io::Result<Self> {
         let waker = Waker::new(registry, token)?;
-        Ok(Self(Arc::new(Shared { asked: AtomicBool::new(false), waker })))
+        Ok(Self(Arc::new(Shared { is_requested: AtomicBool::new(false), waker })))
     }
 
     /// Stops the reactor as SIGTERM does. Further calls change nothing.
     pub fn stop(&self) {
-        self.0.asked.store(true, Ordering::Release);
+        self.0.is_requested.store(true, Ordering::Release);
         self.wake();
     }
 
@@ -76,14 +76,14 @@ impl Stopper {
         }
     }
 
-    pub(crate) fn is_asked(&self) -> bool {
-        self.0.asked.load(Ordering::Acquire)
+    pub(crate) fn is_stop_requested(&self) -> bool {
+        self.0.is_requested.load(Ordering::Acquire)
     }
 }
 
 impl fmt::Debug for Stopper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("Stopper").field(&self.is_asked()).finish()
+        f.debug_tuple("Stopper").field(&self.is_stop_requested()).finish()
     }
 }
 
@@ -93,11 +93,11 @@ pub(crate) struct StopSignals(Signals);
 
 /// Which signals have been received.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Signalled {
+pub(crate) struct ReceivedSignals {
     /// SIGTERM or SIGINT.
     pub(crate) stop: bool,
     /// SIGHUP.
-    pub(crate) hang_up: bool,
+    pub(crate) sighup: bool,
 }
 
 impl StopSignals {
@@ -105,22 +105,22 @@ impl StopSignals {
     pub(crate) fn catch(registry: &Registry, token: Token, reloads: bool) -> io::Result<Self> {
         let mut signals = Signals::new([SIGTERM, SIGINT])?;
         on_signals_caught();
-        if reloads || !ignores_hang_up() {
+        if reloads || !ignores_sighup() {
             signals.add_signal(SIGHUP)?;
         }
         registry.register(&mut signals, token, Interest::READABLE)?;
-        if HUNG_UP.load(Ordering::SeqCst) {
+        if GOT_SIGHUP.load(Ordering::SeqCst) {
             raise(SIGHUP)?;
         }
         Ok(Self(signals))
     }
 
     /// Returns the signals received since the last call.
-    pub(crate) fn take(&mut self) -> Signalled {
-        let mut signalled = Signalled::default();
+    pub(crate) fn take(&mut self) -> ReceivedSignals {
+        let mut signalled = ReceivedSignals::default();
         for signal in self.0.pending() {
             info!("received {}", name_of(signal));
-            signalled.hang_up |= signal == SIGHUP;
+            signalled.sighup |= signal == SIGHUP;
             signalled.stop |= signal != SIGHUP;
         }
         signalled
@@ -128,7 +128,7 @@ impl StopSignals {
 }
 
 /// Whether the process was started with SIGHUP ignored, as far as the system tells.
-fn ignores_hang_up() -> bool {
+fn ignores_sighup() -> bool {
     std::fs::read_to_string("/proc/self/status").is_ok_and(|status| is_ignored(&status, SIGHUP))
 }
 

@@ -25,8 +25,12 @@ impl AccessOptions {
         if self.resets_default_user {
             node.reset_default_user();
         }
-        self.sentinel.iter().for_each(|options| node.set_sentinel(options.clone()));
-        self.cluster.iter().for_each(|options| node.set_cluster_port(options.clone()));
+        if let Some(options) = &self.sentinel {
+            node.set_sentinel(options.clone());
+        }
+        if let Some(options) = &self.cluster {
+            node.set_cluster_port(options.clone());
+        }
     }
 
     pub(crate) fn sentinel_port(&self) -> Option<u16> {
@@ -40,7 +44,8 @@ impl AccessOptions {
     /// Returns the access settings that the node needs, including those that TLS implies.
     pub(crate) fn of_node(&self) -> Access {
         let members_prove = self.access.members_prove || self.tls.is_some();
-        let asks_certificates = self.tls.as_ref().is_some_and(TlsOptions::asks_clients);
+        let asks_certificates =
+            self.tls.as_ref().is_some_and(TlsOptions::requests_client_certificates);
         Access { members_prove, asks_certificates, ..self.access }
     }
 }

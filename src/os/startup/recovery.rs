@@ -57,7 +57,7 @@ pub struct Recovering {
 const HUGE_PAGES_FROM: u64 = 64 << 20;
 
 /// An open directory and its log.
-pub(crate) struct Data {
+pub(crate) struct OpenedLog {
     pub(crate) directory: Directory,
     pub(crate) appender: Appender<Directory>,
     pub(crate) recovered: Recovered,
@@ -71,7 +71,7 @@ pub enum NodeError {
     /// The disk failed while the node ran.
     Disk(DiskError),
     /// The data is intact, but is incompatible with this node's settings.
-    Unfit { path: PathBuf, why: &'static str },
+    Incompatible { path: PathBuf, why: &'static str },
     /// Another system call failed.
     System(io::Error),
     /// The TLS files can't be used.
@@ -83,11 +83,15 @@ impl fmt::Display for NodeError {
         match self {
             // A disk error already names the file or the directory.
             Self::Data { error: OpenError::Disk(error), .. } => error.fmt(f),
-            Self::Data { path, error } => write!(f, "data directory {}: {error}", path.display()),
+            Self::Data { path, error } => {
+                write!(f, "data directory {}: {error}", path.display())
+            }
             Self::Disk(error) => write!(f, "the disk failed: {error}"),
             Self::System(error) => write!(f, "a system call failed: {error}"),
             Self::Tls(error) => error.fmt(f),
-            Self::Unfit { path, why } => write!(f, "data directory {}: {why}", path.display()),
+            Self::Incompatible { path, why } => {
+                write!(f, "data directory {}: {why}", path.display())
+            }
         }
     }
 }
@@ -112,15 +116,15 @@ impl From<DiskError> for NodeError {
     }
 }
 
-/// Opens the directory and recovers `node` from it. Calls `note` with the progress.
+/// Opens the directory and recovers `node` from it. Calls `on_progress` with the progress.
 pub(crate) fn open(
     options: &DataOptions,
     members: &Members,
     slots: u32,
     now: Now,
     node: &mut Node,
-    note: &mut dyn FnMut(Recovering),
-) -> Result<Data, NodeError> {
+    on_progress: &mut dyn FnMut(Recovering),
+) -> Result<OpenedLog, NodeError> {
     let failed = |error| NodeError::Data { path: options.path.clone(), error };
     if options.disaster_start && !options.path.exists() {
         return Err(failed(OpenError::Empty));
@@ -140,17 +144,17 @@ pub(crate) fn open(
         if let Some(allow) = huge_pages.take_if(|_| progress.bytes_total >= HUGE_PAGES_FROM) {
             allow();
         }
-        note(Recovering { progress, took: started.elapsed() })
+        on_progress(Recovering { progress, took: started.elapsed() })
     };
     let (everysec, disaster) = (options.fsync == Fsync::EverySec, options.disaster_start);
     let run_info =
-        RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::recall(directory.path()) };
+        RunInfo { everysec, boot: boot_id(), disaster, seen: LogEnd::read(directory.path()) };
     let who = (&home, &run_info);
     let opened = log::open(&mut directory, who, now.wall_ms, &mode, &mut replay, &mut progress);
     let opened = opened.map_err(failed)?;
     let of_losses = node.objection_to_losses(&opened.report).filter(|_| !disaster);
     if let Some(why) = node.objection_to_data().or(of_losses) {
-        return Err(NodeError::Unfit { path: options.path.clone(), why });
+        return Err(NodeError::Incompatible { path: options.path.clone(), why });
     }
     let found = Found::of(&opened, disaster);
     let Opened { appender, report, .. } = opened;
@@ -158,7 +162,7 @@ pub(crate) fn open(
     let checkpoint_size = checkpoint_size(&mut directory, &report).map_err(|e| failed(e.into()))?;
     let log_size = report.bytes.saturating_sub(checkpoint_size);
     node.recovered(now, Found { checkpoint_size, log_size, ..found });
-    Ok(Data { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
+    Ok(OpenedLog { directory, appender, recovered: Recovered { report, took: started.elapsed() } })
 }
 
 /// Returns the id that Linux gives each boot of the machine, or an empty string on other systems.
@@ -177,7 +181,7 @@ fn checkpoint_size(directory: &mut Directory, report: &Report) -> Result<u64, Di
 
 fn log_report(report: &Report) {
     if let Some(Cut { file, offset, bytes, .. }) = &report.cut {
-        info!(%file, offset, bytes, "cut off the end of the log, which is padding or was not written completely");
+        info!(%file, offset, bytes, "truncated the end of the log, which is padding or an incomplete write");
     }
     if let Some(salvaged) = &report.salvaged {
         for finding in &salvaged.findings {
@@ -192,15 +196,15 @@ fn log_report(report: &Report) {
     match report.lacks {
         Loss::None => {}
         Loss::Tail => warn!(
-            "this node ended before it had synced its log (--fsync everysec), and nothing shows that the \
+            "this node stopped before it had synced its log (--fsync everysec), and nothing shows that the \
              system wrote the rest: acknowledged writes may be missing"
         ),
         Loss::More => {
-            warn!("the log was longer once: its end is gone, and acknowledged writes with it");
+            warn!("the end of the log is missing, and acknowledged writes with it");
         }
     }
     if report.lost() {
-        warn!("this node may lack data: it recovers from its peers what they have");
+        warn!("this node may have lost data: it will recover what its peers have");
     }
     if report.fresh {
         info!("data directory created");

@@ -71,7 +71,7 @@ impl Authority {
 
     /// Cross-signs another authority. With the returned certificate, anyone who trusts only this authority trusts the
     /// other one too.
-    pub(super) fn endorse(&self, other: &Self) -> Result<Certificate, rcgen::Error> {
+    pub(super) fn cross_sign(&self, other: &Self) -> Result<Certificate, rcgen::Error> {
         self.sign(other.params.clone(), &other.key)
     }
 

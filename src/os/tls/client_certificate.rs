@@ -9,7 +9,7 @@ use node::expiry_warning;
 
 /// The placeholder user for a certificate without a common name. User names cannot contain spaces, so the client must
 /// authenticate, like one whose user does not exist.
-const NAMELESS: &str = "(no common name)";
+const NO_COMMON_NAME: &str = "(no common name)";
 /// The interval between repeated warnings about one certificate, in seconds.
 const WARN_EVERY_S: u64 = 24 * 60 * 60;
 /// Maximum number of certificates that are warned about within `WARN_EVERY_S`.
@@ -17,13 +17,13 @@ const WARNED_MAX: usize = 100;
 
 /// A client that has presented a certificate.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Holder {
+pub struct ClientCertificate {
     pub(super) user: Box<str>,
     /// The earliest expiry of any certificate in the client's chain, in Unix seconds.
     end_s: Option<u64>,
 }
 
-impl Holder {
+impl ClientCertificate {
     /// Reads a chain that was verified at `now_s`. Returns `None` if it is empty.
     #[must_use]
     pub fn of(chain: &[CertificateDer<'_>], now_s: u64) -> Option<Self> {
@@ -33,7 +33,7 @@ impl Holder {
         // Expired intermediates are ignored, because the verification can't have used them.
         let ends = X509::all(intermediates).map(|one| one.end_s()).filter(|end_s| *end_s > now_s);
         let end_s = ends.chain(own.map(|own| own.end_s())).min();
-        Some(Self { user: user.as_deref().unwrap_or(NAMELESS).into(), end_s })
+        Some(Self { user: user.as_deref().unwrap_or(NO_COMMON_NAME).into(), end_s })
     }
 
     /// Returns a warning for the log if the certificate expires soon.
@@ -50,17 +50,17 @@ impl Holder {
 
 /// The client certificates that were warned about in the last day, and when.
 #[derive(Debug, Default)]
-pub struct ExpiryWarnings(BTreeMap<Holder, u64>);
+pub struct ExpiryWarnings(BTreeMap<ClientCertificate, u64>);
 
 impl ExpiryWarnings {
     /// Returns the warning for a certificate that is in use, if one is due.
-    pub fn on_used(&mut self, holder: &Holder, now_s: u64) -> Option<String> {
-        let warning = holder.warning(now_s)?;
+    pub fn on_used(&mut self, certificate: &ClientCertificate, now_s: u64) -> Option<String> {
+        let warning = certificate.warning(now_s)?;
         self.0.retain(|_, warned_s| warned_s.abs_diff(now_s) < WARN_EVERY_S);
-        if self.0.len() >= WARNED_MAX || self.0.contains_key(holder) {
+        if self.0.len() >= WARNED_MAX || self.0.contains_key(certificate) {
             return None;
         }
-        self.0.insert(holder.clone(), now_s);
+        self.0.insert(certificate.clone(), now_s);
         Some(warning)
     }
 }
@@ -72,15 +72,17 @@ mod tests {
     #[test]
     fn a_certificate_is_warned_of_once_a_day_in_its_last_two_weeks() {
         let day = |count: u64| count * WARN_EVERY_S;
-        let holder = |user: &str| Holder { user: user.into(), end_s: Some(day(20)) };
+        let certificate =
+            |user: &str| ClientCertificate { user: user.into(), end_s: Some(day(20)) };
         let mut warnings = ExpiryWarnings::default();
-        assert_eq!(warnings.on_used(&holder("joe"), day(5)), None);
+        assert_eq!(warnings.on_used(&certificate("joe"), day(5)), None);
         let said = "the client certificate of the user \"joe\" expires within 14 days \
                     (1970-01-21T00:00:00Z); renew it";
-        assert_eq!(warnings.on_used(&holder("joe"), day(6)).as_deref(), Some(said));
-        assert_eq!(warnings.on_used(&holder("joe"), day(7) - 1), None);
-        assert!(warnings.on_used(&holder("joe"), day(7)).is_some());
-        let others = (0..1000).filter_map(|n| warnings.on_used(&holder(&n.to_string()), day(7)));
+        assert_eq!(warnings.on_used(&certificate("joe"), day(6)).as_deref(), Some(said));
+        assert_eq!(warnings.on_used(&certificate("joe"), day(7) - 1), None);
+        assert!(warnings.on_used(&certificate("joe"), day(7)).is_some());
+        let others =
+            (0..1000).filter_map(|n| warnings.on_used(&certificate(&n.to_string()), day(7)));
         assert_eq!(others.count(), WARNED_MAX - 1);
     }
 }

@@ -10,7 +10,7 @@ use rustls::server::VerifierBuilderError;
 use crate::text_file::FileError;
 
 /// The prefix of a secret in text form, so that people and secret scanners can recognize it.
-pub(super) const MARK: &str = "quorate-";
+pub(super) const SECRET_PREFIX: &str = "quorate-";
 
 /// Why a node can't set up TLS.
 #[derive(Debug)]
@@ -27,11 +27,11 @@ pub(super) enum Problem {
     EncryptedKey,
     File(FileError),
     /// A certificate in the file is unusable. `number` counts from 1.
-    Flawed {
+    BadCertificate {
         number: usize,
-        flaw: String,
+        reason: String,
     },
-    ManySecrets,
+    TooManySecrets,
     Mismatch {
         key: PathBuf,
         certificate: PathBuf,
@@ -52,12 +52,12 @@ pub(super) enum Problem {
     NotPem,
     Secret {
         line: usize,
-        problem: Misspelled,
+        problem: MalformedSecret,
     },
     Signing(rcgen::Error),
     Tls(rustls::Error),
     /// Other nodes would refuse the certificate.
-    Unfit(String),
+    RefusedByPeers(String),
     UnsupportedKey,
     Verifier(VerifierBuilderError),
 }
@@ -103,8 +103,10 @@ impl fmt::Display for Problem {
                 write!(f, "the key is encrypted; decrypt it with: openssl pkey -in FILE -out NEW")
             }
             Self::File(error) => error.fmt(f),
-            Self::Flawed { number, flaw } => write!(f, "certificate {number} in it {flaw}"),
-            Self::ManySecrets => {
+            Self::BadCertificate { number, reason } => {
+                write!(f, "certificate {number} in it {reason}")
+            }
+            Self::TooManySecrets => {
                 write!(
                     f,
                     "it has more than two secrets: the new one and the old one are enough; "
@@ -139,7 +141,7 @@ impl fmt::Display for Problem {
                     "the key in {} belongs to certificate {number} of this file; ",
                     key.display()
                 )?;
-                write!(f, "that one must come first, and its authorities after it")
+                write!(f, "that one must come first, followed by its intermediates")
             }
             Self::NotPem => {
                 write!(
@@ -148,11 +150,11 @@ impl fmt::Display for Problem {
                 )?;
                 write!(f, "openssl pkey -inform der, and PKCS #12 with openssl pkcs12 -nodes")
             }
-            Self::NoSecret => write!(f, "it has no secret; make one with: quorate secret"),
+            Self::NoSecret => write!(f, "it has no secret; create one with: quorate secret"),
             Self::Secret { line, problem } => write!(f, "line {line}: {problem}"),
-            Self::Signing(error) => write!(f, "can't make a certificate: {error}"),
+            Self::Signing(error) => write!(f, "can't create a certificate: {error}"),
             Self::Tls(error) => write!(f, "can't use TLS: {error}"),
-            Self::Unfit(cause) => write!(f, "other nodes would refuse this node: {cause}"),
+            Self::RefusedByPeers(cause) => write!(f, "other nodes would refuse this node: {cause}"),
             Self::UnsupportedKey => {
                 write!(
                     f,
@@ -160,7 +162,7 @@ impl fmt::Display for Problem {
                 )?;
                 write!(f, "ECDSA with P-256 or P-384, or Ed25519")
             }
-            Self::Verifier(error) => write!(f, "can't check certificates of clients: {error}"),
+            Self::Verifier(error) => write!(f, "can't verify client certificates: {error}"),
         }
     }
 }
@@ -173,17 +175,17 @@ fn instead(found: Option<&str>) -> String {
 
 /// Why a line is not a valid secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Misspelled {
+pub(super) enum MalformedSecret {
     /// A digit is wrong.
     Digits,
     Length {
         found: usize,
         wanted: usize,
     },
-    Unmarked,
+    MissingPrefix,
 }
 
-impl fmt::Display for Misspelled {
+impl fmt::Display for MalformedSecret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Digits => write!(f, "the secret is misspelled; copy it again"),
@@ -192,8 +194,11 @@ impl fmt::Display for Misspelled {
                 write!(f, "the secret is too {how}: it has {found} digits instead of {wanted}; ")?;
                 write!(f, "copy it again")
             }
-            Self::Unmarked => {
-                write!(f, "this is no secret: one begins with {MARK}; make it with: quorate secret")
+            Self::MissingPrefix => {
+                write!(
+                    f,
+                    "this is not a secret: a secret begins with {SECRET_PREFIX}; create one with: quorate secret"
+                )
             }
         }
     }

@@ -42,7 +42,7 @@ impl Authorities {
     pub fn read(path: &Path) -> Result<(Self, RootCertStore), TlsError> {
         let (all, mut roots) = (certificates(path)?, RootCertStore::empty());
         for (at, certificate) in all.iter().enumerate() {
-            roots.add(certificate.clone()).map_err(|error| flawed(at, &error).of(path))?;
+            roots.add(certificate.clone()).map_err(|error| bad_certificate(at, &error).of(path))?;
         }
         Ok((Self(all), roots))
     }
@@ -71,7 +71,8 @@ impl Authorities {
 
 /// Reads a certificate and its key. Intermediates that its file lacks are taken from `authorities`.
 pub fn certified_key(
-    [certificate, key_path]: [&Path; 2],
+    certificate: &Path,
+    key_path: &Path,
     authorities: &Authorities,
     provider: &CryptoProvider,
 ) -> Result<CertifiedKey, TlsError> {
@@ -89,7 +90,7 @@ pub fn certified_key(
         }
         Some(at) => Problem::NotFirst { number: at + 1, key: key_path },
         None => match chain.first().map(has_key) {
-            Some(Err(error)) => flawed(0, &error),
+            Some(Err(error)) => bad_certificate(0, &error),
             Some(Ok(_)) | None => {
                 return Err(Problem::Mismatch {
                     key: key_path,
@@ -126,12 +127,12 @@ fn unreadable(error: FileError, path: &Path) -> TlsError {
     if error.is_not_text() { Problem::NotPem.of(path) } else { error.into() }
 }
 
-fn flawed(at: usize, error: &Error) -> Problem {
-    let flaw = match error {
-        Error::InvalidCertificate(problem) => explain::flaw(problem),
+fn bad_certificate(at: usize, error: &Error) -> Problem {
+    let reason = match error {
+        Error::InvalidCertificate(problem) => explain::certificate_problem(problem),
         other => format!("can't be used: {other}"),
     };
-    Problem::Flawed { number: at + 1, flaw }
+    Problem::BadCertificate { number: at + 1, reason }
 }
 
 /// Returns the label of the first PEM block, such as `CERTIFICATE REQUEST`.

@@ -29,7 +29,7 @@ const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 pub(super) enum Identity {
     /// The node uses the cluster's secret to sign a certificate for whatever name a client uses.
     Cluster(Box<Signer>),
-    Own(Arc<CertifiedKey>),
+    Provided(Arc<CertifiedKey>),
 }
 
 /// Signs the certificates of one node with the authority derived from the cluster's secret.
@@ -37,22 +37,22 @@ pub(super) struct Signer {
     authority: Authority,
     /// Certificates of `authority`, cross-signed by the authorities of the other secrets, so that anyone who knows only
     /// one of those still trusts this node.
-    endorsements: Vec<CertificateDer<'static>>,
+    cross_signatures: Vec<CertificateDer<'static>>,
     pair: KeyPair,
     key: Arc<dyn SigningKey>,
     /// The names of this node that every certificate includes.
     names: Vec<String>,
-    usual: Arc<CertifiedKey>,
+    default_certificate: Arc<CertifiedKey>,
     others: VecDeque<(String, Arc<CertifiedKey>)>,
 }
 
 impl Identity {
     /// Returns the default certificate, for links between nodes and for clients that use one of the node's standard
     /// names.
-    pub(super) const fn usual(&self) -> &Arc<CertifiedKey> {
+    pub(super) const fn default_certificate(&self) -> &Arc<CertifiedKey> {
         match self {
-            Self::Cluster(signer) => &signer.usual,
-            Self::Own(key) => key,
+            Self::Cluster(signer) => &signer.default_certificate,
+            Self::Provided(key) => key,
         }
     }
 
@@ -60,7 +60,7 @@ impl Identity {
     pub(super) fn named(&mut self, name: &str) -> Result<Arc<CertifiedKey>, Problem> {
         match self {
             Self::Cluster(signer) => signer.named(name),
-            Self::Own(key) => Ok(key.clone()),
+            Self::Provided(key) => Ok(key.clone()),
         }
     }
 }
@@ -69,16 +69,17 @@ impl Signer {
     pub(super) fn new(
         secrets: &[Secret],
         members: &Members,
-        further: &[HostName],
+        extra_names: &[HostName],
         provider: &CryptoProvider,
     ) -> Result<Self, Problem> {
         let authorities: Result<Vec<Authority>, rcgen::Error> =
             secrets.iter().map(|secret| Authority::of(secret, Role::Nodes)).collect();
         let mut authorities = authorities.map_err(Problem::Signing)?;
         let authority = authorities.remove(0);
-        let endorse = |other: &Authority| Ok(other.endorse(&authority)?.der().clone());
-        let endorsements: Result<Vec<_>, rcgen::Error> = authorities.iter().map(endorse).collect();
-        let endorsements = endorsements.map_err(Problem::Signing)?;
+        let cross_sign = |other: &Authority| Ok(other.cross_sign(&authority)?.der().clone());
+        let cross_signatures: Result<Vec<_>, rcgen::Error> =
+            authorities.iter().map(cross_sign).collect();
+        let cross_signatures = cross_signatures.map_err(Problem::Signing)?;
         let pair = new_key().map_err(Problem::Signing)?;
         let der = PrivateKeyDer::Pkcs8(pair.serialize_der().into());
         let key = provider.key_provider.load_private_key(der).map_err(Problem::Tls)?;
@@ -87,26 +88,26 @@ impl Signer {
             MemberAddress::Ip(address) => address.ip().to_string(),
             MemberAddress::Name(host, _) => host.to_string(),
         };
-        for name in [own.as_str()].into_iter().chain(further.iter().map(HostName::as_str)) {
+        for name in [own.as_str()].into_iter().chain(extra_names.iter().map(HostName::as_str)) {
             if !names.iter().any(|known| known == name) {
                 names.push(name.to_owned());
             }
         }
-        let usual = certify(&authority, &endorsements, &pair, &key, &names)?;
+        let default_certificate = certify(&authority, &cross_signatures, &pair, &key, &names)?;
         let others = VecDeque::new();
-        Ok(Self { authority, endorsements, pair, key, names, usual, others })
+        Ok(Self { authority, cross_signatures, pair, key, names, default_certificate, others })
     }
 
     fn named(&mut self, name: &str) -> Result<Arc<CertifiedKey>, Problem> {
         if self.names.iter().any(|own| own == name) {
-            return Ok(self.usual.clone());
+            return Ok(self.default_certificate.clone());
         }
         if let Some((_, certified)) = self.others.iter().find(|(known, _)| known == name) {
             return Ok(certified.clone());
         }
         let names = [&[name.to_owned()], &self.names[..]].concat();
         let certified =
-            certify(&self.authority, &self.endorsements, &self.pair, &self.key, &names)?;
+            certify(&self.authority, &self.cross_signatures, &self.pair, &self.key, &names)?;
         if self.others.len() >= NAMES_MAX {
             self.others.pop_front();
         }
@@ -117,13 +118,13 @@ impl Signer {
 
 fn certify(
     authority: &Authority,
-    endorsements: &[CertificateDer<'static>],
+    cross_signatures: &[CertificateDer<'static>],
     pair: &KeyPair,
     key: &Arc<dyn SigningKey>,
     names: &[String],
 ) -> Result<Arc<CertifiedKey>, Problem> {
     let own = authority.certify_node(names, pair).map_err(Problem::Signing)?;
-    let chain = [&[own.der().clone()], endorsements].concat();
+    let chain = [&[own.der().clone()], cross_signatures].concat();
     Ok(Arc::new(CertifiedKey::new(chain, key.clone())))
 }
 

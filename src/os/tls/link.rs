@@ -13,9 +13,9 @@ use rustls::{
 };
 
 use super::{
-    client_certificate::Holder,
-    explain::{self, Side},
-    nodes::{Failed, NodeTls},
+    client_certificate::ClientCertificate,
+    explain::{self, LinkInfo},
+    nodes::{LinkError, NodeTls},
     setup::{PEER_PROTOCOL, Tls},
     verifier::NodeVerifier,
 };
@@ -45,7 +45,7 @@ pub struct Link {
     /// The verifier in effect when the handshake began. Each reload creates a new one, so this shows whether the files
     /// were reloaded since.
     begun_with: Weak<NodeVerifier>,
-    holder: Option<Holder>,
+    certificate: Option<ClientCertificate>,
     /// The route, if this node dialed the link to another shard.
     pub(crate) route: Option<NodeId>,
 }
@@ -65,7 +65,7 @@ impl Link {
     }
 
     /// Creates the TLS state for a link dialed to a member.
-    pub fn dial(tls: &Tls, member: &MemberAddress) -> Result<Self, Failed> {
+    pub fn dial(tls: &Tls, member: &MemberAddress) -> Result<Self, LinkError> {
         let link = Self::new(State::Begun(NodeTls::of(tls).dial(member)?));
         Ok(Self { is_node: true, begun_with: Arc::downgrade(&tls.node_verifier), ..link })
     }
@@ -79,7 +79,7 @@ impl Link {
             ahead: 0,
             ended: false,
             begun_with: Weak::new(),
-            holder: None,
+            certificate: None,
             route: None,
         }
     }
@@ -95,16 +95,16 @@ impl Link {
         tls: &mut Tls,
         mut bytes: &[u8],
         plain: &mut Vec<u8>,
-    ) -> Result<(), Failed> {
+    ) -> Result<(), LinkError> {
         let mut outcome = self.take(tls, &mut bytes, plain);
         while outcome.is_ok() && !bytes.is_empty() {
             outcome = self.take(tls, &mut bytes, plain);
         }
         self.has_rest = false;
-        let side = Side { by_secret: tls.has_secret, is_node: self.is_node };
+        let side = LinkInfo { by_secret: tls.has_secret, is_node: self.is_node };
         outcome
             .and_then(|()| self.maybe_open(tls))
-            .map_err(|error| Failed(explain::of(&error, side)))
+            .map_err(|error| LinkError(explain::link_failure(&error, side)))
     }
 
     /// Opens the link if its handshake has just ended.
@@ -120,7 +120,8 @@ impl Link {
             self.check_again(tls)?;
         }
         let chain = connection.peer_certificates().filter(|_| !self.is_node);
-        self.holder = chain.and_then(|chain| Holder::of(chain, UnixTime::now().as_secs()));
+        self.certificate =
+            chain.and_then(|chain| ClientCertificate::of(chain, UnixTime::now().as_secs()));
         (self.is_open, self.has_rest) = (true, true);
         Ok(())
     }
@@ -217,13 +218,13 @@ impl Link {
         if self.is_open && self.is_node {
             return Some(Proof::Member);
         }
-        self.holder.as_ref().map(|holder| Proof::User(holder.user.clone()))
+        self.certificate.as_ref().map(|certificate| Proof::User(certificate.user.clone()))
     }
 
     /// Returns the client of an open link, if it has presented a certificate.
     #[must_use]
-    pub const fn holder(&self) -> Option<&Holder> {
-        self.holder.as_ref()
+    pub const fn certificate(&self) -> Option<&ClientCertificate> {
+        self.certificate.as_ref()
     }
 
     /// Whether the current TLS files would refuse the other side. Links must not outlive a secret that was removed. A

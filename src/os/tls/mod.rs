@@ -18,21 +18,21 @@ mod link;
 mod names;
 mod nodes;
 mod options;
-mod own;
+mod provided;
 mod secret;
 mod setup;
 mod verifier;
 mod x509;
 
 pub use authority::{authorities, client_certificate};
-pub use client_certificate::{ExpiryWarnings, Holder};
+pub use client_certificate::{ClientCertificate, ExpiryWarnings};
 pub use error::TlsError;
-pub use explain::flaw;
+pub use explain::{bare_name, certificate_problem};
 pub use link::{Link, NO_TLS, TLS_BYTE};
 pub use names::HostName;
-pub use nodes::Failed;
+pub use nodes::LinkError;
 pub(crate) use nodes::NodeTls;
-pub use options::{AskClients, TlsFiles, TlsOptions};
+pub use options::{ClientAuth, TlsFiles, TlsOptions};
 pub use secret::Secret;
 pub use setup::{Tls, provider};
 

@@ -12,7 +12,7 @@ use base::members::MemberAddress;
 
 /// Why a link has failed, for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failed(pub String);
+pub struct LinkError(pub String);
 
 /// Dials other nodes and verifies their certificates, using the TLS files as they were loaded at one time.
 #[derive(Clone, Debug)]
@@ -27,10 +27,11 @@ impl NodeTls {
     }
 
     /// Starts a TLS connection to a node.
-    pub(crate) fn dial(&self, node: &MemberAddress) -> Result<Connection, Failed> {
-        let name = name_of(node).ok_or_else(|| Failed("no certificate can name it".to_owned()))?;
+    pub(crate) fn dial(&self, node: &MemberAddress) -> Result<Connection, LinkError> {
+        let name =
+            name_of(node).ok_or_else(|| LinkError("no certificate can name it".to_owned()))?;
         let connection = ClientConnection::new(Arc::clone(&self.dials), name);
-        connection.map(Connection::from).map_err(|error| Failed(error.to_string()))
+        connection.map(Connection::from).map_err(|error| LinkError(error.to_string()))
     }
 
     /// Whether the other side has presented a certificate whose authority is still trusted.

@@ -10,7 +10,7 @@ pub struct TlsOptions {
     pub files: TlsFiles,
     /// Whether to refuse clients that do not use TLS.
     pub only: bool,
-    pub ask_clients: AskClients,
+    pub client_auth: ClientAuth,
     /// Additional names for the certificate that is derived from a secret.
     pub names: Vec<HostName>,
     /// With the operator's own certificates: the hosts of the cluster that this one is to join as a shard.
@@ -23,7 +23,7 @@ pub enum TlsFiles {
     /// The certificates are derived from the cluster's secret in this file.
     Secret(PathBuf),
     /// The certificates are the operator's own, in PEM.
-    Own {
+    Provided {
         /// The node's certificate, followed by any intermediates.
         certificate: PathBuf,
         key: PathBuf,
@@ -34,7 +34,7 @@ pub enum TlsFiles {
 
 /// Whether clients are asked for a certificate. Its common name is their user name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum AskClients {
+pub enum ClientAuth {
     #[default]
     No,
     /// Clients may present a certificate.
@@ -46,14 +46,14 @@ pub enum AskClients {
 impl TlsOptions {
     /// Whether a client can prove who it is by a certificate.
     #[must_use]
-    pub fn asks_clients(&self) -> bool {
-        self.ask_clients != AskClients::No
+    pub fn requests_client_certificates(&self) -> bool {
+        self.client_auth != ClientAuth::No
     }
 
     /// Whether a client must present a certificate.
     #[must_use]
     pub fn needs_certificate(&self) -> bool {
-        self.ask_clients == AskClients::Required
+        self.client_auth == ClientAuth::Required
     }
 
     /// Whether clients that do not use TLS are refused.

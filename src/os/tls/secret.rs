@@ -10,7 +10,7 @@ use ring::{
     rand::{SecureRandom as _, SystemRandom},
 };
 
-use super::error::{MARK, Misspelled, Problem, TlsError};
+use super::error::{MalformedSecret, Problem, SECRET_PREFIX, TlsError};
 use crate::text_file;
 
 /// The size of a secret in bytes: too large to guess.
@@ -54,23 +54,23 @@ impl Secret {
         match secrets.len() {
             0 => Err(Problem::NoSecret),
             1..=SECRETS_MAX => Ok(secrets),
-            _ => Err(Problem::ManySecrets),
+            _ => Err(Problem::TooManySecrets),
         }
     }
 
-    fn parse(line: &str) -> Result<Self, Misspelled> {
-        let digits = line.strip_prefix(MARK).ok_or(Misspelled::Unmarked)?;
+    fn parse(line: &str) -> Result<Self, MalformedSecret> {
+        let digits = line.strip_prefix(SECRET_PREFIX).ok_or(MalformedSecret::MissingPrefix)?;
         let (wanted, found) = (2 * (SIZE + CHECK_SIZE), digits.chars().count());
         if found != wanted {
-            return Err(Misspelled::Length { found, wanted });
+            return Err(MalformedSecret::Length { found, wanted });
         }
         let digits: Option<Vec<u32>> = digits.chars().map(|digit| digit.to_digit(16)).collect();
-        let digits = digits.ok_or(Misspelled::Digits)?;
+        let digits = digits.ok_or(MalformedSecret::Digits)?;
         let (pairs, _) = digits.as_chunks::<2>();
         let bytes: Vec<u8> = pairs.iter().map(|[high, low]| (high * 16 + low) as u8).collect();
         match bytes.split_first_chunk::<SIZE>() {
             Some((secret, check)) if check == Self(*secret).check() => Ok(Self(*secret)),
-            Some(_) | None => Err(Misspelled::Digits),
+            Some(_) | None => Err(MalformedSecret::Digits),
         }
     }
 
@@ -78,7 +78,7 @@ impl Secret {
     pub fn text(&self) -> String {
         let bytes = self.0.iter().copied().chain(self.check());
         let digits: String = bytes.map(|byte| format!("{byte:02x}")).collect();
-        format!("{MARK}{digits}")
+        format!("{SECRET_PREFIX}{digits}")
     }
 
     fn check(&self) -> [u8; CHECK_SIZE] {
@@ -113,8 +113,8 @@ mod tests {
         let text = secret.text();
         assert_eq!(Secret::parse(&text), Ok(secret.clone()));
         assert_eq!(
-            Secret::parse(&text.replace(MARK, "").to_uppercase()),
-            Err(Misspelled::Unmarked)
+            Secret::parse(&text.replace(SECRET_PREFIX, "").to_uppercase()),
+            Err(MalformedSecret::MissingPrefix)
         );
         let other = Secret::random().expect("the system has randomness");
         assert_ne!(other, secret);
@@ -131,7 +131,7 @@ mod tests {
         for (file, expected) in [
             ("", "has no secret"),
             ("# only a comment\n", "has no secret"),
-            ("hunter2", "line 1: this is no secret"),
+            ("hunter2", "line 1: this is not a secret"),
             (
                 &format!("\n{short}"),
                 "line 2: the secret is too short: it has 67 digits instead of 72",

@@ -16,8 +16,8 @@ use super::{
     authority::Role,
     error::{Problem, TlsError},
     identity::{Identity, Signer, roots},
-    options::{AskClients, TlsFiles, TlsOptions},
-    own::Own,
+    options::{ClientAuth, TlsFiles, TlsOptions},
+    provided::ProvidedFiles,
     secret::Secret,
     verifier::{NodeVerifier, names_of},
 };
@@ -65,38 +65,38 @@ impl Tls {
                 let verifier = NodeVerifier::of_cluster(provider.clone(), nodes);
                 (Identity::Cluster(Box::new(signer)), verifier, roots(&secrets, Role::Clients)?)
             }
-            TlsFiles::Own { certificate, key, authorities } => {
-                let own = Own::read([certificate, key, authorities], &provider)?;
+            TlsFiles::Provided { certificate, key, authorities } => {
+                let own = ProvidedFiles::read(certificate, key, authorities, &provider)?;
                 let verifier =
                     NodeVerifier::of_members(provider.clone(), own.roots.clone(), members);
                 own.check(&verifier, members)?;
                 ends = own.ends(UnixTime::now().as_secs());
-                (Identity::Own(Arc::new(own.certified)), verifier, own.roots)
+                (Identity::Provided(Arc::new(own.certified)), verifier, own.roots)
             }
         };
         let verifier =
             WebPkiClientVerifier::builder_with_provider(Arc::new(client_roots), provider.clone());
-        let verifier = match options.ask_clients {
-            AskClients::No => WebPkiClientVerifier::no_client_auth(),
-            AskClients::Optional => {
+        let verifier = match options.client_auth {
+            ClientAuth::No => WebPkiClientVerifier::no_client_auth(),
+            ClientAuth::Optional => {
                 verifier.allow_unauthenticated().build().map_err(Problem::Verifier)?
             }
-            AskClients::Required => verifier.build().map_err(Problem::Verifier)?,
+            ClientAuth::Required => verifier.build().map_err(Problem::Verifier)?,
         };
         let node_verifier = Arc::new(node_verifier);
-        let usual = identity.usual();
+        let default_certificate = identity.default_certificate();
         let tls = Self {
-            clients: clients_config(&provider, verifier.clone(), usual)?,
+            clients: clients_config(&provider, verifier.clone(), default_certificate)?,
             client_verifier: verifier,
-            nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), usual)?),
-            dials: Arc::new(dials_config(&provider, node_verifier.clone(), usual)?),
+            nodes: Arc::new(nodes_config(&provider, node_verifier.clone(), default_certificate)?),
+            dials: Arc::new(dials_config(&provider, node_verifier.clone(), default_certificate)?),
             node_verifier,
             ends,
             identity,
             refuses_plain: options.refuses_plain(),
             has_secret: matches!(options.files, TlsFiles::Secret(_)),
         };
-        tls.set_guests(options, &[]);
+        tls.set_shard_hosts(options, &[]);
         Ok(tls)
     }
 
@@ -106,12 +106,13 @@ impl Tls {
     }
 
     /// Sets the members of other shards that may also connect, in addition to the hosts that the operator has named.
-    pub(crate) fn set_guests(&self, options: &TlsOptions, members: &[MemberAddress]) {
+    pub(crate) fn set_shard_hosts(&self, options: &TlsOptions, members: &[MemberAddress]) {
         let named = options
             .shard_hosts
             .iter()
             .flat_map(|host| ServerName::try_from(host.as_str().to_owned()));
-        self.node_verifier.set_guests(members.iter().flat_map(names_of).chain(named).collect());
+        self.node_verifier
+            .set_shard_hosts(members.iter().flat_map(names_of).chain(named).collect());
     }
 
     /// Whether clients that do not use TLS are refused.

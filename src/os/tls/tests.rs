@@ -34,14 +34,14 @@ fn write(path: &Path, text: &str) {
 }
 
 /// A node whose file has these secrets.
-fn node(port: u16, secrets: &[u8], ask_clients: AskClients) -> Tls {
+fn node(port: u16, secrets: &[u8], client_auth: ClientAuth) -> Tls {
     let folder = tempfile::tempdir().expect("a place for tests");
     let path = folder.path().join("secret");
     write(&path, &secrets.iter().map(|n| secret(*n).text() + "\n").collect::<String>());
     let options = TlsOptions {
         files: TlsFiles::Secret(path),
         only: false,
-        ask_clients,
+        client_auth,
         names: Vec::new(),
         shard_hosts: Vec::new(),
     };
@@ -53,7 +53,7 @@ fn node(port: u16, secrets: &[u8], ask_clients: AskClients) -> Tls {
 fn talk(
     (here, dialer): (&mut Tls, &mut Link),
     (there, acceptor): (&mut Tls, &mut Link),
-) -> [Result<Vec<u8>, Failed>; 2] {
+) -> [Result<Vec<u8>, LinkError>; 2] {
     let mut read = [Ok(Vec::new()), Ok(Vec::new())];
     let mut sides = [(here, dialer), (there, acceptor)];
     for turn in 0..20 {
@@ -78,11 +78,11 @@ fn connect(here: &mut Tls, there: &mut Tls) -> [Option<String>; 2] {
     let outcomes = talk((&mut *here, &mut dialer), (&mut *there, &mut acceptor));
     if outcomes.iter().any(Result::is_err) {
         assert!(!acceptor.is_open() || acceptor.proof() == Some(Proof::Member));
-        return outcomes.map(|outcome| outcome.err().map(|Failed(cause)| cause));
+        return outcomes.map(|outcome| outcome.err().map(|LinkError(cause)| cause));
     }
     assert_eq!(acceptor.proof(), Some(Proof::Member));
     assert!(!acceptor.is_outdated(there) && !dialer.is_outdated(here));
-    let other = node(1, &[9], AskClients::No);
+    let other = node(1, &[9], ClientAuth::No);
     assert!(acceptor.is_outdated(&other) && dialer.is_outdated(&other));
     let long = vec![7; 100_000];
     let mut sent = 0;
@@ -108,7 +108,7 @@ fn what_a_full_socket_has_left_may_be_offered_in_shorter_pieces() {
             Ok(())
         }
     }
-    let (mut here, mut there) = (node(2, &[1], AskClients::No), node(1, &[1], AskClients::No));
+    let (mut here, mut there) = (node(2, &[1], ClientAuth::No), node(1, &[1], ClientAuth::No));
     let to = members(1);
     let mut dialer = Link::dial(&here, to.address(to.me())).expect("it has a name");
     let mut acceptor = Link::accept(LOCAL);
@@ -123,8 +123,8 @@ fn what_a_full_socket_has_left_may_be_offered_in_shorter_pieces() {
 }
 
 #[test]
-fn nodes_believe_each_other_by_their_secrets() {
-    let no = AskClients::No;
+fn nodes_trust_each_other_by_their_secrets() {
+    let no = ClientAuth::No;
     // The combinations that occur while a secret is rotated node by node, in either order.
     for (here, there) in [
         (&[1][..], &[1][..]),
@@ -140,7 +140,7 @@ fn nodes_believe_each_other_by_their_secrets() {
     let (mut here, mut there) = (node(2, &[1], no), node(1, &[2], no));
     for cause in connect(&mut here, &mut there) {
         let cause = cause.expect("another secret is refused");
-        assert!(cause.starts_with("it has another cluster secret"), "{cause}");
+        assert!(cause.starts_with("it has a different cluster secret"), "{cause}");
     }
 }
 
@@ -178,7 +178,7 @@ fn client(
         while client.wants_write() {
             client.write_tls(&mut wire).expect("memory takes it");
         }
-        link.receive(there, &wire, &mut Vec::new()).map_err(|Failed(cause)| cause)?;
+        link.receive(there, &wire, &mut Vec::new()).map_err(|LinkError(cause)| cause)?;
         let mut wire = Vec::new();
         link.flush(&mut wire).expect("memory takes it");
         let mut wire = &wire[..];
@@ -188,7 +188,7 @@ fn client(
         client.process_new_packets().map_err(|error| format!("client: {error}"))?;
     }
     assert!(link.is_open() && !link.is_outdated(there));
-    let changed = node(1, &[9], AskClients::Optional);
+    let changed = node(1, &[9], ClientAuth::Optional);
     assert_eq!(link.is_outdated(&changed), link.proof().is_some(), "it ends with its secret");
     Ok(link.proof())
 }
@@ -199,7 +199,7 @@ fn clients_are_users_and_never_nodes() {
     let stranger = client_certificate(&secret(3), "joe", 1).expect("it signs");
     let ca = authorities(&[secret(1)]).expect("it signs");
     let user = || Ok(Some(Proof::User("joe".into())));
-    let mut optional = node(1, &[1], AskClients::Optional);
+    let mut optional = node(1, &[1], ClientAuth::Optional);
     for name in ["localhost", "127.0.0.1", "db.example", "db.example"] {
         assert_eq!(client(&mut optional, &ca, None, name, None), Ok(None));
         assert_eq!(client(&mut optional, &ca, Some(&joe), name, None), user());
@@ -207,12 +207,12 @@ fn clients_are_users_and_never_nodes() {
     let refused = client(&mut optional, &ca, Some(&stranger), "localhost", None);
     assert!(refused.expect_err("another secret").contains("not from this cluster"));
 
-    let mut required = node(1, &[2, 1], AskClients::Required);
+    let mut required = node(1, &[2, 1], ClientAuth::Required);
     assert_eq!(client(&mut required, &ca, Some(&joe), "localhost", None), user());
     let refused = client(&mut required, &ca, None, "localhost", None);
-    assert_eq!(refused, Err("it shows no certificate".to_owned()));
+    assert_eq!(refused, Err("it presented no certificate".to_owned()));
 
-    let mut none = node(1, &[1], AskClients::No);
+    let mut none = node(1, &[1], ClientAuth::No);
     assert_eq!(client(&mut none, &ca, Some(&joe), "localhost", None), Ok(None));
     for own in [None, Some(&joe)] {
         let refused = client(&mut none, &ca, own, "localhost", Some(b"quorate-peer"));
@@ -223,9 +223,9 @@ fn clients_are_users_and_never_nodes() {
 }
 
 /// An operator's own authority.
-struct Office(CertifiedIssuer<'static, KeyPair>);
+struct TestAuthority(CertifiedIssuer<'static, KeyPair>);
 
-impl Office {
+impl TestAuthority {
     fn open() -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -254,11 +254,11 @@ impl Office {
         write(&path("key"), key);
         write(&path("ca"), &self.0.pem());
         let (certificate, key, authorities) = (path("cert"), path("key"), path("ca"));
-        let files = TlsFiles::Own { certificate, key, authorities };
+        let files = TlsFiles::Provided { certificate, key, authorities };
         let options = TlsOptions {
             files,
             only: false,
-            ask_clients: AskClients::Optional,
+            client_auth: ClientAuth::Optional,
             names: Vec::new(),
             shard_hosts: Vec::new(),
         };
@@ -270,21 +270,21 @@ impl Office {
 fn own_certificates_must_name_a_member() {
     const SERVER: ExtendedKeyUsagePurpose = ExtendedKeyUsagePurpose::ServerAuth;
     const CLIENT: ExtendedKeyUsagePurpose = ExtendedKeyUsagePurpose::ClientAuth;
-    let office = Office::open();
-    let good = office.sign(&["localhost"], 2100, SERVER);
-    let mut there = office.node(1, &good).expect("valid");
-    let mut here = office.node(2, &office.sign(&["127.0.0.1"], 2100, SERVER)).expect("valid");
+    let authority = TestAuthority::open();
+    let good = authority.sign(&["localhost"], 2100, SERVER);
+    let mut there = authority.node(1, &good).expect("valid");
+    let mut here = authority.node(2, &authority.sign(&["127.0.0.1"], 2100, SERVER)).expect("valid");
     assert_eq!(connect(&mut here, &mut there), [None, None]);
 
-    let ca = office.0.pem();
+    let ca = authority.0.pem();
     for (names, until, usage, cause) in [
         (&["db9"][..], 2100, SERVER, "its certificate is for db9, not for"),
         (&[], 2100, SERVER, "its certificate is for no host"),
-        (&["localhost"], 2100, CLIENT, "is not one of a server"),
+        (&["localhost"], 2100, CLIENT, "is not a server certificate"),
         (&["localhost"], 2021, SERVER, "its certificate expired 2021-01-01T00:00:00Z; if that"),
     ] {
-        let bad = office.sign(names, until, usage);
-        let refused = office.node(1, &bad).err().expect(cause);
+        let bad = authority.sign(names, until, usage);
+        let refused = authority.node(1, &bad).err().expect(cause);
         assert!(
             refused.contains("other nodes would refuse this node: ") && refused.contains(cause)
         );
@@ -295,28 +295,31 @@ fn own_certificates_must_name_a_member() {
         let refused = refused.expect_err(cause);
         assert!(refused.contains(cause), "{refused}");
     }
-    let refused = office.node(1, &[good[0].clone(), office.sign(&[], 2100, SERVER)[1].clone()]);
+    let refused =
+        authority.node(1, &[good[0].clone(), authority.sign(&[], 2100, SERVER)[1].clone()]);
     assert!(refused.err().expect("another key").contains("is not the key of the certificate in"));
-    let refused = Office::open().node(1, &good).err().expect("another authority");
-    assert!(refused.contains("not signed by an authority in the file of --tls-ca"), "{refused}");
-    let refused = office.node(1, &[good[1].clone(), good[0].clone()]).err().expect("swapped");
+    let refused = TestAuthority::open().node(1, &good).err().expect("another authority");
+    assert!(refused.contains("not signed by a CA in the --tls-ca file"), "{refused}");
+    let refused = authority.node(1, &[good[1].clone(), good[0].clone()]).err().expect("swapped");
     assert!(refused.contains("no certificate in PEM"), "{refused}");
 
-    let [certificate, key] = office.sign(&[], 2100, CLIENT);
+    let [certificate, key] = authority.sign(&[], 2100, CLIENT);
     let joe = client(&mut there, &ca, Some(&(certificate, key)), "localhost", None);
     assert_eq!(joe, Ok(Some(Proof::User("joe".into()))));
 }
 
 #[test]
 fn what_is_not_tls_is_refused() {
-    let mut tls = node(1, &[1], AskClients::No);
+    let mut tls = node(1, &[1], ClientAuth::No);
     let mut link = Link::accept(LOCAL);
     let refused = link.receive(&mut tls, b"\x16SET name john\r\n", &mut Vec::new());
-    assert_eq!(refused, Err(Failed("what it sends is not TLS".to_owned())));
+    assert_eq!(refused, Err(LinkError("what it sends is not TLS".to_owned())));
     let long = [&[TLS_BYTE, 3, 1, 0x40, 0, 1, 0, 0xff, 0xff][..], &vec![0; 60_000]].concat();
     Link::accept(LOCAL).receive(&mut tls, &long, &mut Vec::new()).expect_err("no hello is so long");
     let to = members(1);
     let mut dialer = Link::dial(&tls, to.address(to.me())).expect("it has a name");
-    let Err(Failed(cause)) = dialer.receive(&mut tls, &NO_TLS, &mut Vec::new()) else { panic!() };
+    let Err(LinkError(cause)) = dialer.receive(&mut tls, &NO_TLS, &mut Vec::new()) else {
+        panic!()
+    };
     assert!(cause.starts_with("it has no TLS"), "{cause}");
 }

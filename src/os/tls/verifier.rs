@@ -55,7 +55,7 @@ pub(super) struct NodeVerifier {
     /// this cluster.
     hosts: Option<Mutex<Vec<ServerName<'static>>>>,
     /// The hosts of other shards, which are accepted too.
-    guests: Mutex<Vec<ServerName<'static>>>,
+    shard_hosts: Mutex<Vec<ServerName<'static>>>,
 }
 
 impl NodeVerifier {
@@ -64,7 +64,7 @@ impl NodeVerifier {
         provider: Arc<CryptoProvider>,
         authorities: RootCertStore,
     ) -> Self {
-        Self { provider, authorities, hosts: None, guests: Mutex::new(Vec::new()) }
+        Self { provider, authorities, hosts: None, shard_hosts: Mutex::new(Vec::new()) }
     }
 
     /// Creates a verifier for authorities that also sign for others, so a certificate must name a member's host.
@@ -74,7 +74,12 @@ impl NodeVerifier {
         members: &Members,
     ) -> Self {
         let hosts = members.addresses().flat_map(names_of).collect();
-        Self { provider, authorities, hosts: Some(Mutex::new(hosts)), guests: Mutex::default() }
+        Self {
+            provider,
+            authorities,
+            hosts: Some(Mutex::new(hosts)),
+            shard_hosts: Mutex::default(),
+        }
     }
 
     pub(super) fn set_members(&self, members: &Members) {
@@ -83,15 +88,15 @@ impl NodeVerifier {
         }
     }
 
-    pub(super) fn set_guests(&self, hosts: Vec<ServerName<'static>>) {
-        if let Ok(mut guests) = self.guests.lock() {
-            *guests = hosts;
+    pub(super) fn set_shard_hosts(&self, hosts: Vec<ServerName<'static>>) {
+        if let Ok(mut shard_hosts) = self.shard_hosts.lock() {
+            *shard_hosts = hosts;
         }
     }
 
     /// Returns all accepted hosts. The members come last, so that an error names one of them.
     fn hosts(&self) -> Vec<ServerName<'static>> {
-        let lists = self.hosts.iter().flat_map(|hosts| [&self.guests, hosts]);
+        let lists = self.hosts.iter().flat_map(|hosts| [&self.shard_hosts, hosts]);
         lists.filter_map(|list| Some(list.lock().ok()?.clone())).flatten().collect()
     }
 

@@ -53,7 +53,7 @@ impl X509 {
     }
 
     /// Whether both have the same name and key, as an authority has after a renewal.
-    pub(super) fn has_same_holder(&self, other: &Self) -> bool {
+    pub(super) fn has_same_subject_and_key(&self, other: &Self) -> bool {
         let [one, other] = [self, other].map(|certificate| certificate.0.tbs_certificate());
         one.subject() == other.subject()
             && one.subject_public_key_info() == other.subject_public_key_info()
@@ -83,5 +83,5 @@ fn shown(name: &Name) -> String {
 /// Unix seconds as a date and time in UTC.
 pub(super) fn date(at_s: u64) -> String {
     let at = DateTime::from_unix_duration(Duration::from_secs(at_s));
-    at.map_or_else(|_| "at no date".to_owned(), |at| at.to_string())
+    at.map_or_else(|_| "at an unknown date".to_owned(), |at| at.to_string())
 }

@@ -7,7 +7,7 @@ use clap::Args;
 use node::Access;
 use os::{
     AccessOptions, OwnMembers,
-    config::{Config, ConfigError, Password, Place, Protection},
+    config::{AddressOptions, Config, ConfigError, Password, Protection},
     listen_addresses, own_members,
     tls::TlsOptions,
 };
@@ -62,19 +62,23 @@ impl Network {
         }
         // A DNS error may be temporary, or the name may appear later. Exit code 1 makes a supervisor retry.
         let listen = listen_addresses(&self.listen).map_err(|error| {
-            (if error.may_pass() { Failure::Remote } else { Failure::Refused })(error.to_string())
+            (if error.is_temporary() { Failure::Remote } else { Failure::Refused })(
+                error.to_string(),
+            )
         })?;
         let password = self.password()?;
         warn_of_password_variable(password.as_ref());
         let tls = self.tls.options()?;
         let protection = Protection {
             members: tls.is_some(),
-            clients: password.is_some() || tls.as_ref().is_some_and(TlsOptions::asks_clients),
+            clients: password.is_some()
+                || tls.as_ref().is_some_and(TlsOptions::requests_client_certificates),
             trusts_network: self.trust_network,
         };
         let advertise = self.own_name(port, &listen, &others)?;
         let advertise = advertise.as_deref();
-        let config = Config::new(Place { port, listen: &listen, advertise, peers, protection })?;
+        let config =
+            Config::new(AddressOptions { port, listen: &listen, advertise, peers, protection })?;
         if self.trust_network {
             warn!("--trust-network: whoever reaches this node can read and change all data");
         }

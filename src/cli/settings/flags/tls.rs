@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use os::tls::{AskClients, HostName, TlsFiles, TlsOptions};
+use os::tls::{ClientAuth, HostName, TlsFiles, TlsOptions};
 
 use crate::cli::failure::Failure;
 
@@ -79,7 +79,7 @@ impl TlsFlags {
         let own = [&self.tls_cert, &self.tls_key, &self.tls_ca].map(Option::as_ref);
         let files = match (&self.secret_file, own) {
             (Some(secret), _) => TlsFiles::Secret(secret.clone()),
-            (None, [Some(certificate), Some(key), Some(authorities)]) => TlsFiles::Own {
+            (None, [Some(certificate), Some(key), Some(authorities)]) => TlsFiles::Provided {
                 certificate: certificate.clone(),
                 key: key.clone(),
                 authorities: authorities.clone(),
@@ -92,15 +92,15 @@ impl TlsFlags {
             }
             _ => return Ok(None),
         };
-        let ask_clients = match self.tls_clients {
-            None => AskClients::No,
-            Some(Ask::Optional) => AskClients::Optional,
-            Some(Ask::Required) => AskClients::Required,
+        let client_auth = match self.tls_clients {
+            None => ClientAuth::No,
+            Some(Ask::Optional) => ClientAuth::Optional,
+            Some(Ask::Required) => ClientAuth::Required,
         };
         Ok(Some(TlsOptions {
             files,
             only: self.tls_only,
-            ask_clients,
+            client_auth,
             names: self.tls_names.clone(),
             shard_hosts: self.tls_shard_hosts.clone(),
         }))

@@ -1,4 +1,4 @@
-//! The commands (`Order`) that the reactor and its sockets send to the keepalive thread.
+//! The commands that the reactor and its sockets send to the keepalive thread.
 
 use std::{
     net::SocketAddr,
@@ -12,7 +12,7 @@ use crate::tls::NodeTls;
 use base::{members::MemberAddress, record::NodeId, time::Millis};
 use node::Busy;
 
-pub(crate) enum Order {
+pub(crate) enum Command {
     /// Take over an accepted connection whose opening frame has been read, with its encryption if it has any.
     Adopt(TcpStream, Option<Box<rustls::Connection>>),
     Dial(Dial),
@@ -34,21 +34,21 @@ pub(crate) struct Dial {
     pub(crate) link: Weak<()>,
 }
 
-/// Sends orders to the thread, and wakes it.
+/// Sends commands to the thread, and wakes it.
 #[derive(Clone)]
-pub(crate) struct Orders {
-    sender: SyncSender<Order>,
+pub(crate) struct CommandSender {
+    sender: SyncSender<Command>,
     waker: Arc<Waker>,
 }
 
-impl Orders {
-    pub(super) fn new(sender: SyncSender<Order>, waker: Waker) -> Self {
+impl CommandSender {
+    pub(super) fn new(sender: SyncSender<Command>, waker: Waker) -> Self {
         Self { sender, waker: Arc::new(waker) }
     }
 
-    /// Sends an order and wakes the thread. The order is dropped if the thread has ended.
-    pub(crate) fn give(&self, order: Order) {
-        if self.sender.send(order).is_ok()
+    /// Sends a command and wakes the thread. The command is dropped if the thread has ended.
+    pub(crate) fn send(&self, command: Command) {
+        if self.sender.send(command).is_ok()
             && let Err(error) = self.waker.wake()
         {
             error!("can't wake the keepalive thread: {error}");

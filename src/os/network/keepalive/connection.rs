@@ -94,7 +94,7 @@ impl Connection {
             }
             self.take_frames(&mut on_busy)?;
         }
-        Err(io::Error::other("the other side sends too much"))
+        Err(io::Error::other("the peer sends too much"))
     }
 
     fn receive(&mut self, mut bytes: &[u8]) -> io::Result<()> {
@@ -115,7 +115,7 @@ impl Connection {
     }
 
     fn take_frames(&mut self, on_busy: &mut impl FnMut(Busy)) -> io::Result<()> {
-        let unexpected = || io::Error::other("the other side sends something unexpected");
+        let unexpected = || io::Error::other("the peer sent an unexpected frame");
         let mut taken = 0;
         loop {
             let (frame, consumed) = match Frame::next(&self.input[taken..], FRAME_SIZE_MAX) {

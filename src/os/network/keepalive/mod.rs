@@ -6,7 +6,7 @@
 //! | file | owns |
 //! |---|---|
 //! | this one | the reactor's end: what it publishes, and the frames that it takes |
-//! | [`commands`] | what the reactor and its sockets ask of the thread |
+//! | [`commands`] | the commands that the reactor and its sockets send to the thread |
 //! | [`turn`] | the reactor's current turn as the thread sees it, and whether to send a frame |
 //! | [`connection`] | the bytes of one connection |
 //! | [`worker`] | the thread's event loop, and dialing |
@@ -28,7 +28,7 @@ use base::{
     record::NodeId,
     time::{Instant, Millis},
 };
-pub(crate) use commands::{Dial, Order, Orders};
+pub(crate) use commands::{Command, CommandSender, Dial};
 use node::Busy;
 pub(crate) use turn::watch_request;
 use worker::{Shared, Worker};
@@ -41,12 +41,12 @@ mod turn;
 mod worker;
 
 /// Maximum number of queued commands for the thread. The thread blocks on nothing else, so a full queue drains at once.
-const ORDERS_MAX: usize = 1024;
+const COMMANDS_MAX: usize = 1024;
 
 /// The reactor's handle to the keepalive thread. Dropping it ends the thread and closes its connections.
 pub(crate) struct Keepalive {
     shared: Arc<Shared>,
-    orders: Orders,
+    commands: CommandSender,
     /// The arguments of the last call of [`Keepalive::set_frame`].
     frame: Option<(Busy, Millis)>,
     thread: Option<JoinHandle<()>>,
@@ -56,16 +56,16 @@ impl Keepalive {
     /// Starts the thread. It wakes `reactor` whenever a frame arrives.
     pub(crate) fn start(clock: Clock, timing: Timing, reactor: &Stopper) -> io::Result<Self> {
         let (poll, shared) = (Poll::new()?, Arc::new(Shared::default()));
-        let (sender, receiver) = mpsc::sync_channel(ORDERS_MAX);
-        let orders = Orders::new(sender, Waker::new(poll.registry(), WAKER)?);
-        let worker = Worker::new(poll, (clock, timing), Arc::clone(&shared), reactor.clone());
+        let (sender, receiver) = mpsc::sync_channel(COMMANDS_MAX);
+        let commands = CommandSender::new(sender, Waker::new(poll.registry(), WAKER)?);
+        let worker = Worker::new(poll, clock, timing, Arc::clone(&shared), reactor.clone());
         let thread = thread::Builder::new().name("keepalive".to_owned());
         let thread = thread.spawn(move || worker.run(&receiver))?;
-        Ok(Self { shared, orders, frame: None, thread: Some(thread) })
+        Ok(Self { shared, commands, frame: None, thread: Some(thread) })
     }
 
-    pub(crate) fn orders(&self) -> Orders {
-        self.orders.clone()
+    pub(crate) fn commands(&self) -> CommandSender {
+        self.commands.clone()
     }
 
     /// Declares the calling thread to be the one that runs the turns and calls [`watch_request`].
@@ -85,7 +85,7 @@ impl Keepalive {
     pub(crate) fn set_frame(&mut self, frame: Busy, busy_max: Millis) {
         if self.frame != Some((frame, busy_max)) {
             self.frame = Some((frame, busy_max));
-            self.orders.give(Order::SetFrame(frame, busy_max));
+            self.commands.send(Command::SetFrame(frame, busy_max));
         }
     }
 
@@ -103,7 +103,7 @@ impl Keepalive {
 
 impl Drop for Keepalive {
     fn drop(&mut self) {
-        self.orders.give(Order::Stop);
+        self.commands.send(Command::Stop);
         // The panic hook has reported a panic of the thread already.
         _ = self.thread.take().map(JoinHandle::join);
     }

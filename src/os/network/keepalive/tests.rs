@@ -28,7 +28,7 @@ use node::{
 
 const HEARTBEAT: Millis = Millis(5);
 const LONG: Millis = Millis(600_000);
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUTE: NodeId = NodeId(1);
 const REQUEST: RequestId = RequestId::from_fields(NodeId(2), 3, 4);
 const FRAME: Busy = Busy { cluster: 5, member: NodeId(6), incarnation: 7, guest: 8, request: None };
@@ -38,8 +38,8 @@ fn a_reactor_is_busy_while_it_is_runnable_or_uses_the_processor_but_not_beyond_t
     let mut observation = Observation::new(Instant::ZERO);
     let mut is_busy = |ms, activity: Option<(bool, u64)>| {
         let activity = activity.map(|(is_runnable, ticks)| Activity { is_runnable, ticks });
-        let time = (Instant::ZERO + Millis(ms), Millis(1000));
-        observation.look(time, activity, None) != Verdict::Silent
+        observation.check(Instant::ZERO + Millis(ms), Millis(1000), activity, None)
+            != Verdict::Silent
     };
     assert!(!is_busy(100, Some((false, 7))), "it may have been blocked from the start");
     assert!(is_busy(200, Some((false, 8))), "it has worked since the last look");
@@ -54,7 +54,7 @@ fn a_request_is_named_only_at_its_second_look() {
     let (mut observation, other) =
         (Observation::new(Instant::ZERO), RequestId { number: 9, ..REQUEST });
     let seen = [Some(REQUEST), Some(REQUEST), Some(other), None, Some(other), Some(other)];
-    let verdicts = seen.map(|request| observation.look((Instant::ZERO, LONG), None, request));
+    let verdicts = seen.map(|request| observation.check(Instant::ZERO, LONG, None, request));
     assert_eq!(verdicts, [None, Some(REQUEST), None, None, None, Some(other)].map(Verdict::Busy));
 }
 
@@ -84,7 +84,7 @@ impl Side {
         let timing = Timing { heartbeat: HEARTBEAT, ..Timing::DEFAULT };
         let mut keepalive = Keepalive::start(clock, timing, &waker).unwrap();
         keepalive.set_frame(FRAME, LONG);
-        sockets.set_keepalive(keepalive.orders());
+        sockets.set_keepalive(keepalive.commands());
         Self { poll, clock, sockets, keepalive, opening: Vec::new() }
     }
 
@@ -119,7 +119,7 @@ impl Side {
     }
 
     /// Checks that no frame comes for many heartbeats.
-    fn hears_nothing(&self) {
+    fn receives_nothing(&self) {
         thread::sleep(Duration::from_millis(20 * HEARTBEAT.0));
         assert_eq!(self.frames(), []);
     }
@@ -138,7 +138,7 @@ fn spin_until<T>(mut step: impl FnMut() -> Option<T>) -> T {
         if let Some(result) = step() {
             return result;
         }
-        assert!(start.elapsed() < PATIENCE, "it has not happened in time");
+        assert!(start.elapsed() < TIMEOUT, "it has not happened in time");
     }
 }
 
@@ -190,7 +190,7 @@ fn a_working_reactor_is_heard_in_both_directions_with_and_without_tls() {
         assert_eq!(acceptor.sockets.len(), 1, "the keepalive connection is no link any more");
         for (busy, other, route) in [(dialer, acceptor, None), (acceptor, dialer, Some(ROUTE))] {
             busy.keepalive.watch_this_thread();
-            other.hears_nothing();
+            other.receives_nothing();
             busy.keepalive.begin_turn(busy.clock.mono());
             assert_eq!(spin_until(|| other.frames().pop()), (route, FRAME));
             watch_request(Some(REQUEST));
@@ -216,7 +216,7 @@ fn a_blocked_reactor_is_not_heard() {
         is_attached.wait();
         spin_until(|| shared.turn.activity().filter(|activity| !activity.is_runnable));
         dialer.keepalive.begin_turn(dialer.clock.mono());
-        acceptor.hears_nothing();
+        acceptor.receives_nothing();
         drop(wake);
     });
 }
@@ -226,13 +226,13 @@ fn a_turn_beyond_the_limit_is_not_heard() {
     let mut pair = Pair::new(None);
     // No thread is watched here, so the reactor counts as working.
     pair.dialer.keepalive.set_frame(FRAME, HEARTBEAT);
-    // The thread processes its orders in sequence, so it has the new limit once it has dialed this connection.
+    // The thread processes its commands in sequence, so it has the new limit once it has dialed this connection.
     pair.dialer.sockets.dial(ROUTE);
     let link = spin_until(|| pair.serve());
     pair.dialer.sockets.dial_keepalive(link, ROUTE);
     pair.serve_until_accepted(2);
     pair.dialer.keepalive.begin_turn(pair.dialer.clock.mono());
-    pair.acceptor.hears_nothing();
+    pair.acceptor.receives_nothing();
     pair.dialer.keepalive.set_frame(FRAME, LONG);
     spin_until(|| pair.acceptor.frames().pop());
 }
@@ -243,7 +243,7 @@ fn a_connection_is_dialed_again_and_ends_with_its_link() {
     let mut pair = Pair::new(Some(&secret));
     let other = encryption(&Secret::random().unwrap(), &Members::single(1));
     // Only the thread gets the other secret, so the reactor accepts the next dial.
-    pair.acceptor.keepalive.orders.give(Order::SetTls(NodeTls::of(&other.tls)));
+    pair.acceptor.keepalive.commands.send(Command::SetTls(NodeTls::of(&other.tls)));
     spin_until(|| (pair.acceptor.keepalive.connections() == 0).then_some(()));
     pair.serve_until_accepted(1);
     pair.dialer.sockets.close(pair.link);
@@ -257,13 +257,13 @@ fn anything_but_a_busy_frame_closes_a_connection() {
     Frame::Ping { asked_ms: 0 }.encode(&mut ping);
     for bytes in [&ping[..], &opening()[1..], &[255; 4]] {
         let mut pair = Pair::new(None);
-        let mut far = TcpStream::connect(pair.listener.local_addr().unwrap()).unwrap();
-        far.set_read_timeout(Some(PATIENCE)).unwrap();
-        far.write_all(&opening()).unwrap();
+        let mut remote = TcpStream::connect(pair.listener.local_addr().unwrap()).unwrap();
+        remote.set_read_timeout(Some(TIMEOUT)).unwrap();
+        remote.write_all(&opening()).unwrap();
         pair.serve_until_accepted(2);
-        far.read_exact(&mut opening()[1..]).unwrap();
-        far.write_all(bytes).unwrap();
-        assert_eq!(far.read(&mut [0]).unwrap(), 0);
+        remote.read_exact(&mut opening()[1..]).unwrap();
+        remote.write_all(bytes).unwrap();
+        assert_eq!(remote.read(&mut [0]).unwrap(), 0);
         assert_eq!(pair.acceptor.frames(), []);
     }
 }

@@ -26,7 +26,11 @@ thread_local! {
 
 /// The [`node::RequestWatcher`] of a reactor.
 pub(crate) fn watch_request(request: Option<RequestId>) {
-    RUNNING.with_borrow(|running| running.iter().for_each(|running| running.set(request)));
+    RUNNING.with_borrow(|running| {
+        if let Some(running) = running {
+            running.set(request);
+        }
+    });
 }
 
 /// What the reactor publishes about its turn, without a lock or a system call.
@@ -144,9 +148,10 @@ impl Observation {
     /// Decides whether to send a frame for the turn. Checks are a heartbeat apart, and the first comes a heartbeat
     /// after the turn began. If the system reports no `activity`, the reactor counts as working until `busy_max` has
     /// passed.
-    pub(super) fn look(
+    pub(super) fn check(
         &mut self,
-        (now, busy_max): (Instant, Millis),
+        now: Instant,
+        busy_max: Millis,
         activity: Option<Activity>,
         request: Option<RequestId>,
     ) -> Verdict {

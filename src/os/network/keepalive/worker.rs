@@ -17,7 +17,7 @@ use slab::Slab;
 use tracing::{debug, error};
 
 use super::{
-    commands::{Dial, Order},
+    commands::{Command, Dial},
     connection::{self, Connection},
     turn::{Observation, Turn, Verdict},
 };
@@ -89,7 +89,7 @@ pub(super) struct Worker {
     frame: Option<(Busy, Millis)>,
     /// None until a turn has lasted for a heartbeat.
     observation: Option<Observation>,
-    look_at: Instant,
+    check_at: Instant,
     watchdog: Option<Watchdog>,
 }
 
@@ -106,7 +106,8 @@ struct Peer {
 impl Worker {
     pub(super) fn new(
         poll: Poll,
-        (clock, timing): (Clock, Timing),
+        clock: Clock,
+        timing: Timing,
         shared: Arc<Shared>,
         reactor: Stopper,
     ) -> Self {
@@ -120,12 +121,12 @@ impl Worker {
             tls: None,
             frame: None,
             observation: None,
-            look_at: Instant::ZERO,
+            check_at: Instant::ZERO,
             watchdog: Watchdog::of_process(),
         }
     }
 
-    pub(super) fn run(mut self, orders: &Receiver<Order>) {
+    pub(super) fn run(mut self, commands: &Receiver<Command>) {
         let mut events = Events::with_capacity(EVENTS_MAX);
         loop {
             let timeout = self.sleep_time();
@@ -137,45 +138,45 @@ impl Worker {
             for event in events.iter().filter(|event| event.token() != WAKER) {
                 self.on_event(event.token().0);
             }
-            for order in orders.try_iter() {
-                match order {
-                    Order::Adopt(stream, tls) => self.adopt(Connection::adopt(stream, tls)),
-                    Order::Dial(dial) => self.add_dial(dial),
-                    Order::SetFrame(frame, busy_max) => self.frame = Some((frame, busy_max)),
-                    Order::SetTls(tls) => self.set_tls(tls),
-                    Order::Stop => return,
+            for command in commands.try_iter() {
+                match command {
+                    Command::Adopt(stream, tls) => self.adopt(Connection::adopt(stream, tls)),
+                    Command::Dial(dial) => self.add_dial(dial),
+                    Command::SetFrame(frame, busy_max) => self.frame = Some((frame, busy_max)),
+                    Command::SetTls(tls) => self.set_tls(tls),
+                    Command::Stop => return,
                 }
             }
             let now = self.clock.mono();
-            if self.look_at <= now {
-                self.look_at_reactor(now);
-                self.look_at_dials(now);
+            if self.check_at <= now {
+                self.check_reactor(now);
+                self.check_dials(now);
             }
             self.shared.connections.store(self.peers.len(), Ordering::Relaxed);
         }
     }
 
     /// Returns the poll timeout. On a node with no peers and no watchdog there is nobody to notify, so the thread
-    /// sleeps until it gets an order.
+    /// sleeps until it gets a command.
     fn sleep_time(&self) -> Option<Duration> {
-        let left = self.look_at.as_micros().saturating_sub(self.clock.mono().as_micros());
+        let left = self.check_at.as_micros().saturating_sub(self.clock.mono().as_micros());
         let has_listener = !self.peers.is_empty() || self.watchdog.is_some();
         has_listener.then(|| Duration::from_millis(left.div_ceil(1000)))
     }
 
     /// Sends a frame if the reactor is working on a long turn. The first frame is sent a heartbeat after the turn
     /// began.
-    fn look_at_reactor(&mut self, now: Instant) {
+    fn check_reactor(&mut self, now: Instant) {
         let (turn, heartbeat) = (&self.shared.turn, self.timing.heartbeat);
-        self.look_at = now + heartbeat;
+        self.check_at = now + heartbeat;
         let Some((began, (frame, busy_max))) = turn.began().zip(self.frame) else { return };
         if now < began + heartbeat {
-            self.look_at = began + heartbeat;
+            self.check_at = began + heartbeat;
             return;
         }
         self.observation.take_if(|observation| observation.began != began);
         let observation = self.observation.get_or_insert_with(|| Observation::new(began));
-        let verdict = observation.look((now, busy_max), turn.activity(), turn.request());
+        let verdict = observation.check(now, busy_max, turn.activity(), turn.request());
         let Verdict::Busy(request) = verdict else { return };
         let bytes = connection::encode(&Busy { request, ..frame });
         let failures = self
@@ -185,11 +186,13 @@ impl Worker {
         for (key, error) in Vec::from_iter(failures) {
             self.close(key, &error);
         }
-        self.watchdog.iter_mut().for_each(|watchdog| watchdog.feed(now));
+        if let Some(watchdog) = &mut self.watchdog {
+            watchdog.feed(now);
+        }
     }
 
     /// Closes the connections whose link is gone, and redials those whose pause has elapsed.
-    fn look_at_dials(&mut self, now: Instant) {
+    fn check_dials(&mut self, now: Instant) {
         self.peers.retain(|_, peer| peer.dial.iter().all(|dial| dial.link.strong_count() > 0));
         let is_due = |peer: &Peer| peer.connection.is_none() && peer.redial.0 <= now;
         let due = self.peers.iter().filter(|(_, peer)| is_due(peer)).map(|(key, _)| key);
@@ -258,7 +261,7 @@ impl Worker {
         };
         let refused = self.peers.iter().filter(|(_, peer)| is_refused(peer)).map(|(key, _)| key);
         for key in Vec::from_iter(refused) {
-            self.close(key, &io::Error::other("the new files for TLS refuse the other side"));
+            self.close(key, &io::Error::other("the reloaded TLS files do not trust the peer"));
         }
         self.tls = Some(tls);
     }

@@ -7,8 +7,8 @@ use mio::{Token, event::Event};
 
 use super::{Change, Read, Sockets, key, link_of};
 use crate::{
-    network::socket::{Got, Layer, State},
-    tls::{Failed, Link, NO_TLS, TLS_BYTE},
+    network::socket::{Layer, ReadOutcome, State},
+    tls::{Link, LinkError, NO_TLS, TLS_BYTE},
 };
 use base::record::NodeId;
 use node::{LinkId, wire::PEER_BYTE};
@@ -22,8 +22,8 @@ const READS_MAX: usize = 16;
 const ONLY_TLS: &[u8] =
     b"-ERR this node speaks TLS only; connect with TLS, for example: redis-cli --tls\r\n";
 /// The reason reported when a node of another shard refuses this node's `--tls-cert` certificate.
-const NO_GUEST: &str = "it refuses this node's certificate; it needs the same --tls-ca and, until it is a shard, \
-    --tls-shard-hosts with the hosts of shard 0";
+const REFUSED_BY_SHARD: &str = "it refuses this node's certificate; it needs the same --tls-ca and, until it is a \
+    shard, --tls-shard-hosts with the hosts of shard 0";
 
 impl Sockets {
     /// Reads from an accepted link for the first time.
@@ -34,7 +34,7 @@ impl Sockets {
             Some(TLS_BYTE) => return self.begin_tls(link),
             // A member's unencrypted link is passed to the node, which refuses it for lack of a proof.
             Some(PEER_BYTE) if self.encryption.is_some() => {
-                let from = self.far_end(link);
+                let from = self.peer_ip(link);
                 self.warn(format!(
                     "a node at {from} is refused: it does not encrypt; start it with the same --secret-file, or \
                      with --tls-cert"
@@ -62,7 +62,7 @@ impl Sockets {
             return self.refuse(link, &NO_TLS);
         };
         if !encryption.handshakes.begin(self.now, link, from.is_loopback()) {
-            self.warn("clients are refused: too many begin TLS and do not go on".to_owned());
+            self.warn("clients are refused: too many TLS handshakes are unfinished".to_owned());
             return self.refuse(link, &[]);
         }
         let accepted = Link::accept(to.ip().to_canonical());
@@ -89,26 +89,29 @@ impl Sockets {
         }
         let size = if was_open { self.scratch.len() } else { HANDSHAKE_READ };
         // Deliver any data that arrived with the end of the handshake before reading more.
-        let got = if has_rest { Got::Nothing } else { socket.read(&mut self.scratch[..size]) };
-        let (count, ended) = match got {
-            Got::Bytes(count) => (count, false),
-            Got::End => (0, true),
-            Got::Nothing => (0, false),
-            Got::Failed(_) => return self.lose(link),
+        let outcome =
+            if has_rest { ReadOutcome::Nothing } else { socket.read(&mut self.scratch[..size]) };
+        let (count, ended) = match outcome {
+            ReadOutcome::Bytes(count) => (count, false),
+            ReadOutcome::End => (0, true),
+            ReadOutcome::Nothing => (0, false),
+            ReadOutcome::Failed(_) => return self.drop_link(link),
         };
         let Layer::Tls(tls) = &mut socket.layer else { return Read::Nothing };
         encryption.plain.clear();
         let bytes = &self.scratch[..count];
-        if let Err(failed) = tls.receive(&mut encryption.tls, bytes, &mut encryption.plain) {
-            return self.fail(link, &failed);
+        if let Err(error) = tls.receive(&mut encryption.tls, bytes, &mut encryption.plain) {
+            return self.fail(link, &error);
         }
         let (opens, proof) = (tls.is_open() && !was_open, tls.proof());
         if opens {
             encryption.warn_of_expiry(tls);
         }
         let ended = ended || tls.has_ended();
-        if !socket.flush() && socket.want_room(true, &self.registry, Token(key(link))).is_err() {
-            return self.lose(link);
+        if !socket.flush()
+            && socket.set_write_interest(true, &self.registry, Token(key(link))).is_err()
+        {
+            return self.drop_link(link);
         }
         if opens {
             socket.unread = true;
@@ -124,7 +127,7 @@ impl Sockets {
                 socket.end();
                 Read::End
             }
-            (true, false) => self.lose(link),
+            (true, false) => self.drop_link(link),
             (false, _) => Read::Nothing,
         }
     }
@@ -138,8 +141,8 @@ impl Sockets {
                 self.slab[key(link)].layer = Layer::Tls(Box::new(tls));
                 self.on_handshake_event(link, peer, event)
             }
-            Err(failed) => {
-                self.fail(link, &failed);
+            Err(error) => {
+                self.fail(link, &error);
                 self.on_dial_failed(peer)
             }
         }
@@ -168,7 +171,7 @@ impl Sockets {
                 Read::Bytes(_) | Read::Nothing => {}
             }
         }
-        self.lose(link);
+        self.drop_link(link);
         self.on_dial_failed(peer)
     }
 
@@ -201,10 +204,10 @@ impl Sockets {
     }
 
     /// Marks links as failed if their handshake has timed out.
-    pub(super) fn end_late_handshakes(&mut self) {
+    pub(super) fn fail_expired_handshakes(&mut self) {
         let Some(encryption) = &mut self.encryption else { return };
         encryption.handshakes.begin_turn();
-        while let Some(link) = encryption.handshakes.pop_late(self.now) {
+        while let Some(link) = encryption.handshakes.pop_expired(self.now) {
             let socket = &mut self.slab[key(link)];
             if socket.state == State::Open {
                 socket.state = State::Dead;
@@ -214,48 +217,45 @@ impl Sockets {
     }
 
     /// Logs why a link has failed, sends any pending TLS alert to the other side, and closes the link.
-    fn fail(&mut self, link: LinkId, Failed(cause): &Failed) -> Read<'static> {
+    fn fail(&mut self, link: LinkId, LinkError(cause): &LinkError) -> Read<'static> {
         let socket = &self.slab[key(link)];
         let route = if let Layer::Tls(tls) = &socket.layer { tls.route } else { None };
         let line = match (&socket.state, &socket.layer, route) {
             (_, Layer::Tls(tls), Some(route)) => {
                 let has_secret = self.encryption.as_ref().is_some_and(|all| all.tls.has_secret);
                 // In TLS 1.3 the other side checks this node's certificate after the handshake has ended here.
-                let cause = if tls.is_open() && !has_secret { NO_GUEST } else { cause };
+                let cause = if tls.is_open() && !has_secret { REFUSED_BY_SHARD } else { cause };
                 self.refusals.insert(route, cause.to_owned());
-                format!(
-                    "can't connect to {}, of another shard: {cause}",
-                    self.routes.address(route)
-                )
+                format!("can't connect to {} in another shard: {cause}", self.routes.address(route))
             }
             (State::Dialing(peer), ..) => format!("can't connect to {peer}: {cause}"),
             (_, Layer::Tls(tls), None) if tls.is_node() => {
-                format!("a node at {} is not connected: {cause}", self.far_end(link))
+                format!("a node at {} is not connected: {cause}", self.peer_ip(link))
             }
-            _ => format!("a client at {} is refused: {cause}", self.far_end(link)),
+            _ => format!("a client at {} is refused: {cause}", self.peer_ip(link)),
         };
         self.warn(line);
         self.slab[key(link)].flush();
         self.refuse(link, &[])
     }
 
-    /// Sends `word` as a final message, and starts a lingering close. The node sees the link as gone.
-    fn refuse(&mut self, link: LinkId, word: &[u8]) -> Read<'static> {
+    /// Sends `message` as a final message, and starts a lingering close. The node sees the link as gone.
+    fn refuse(&mut self, link: LinkId, message: &[u8]) -> Read<'static> {
         let stream = &mut self.slab[key(link)].stream;
         // The first bytes written to a socket always fit into its buffer.
-        if stream.write_all(word).and_then(|()| stream.shutdown(Shutdown::Write)).is_err() {
-            return self.lose(link);
+        if stream.write_all(message).and_then(|()| stream.shutdown(Shutdown::Write)).is_err() {
+            return self.drop_link(link);
         }
         self.linger(link);
         Read::Gone
     }
 
-    fn lose(&mut self, link: LinkId) -> Read<'static> {
+    fn drop_link(&mut self, link: LinkId) -> Read<'static> {
         self.retire(link);
         Read::Gone
     }
 
-    fn far_end(&self, link: LinkId) -> String {
+    fn peer_ip(&self, link: LinkId) -> String {
         let from = self.slab[key(link)].stream.peer_addr();
         from.map_or_else(
             |_| "an unknown address".to_owned(),
@@ -264,6 +264,6 @@ impl Sockets {
     }
 
     fn warn(&mut self, line: String) {
-        self.notices.warn(self.now, line);
+        self.warnings.warn(self.now, line);
     }
 }

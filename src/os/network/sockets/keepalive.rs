@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{Sockets, key};
 use crate::{
     network::{
-        keepalive::{Dial, Order, Orders},
+        keepalive::{Command, CommandSender, Dial},
         socket::{Keepalive, Layer, Socket, State},
     },
     tls::NodeTls,
@@ -16,22 +16,23 @@ use node::LinkId;
 impl Sockets {
     /// Connects the sockets to the keepalive thread. Until this is called, no keepalive connection is dialed, and those
     /// from other nodes are closed.
-    pub(crate) fn set_keepalive(&mut self, orders: Orders) {
-        self.keepalive = Some(orders);
+    pub(crate) fn set_keepalive(&mut self, commands: CommandSender) {
+        self.keepalive = Some(commands);
         self.share_tls();
     }
 
     /// Gives the keepalive thread the most recently loaded TLS settings.
     pub(super) fn share_tls(&self) {
-        if let Some((orders, encryption)) = self.keepalive.as_ref().zip(self.encryption.as_ref()) {
-            orders.give(Order::SetTls(NodeTls::of(&encryption.tls)));
+        if let Some((commands, encryption)) = self.keepalive.as_ref().zip(self.encryption.as_ref())
+        {
+            commands.send(Command::SetTls(NodeTls::of(&encryption.tls)));
         }
     }
 
     /// Tells the keepalive thread to keep a connection to the other end of a dialed link, until the link's socket is
     /// dropped.
-    pub(super) fn order_dial(&mut self, link: LinkId, route: NodeId) {
-        let Some((orders, socket)) = self.keepalive.as_ref().zip(self.slab.get_mut(key(link)))
+    pub(super) fn request_keepalive_dial(&mut self, link: LinkId, route: NodeId) {
+        let Some((commands, socket)) = self.keepalive.as_ref().zip(self.slab.get_mut(key(link)))
         else {
             return;
         };
@@ -40,21 +41,26 @@ impl Sockets {
             && let Ok(address) = socket.stream.peer_addr()
         {
             let (name, lease) = (self.routes.address(route).clone(), Arc::new(()));
-            orders.give(Order::Dial(Dial { route, address, name, link: Arc::downgrade(&lease) }));
+            commands.send(Command::Dial(Dial {
+                route,
+                address,
+                name,
+                link: Arc::downgrade(&lease),
+            }));
             socket.keepalive = Keepalive::Dialed { _lease: lease };
         }
     }
 
     /// Passes the socket of a freed link to the keepalive thread, if it is an accepted keepalive connection.
-    pub(super) fn maybe_pass_on(&self, socket: Socket) {
-        let (Some(orders), Keepalive::Accepted) = (&self.keepalive, socket.keepalive) else {
+    pub(super) fn maybe_pass_to_keepalive(&self, socket: Socket) {
+        let (Some(commands), Keepalive::Accepted) = (&self.keepalive, socket.keepalive) else {
             return;
         };
         match socket.layer {
-            Layer::Plain | Layer::Unknown => orders.give(Order::Adopt(socket.stream, None)),
+            Layer::Plain | Layer::Unknown => commands.send(Command::Adopt(socket.stream, None)),
             Layer::Tls(link) => {
                 if let Some(tls) = link.into_node_connection() {
-                    orders.give(Order::Adopt(socket.stream, Some(Box::new(tls))));
+                    commands.send(Command::Adopt(socket.stream, Some(Box::new(tls))));
                 }
             }
         }

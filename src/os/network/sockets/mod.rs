@@ -23,11 +23,11 @@ mod tests;
 
 use super::{
     encryption::Encryption,
-    keepalive::Orders,
+    keepalive::CommandSender,
     lingering::LingeringCloses,
     routes::Routes,
-    socket::{BOTH, Got, Keepalive, Layer, READS, Socket, State},
-    warnings::Notices,
+    socket::{BOTH, Keepalive, Layer, READS, ReadOutcome, Socket, State},
+    warnings::WarningLimiter,
 };
 use crate::{process::stop::Stopper, tls::TLS_BYTE};
 use base::{
@@ -66,8 +66,8 @@ pub(crate) struct Sockets {
     /// None if this node has no TLS.
     encryption: Option<Box<Encryption>>,
     /// None until the keepalive thread runs.
-    keepalive: Option<Orders>,
-    notices: Notices,
+    keepalive: Option<CommandSender>,
+    warnings: WarningLimiter,
     /// The HTTP port. Connections to it are never encrypted.
     pub(crate) http_port: Option<u16>,
     /// When this turn began.
@@ -124,7 +124,7 @@ impl Sockets {
             lingering: LingeringCloses::default(),
             encryption,
             keepalive: None,
-            notices: Notices::default(),
+            warnings: WarningLimiter::default(),
             http_port: None,
             now: Instant::ZERO,
             scratch: vec![0; SCRATCH_SIZE].into_boxed_slice(),
@@ -163,7 +163,7 @@ impl Sockets {
 
     fn on_open_event(&mut self, link: LinkId, event: &Event) -> Change {
         let socket = &mut self.slab[key(link)];
-        if socket.is_over(event) {
+        if socket.is_closed(event) {
             self.retire(link);
             return Change::Gone(link);
         }
@@ -250,14 +250,14 @@ impl Sockets {
     fn read_plain(&mut self, link: LinkId) -> Read<'_> {
         let socket = &mut self.slab[key(link)];
         match socket.read(&mut self.scratch) {
-            Got::Bytes(count) => Read::Bytes(&self.scratch[..count]),
-            Got::End => Read::End,
-            Got::Failed(error) => {
+            ReadOutcome::Bytes(count) => Read::Bytes(&self.scratch[..count]),
+            ReadOutcome::End => Read::End,
+            ReadOutcome::Failed(error) => {
                 debug!("link {} failed: {error}", link.0);
                 self.retire(link);
                 Read::Gone
             }
-            Got::Nothing => Read::Nothing,
+            ReadOutcome::Nothing => Read::Nothing,
         }
     }
 
@@ -317,20 +317,22 @@ impl Sockets {
         while let Some(peer) = self.routes.poll(now) {
             self.dial_on(peer);
         }
-        self.end_late_handshakes();
+        self.fail_expired_handshakes();
         self.maybe_warn_of_expiry();
         if self.lingering.is_empty() {
             return;
         }
         let (slab, scratch) = (&mut self.slab, &mut self.scratch);
-        let over = self.lingering.run(now, |link| slab[key(link)].drop_unread(scratch));
-        over.into_iter().for_each(|link| self.retire(link));
+        let expired = self.lingering.run(now, |link| slab[key(link)].drop_unread(scratch));
+        expired.into_iter().for_each(|link| self.retire(link));
     }
 
     /// Extends the deadlines of handshakes and lingering links by `span`, the length of the last turn, so that it does
     /// not count against them.
     pub(crate) fn postpone(&mut self, span: Millis) {
-        self.encryption.iter_mut().for_each(|encryption| encryption.handshakes.postpone(span));
+        if let Some(encryption) = &mut self.encryption {
+            encryption.handshakes.postpone(span);
+        }
         self.lingering.postpone(span);
     }
 
@@ -375,7 +377,7 @@ impl Sockets {
             // Dropping the socket ends the registration in any case.
             debug!("can't deregister link {}: {error}", link.0);
         }
-        self.maybe_pass_on(socket);
+        self.maybe_pass_to_keepalive(socket);
     }
 
     fn insert(
@@ -384,11 +386,11 @@ impl Sockets {
         state: State,
         interest: Interest,
     ) -> io::Result<LinkId> {
-        let place = self.slab.vacant_entry();
-        let token = Token(place.key());
+        let entry = self.slab.vacant_entry();
+        let token = Token(entry.key());
         let link = link_of(token).ok_or_else(|| io::Error::other("too many links"))?;
         self.registry.register(&mut stream, token, interest)?;
-        place.insert(Socket::new(stream, state, interest));
+        entry.insert(Socket::new(stream, state, interest));
         Ok(link)
     }
 
@@ -446,7 +448,9 @@ impl Sockets {
 impl Transport for Sockets {
     fn set_members(&mut self, members: &Members) {
         self.routes.set_members(members);
-        self.encryption.iter_mut().for_each(|encryption| encryption.set_members(members));
+        if let Some(encryption) = &mut self.encryption {
+            encryption.set_members(members);
+        }
     }
 
     fn set_shards(&mut self, members: Vec<MemberAddress>) {
@@ -469,7 +473,7 @@ impl Transport for Sockets {
     }
 
     fn dial_keepalive(&mut self, link: LinkId, route: NodeId) {
-        self.order_dial(link, route);
+        self.request_keepalive_dial(link, route);
     }
 
     fn accept_keepalive(&mut self, link: LinkId) {
@@ -518,7 +522,7 @@ impl Transport for Sockets {
                 self.dialing.remove(&peer);
             }
             State::Open => {
-                socket.say_end();
+                socket.send_close_notify();
                 socket.discard_unread(&mut self.scratch);
             }
             State::LingeringClose => unreachable!("the node has closed it"),
@@ -528,7 +532,7 @@ impl Transport for Sockets {
 
     fn hang_up(&mut self, link: LinkId) {
         let Some(socket) = self.slab.get_mut(key(link)) else { return };
-        socket.say_end();
+        socket.send_close_notify();
         if socket.state != State::Open || socket.stream.shutdown(Shutdown::Write).is_err() {
             return self.close(link);
         }

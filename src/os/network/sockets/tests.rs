@@ -14,14 +14,14 @@ use crate::{network::encryption, tls::Secret, tokens::WAKER};
 const PEER: NodeId = NodeId(1);
 
 /// Sockets of a node with one peer, and the address of that peer.
-struct Bench {
+struct Fixture {
     poll: Poll,
     events: Events,
     sockets: Sockets,
     peer: SocketAddr,
 }
 
-impl Bench {
+impl Fixture {
     fn new() -> (Self, TcpListener) {
         let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
         let peer = listener.local_addr().expect("it is bound");
@@ -54,29 +54,29 @@ impl Bench {
 
     fn dial(&mut self, listener: &TcpListener) -> (LinkId, StdStream) {
         self.sockets.dial(PEER);
-        let (far, _) = listener.accept().expect("the dial arrives");
+        let (remote, _) = listener.accept().expect("the dial arrives");
         let Change::Opened(link, PEER) = self.wait() else { panic!("the dial succeeds") };
-        (link, far)
+        (link, remote)
     }
 }
 
 #[test]
 fn bytes_then_the_end_then_never_again() {
-    let (mut bench, listener) = Bench::new();
-    let (link, mut far) = bench.dial(&listener);
-    assert_eq!(bench.sockets.send(link, b"ping"), 4);
-    let mut got = [0; 4];
-    far.read_exact(&mut got).expect("it arrives");
-    assert_eq!(&got, b"ping");
+    let (mut fixture, listener) = Fixture::new();
+    let (link, mut remote) = fixture.dial(&listener);
+    assert_eq!(fixture.sockets.send(link, b"ping"), 4);
+    let mut outcome = [0; 4];
+    remote.read_exact(&mut outcome).expect("it arrives");
+    assert_eq!(&outcome, b"ping");
 
-    far.write_all(b"pong").expect("it leaves");
-    far.shutdown(Shutdown::Write).expect("it can");
+    remote.write_all(b"pong").expect("it leaves");
+    remote.shutdown(Shutdown::Write).expect("it can");
     // The bytes and the end of the stream may come in one event. The short read must not hide the end.
     let mut read = Vec::new();
     loop {
-        assert_eq!(bench.wait(), Change::None);
-        assert_eq!(bench.sockets.ready(0), link);
-        let end = match bench.sockets.read(link) {
+        assert_eq!(fixture.wait(), Change::None);
+        assert_eq!(fixture.sockets.ready(0), link);
+        let end = match fixture.sockets.read(link) {
             Read::Bytes(bytes) => {
                 read.extend_from_slice(bytes);
                 false
@@ -84,24 +84,24 @@ fn bytes_then_the_end_then_never_again() {
             Read::Nothing => false,
             other => other == Read::End,
         };
-        bench.sockets.update_ready();
+        fixture.sockets.update_ready();
         if end {
             break;
         }
     }
     assert_eq!(read, b"pong");
-    assert_eq!(bench.sockets.ready_len(), 0);
-    assert_eq!(bench.sockets.send(link, b"late"), 4, "a half-closed link still takes bytes");
+    assert_eq!(fixture.sockets.ready_len(), 0);
+    assert_eq!(fixture.sockets.send(link, b"late"), 4, "a half-closed link still takes bytes");
 }
 
 #[test]
 fn a_full_socket_says_when_it_takes_more() {
-    let (mut bench, listener) = Bench::new();
-    let (link, mut far) = bench.dial(&listener);
+    let (mut fixture, listener) = Fixture::new();
+    let (link, mut remote) = fixture.dial(&listener);
     let block = vec![7; 1 << 20];
     let mut sent = 0;
     loop {
-        let taken = bench.sockets.send(link, &block);
+        let taken = fixture.sockets.send(link, &block);
         sent += taken;
         if taken < block.len() {
             break;
@@ -110,124 +110,124 @@ fn a_full_socket_says_when_it_takes_more() {
     let mut left = sent;
     let mut sink = vec![0; 1 << 20];
     while left > 0 {
-        left -= far.read(&mut sink).expect("bytes are there");
+        left -= remote.read(&mut sink).expect("bytes are there");
     }
-    assert_eq!(bench.wait(), Change::Writable(link));
-    assert_eq!(bench.sockets.send(link, b"more"), 4);
+    assert_eq!(fixture.wait(), Change::Writable(link));
+    assert_eq!(fixture.sockets.send(link, b"more"), 4);
 }
 
 #[test]
 fn a_place_is_not_reused_in_the_turn_that_frees_it() {
-    let (mut bench, listener) = Bench::new();
-    let (first, _far) = bench.dial(&listener);
-    bench.sockets.close(first);
-    bench.sockets.close(first);
-    let (second, _far) = bench.dial(&listener);
+    let (mut fixture, listener) = Fixture::new();
+    let (first, _far) = fixture.dial(&listener);
+    fixture.sockets.close(first);
+    fixture.sockets.close(first);
+    let (second, _far) = fixture.dial(&listener);
     assert_ne!(first, second);
-    bench.sockets.reap();
-    assert_eq!(bench.sockets.len(), 1);
-    let (third, _far) = bench.dial(&listener);
+    fixture.sockets.reap();
+    assert_eq!(fixture.sockets.len(), 1);
+    let (third, _far) = fixture.dial(&listener);
     assert_eq!(third, first);
 }
 
 #[test]
 fn a_failed_write_is_told_once_unless_the_node_closes_first() {
-    let (mut bench, listener) = Bench::new();
-    for told in [true, false] {
-        let (link, far) = bench.dial(&listener);
-        bench.sockets.slab[key(link)].stream.shutdown(Shutdown::Write).expect("it is connected");
-        assert_eq!(bench.sockets.send(link, b"x"), 0);
-        assert_eq!(bench.sockets.send(link, b"x"), 0, "a dead link takes nothing");
-        assert!(bench.sockets.has_failures());
-        if !told {
-            bench.sockets.close(link);
+    let (mut fixture, listener) = Fixture::new();
+    for is_reported in [true, false] {
+        let (link, remote) = fixture.dial(&listener);
+        fixture.sockets.slab[key(link)].stream.shutdown(Shutdown::Write).expect("it is connected");
+        assert_eq!(fixture.sockets.send(link, b"x"), 0);
+        assert_eq!(fixture.sockets.send(link, b"x"), 0, "a dead link takes nothing");
+        assert!(fixture.sockets.has_failures());
+        if !is_reported {
+            fixture.sockets.close(link);
         }
-        bench.sockets.reap();
-        assert_eq!(bench.sockets.pop_dead(), told.then_some(link));
-        assert_eq!(bench.sockets.pop_dead(), None);
-        bench.sockets.reap();
-        assert_eq!(bench.sockets.len(), 0);
-        drop(far);
+        fixture.sockets.reap();
+        assert_eq!(fixture.sockets.pop_dead(), is_reported.then_some(link));
+        assert_eq!(fixture.sockets.pop_dead(), None);
+        fixture.sockets.reap();
+        assert_eq!(fixture.sockets.len(), 0);
+        drop(remote);
     }
 }
 
 #[test]
 fn a_reset_after_the_end_is_noticed() {
-    let (mut bench, listener) = Bench::new();
-    let (link, far) = bench.dial(&listener);
+    let (mut fixture, listener) = Fixture::new();
+    let (link, remote) = fixture.dial(&listener);
     // A close with unread bytes causes a reset; the shutdown before it causes an end of stream first.
-    bench.sockets.send(link, b"unread");
-    far.peek(&mut [0]).expect("it arrives");
-    far.shutdown(Shutdown::Write).expect("it is connected");
-    assert_eq!(bench.wait(), Change::None);
-    assert_eq!(bench.sockets.read(link), Read::End);
-    bench.sockets.update_ready();
-    drop(far);
-    assert_eq!(bench.wait(), Change::Gone(link));
-    bench.sockets.reap();
-    assert_eq!(bench.sockets.len(), 0);
+    fixture.sockets.send(link, b"unread");
+    remote.peek(&mut [0]).expect("it arrives");
+    remote.shutdown(Shutdown::Write).expect("it is connected");
+    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.sockets.read(link), Read::End);
+    fixture.sockets.update_ready();
+    drop(remote);
+    assert_eq!(fixture.wait(), Change::Gone(link));
+    fixture.sockets.reap();
+    assert_eq!(fixture.sockets.len(), 0);
 }
 
 #[test]
 fn a_dial_fails_or_is_replaced_by_the_next() {
-    let (mut bench, listener) = Bench::new();
-    bench.sockets.dial(PEER);
-    bench.sockets.dial(PEER);
-    bench.sockets.reap();
-    assert_eq!(bench.sockets.len(), 1);
-    let Change::Opened(_, PEER) = bench.wait() else { panic!("the second dial succeeds") };
+    let (mut fixture, listener) = Fixture::new();
+    fixture.sockets.dial(PEER);
+    fixture.sockets.dial(PEER);
+    fixture.sockets.reap();
+    assert_eq!(fixture.sockets.len(), 1);
+    let Change::Opened(_, PEER) = fixture.wait() else { panic!("the second dial succeeds") };
     drop(listener);
-    assert!(StdStream::connect(bench.peer).is_err());
-    bench.sockets.dial(PEER);
-    let failed = bench.sockets.pop_failed_dial();
+    assert!(StdStream::connect(fixture.peer).is_err());
+    fixture.sockets.dial(PEER);
+    let failed = fixture.sockets.pop_failed_dial();
     let mut failed = failed.map_or(Change::None, Change::DialFailed);
     // The link of the earlier dial was never accepted and may break first.
     while failed == Change::None {
-        failed = bench.wait();
+        failed = fixture.wait();
     }
     assert_eq!(failed, Change::DialFailed(PEER));
 }
 
 #[test]
 fn a_handshake_that_stops_is_closed_in_time() {
-    let (mut bench, listener) = Bench::new();
+    let (mut fixture, listener) = Fixture::new();
     let secret = Secret::random().expect("the system has randomness");
-    bench.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
-    let mut far = StdStream::connect(bench.peer).expect("it listens");
-    let (near, _) = listener.accept().expect("it arrives");
-    near.set_nonblocking(true).expect("an option of the socket");
-    let (link, _) = bench.sockets.open(TcpStream::from_std(near)).expect("it is open");
-    far.write_all(&[TLS_BYTE, 3, 1]).expect("it is open");
-    assert_eq!(bench.wait(), Change::None);
-    assert_eq!(bench.sockets.read(link), Read::Nothing);
-    bench.sockets.update_ready();
-    let due = bench.sockets.due_at().expect("a handshake has begun");
-    bench.sockets.begin_turn(Instant::ZERO);
-    assert_eq!(bench.sockets.pop_dead(), None);
-    bench.sockets.begin_turn(due);
-    assert_eq!(bench.sockets.pop_dead(), Some(link));
-    bench.sockets.reap();
-    assert_eq!(far.read(&mut [0]).unwrap_or(0), 0);
+    fixture.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
+    let mut remote = StdStream::connect(fixture.peer).expect("it listens");
+    let (local, _) = listener.accept().expect("it arrives");
+    local.set_nonblocking(true).expect("an option of the socket");
+    let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
+    remote.write_all(&[TLS_BYTE, 3, 1]).expect("it is open");
+    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.sockets.read(link), Read::Nothing);
+    fixture.sockets.update_ready();
+    let due = fixture.sockets.due_at().expect("a handshake has begun");
+    fixture.sockets.begin_turn(Instant::ZERO);
+    assert_eq!(fixture.sockets.pop_dead(), None);
+    fixture.sockets.begin_turn(due);
+    assert_eq!(fixture.sockets.pop_dead(), Some(link));
+    fixture.sockets.reap();
+    assert_eq!(remote.read(&mut [0]).unwrap_or(0), 0);
 }
 
 /// A link can time out in the same turn in which its next bytes arrive.
 #[test]
 fn a_link_that_has_ended_in_this_turn_is_not_read() {
-    let (mut bench, listener) = Bench::new();
+    let (mut fixture, listener) = Fixture::new();
     let secret = Secret::random().expect("the system has randomness");
-    bench.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
-    let mut far = StdStream::connect(bench.peer).expect("it listens");
-    let (near, _) = listener.accept().expect("it arrives");
-    near.set_nonblocking(true).expect("an option of the socket");
-    let (link, _) = bench.sockets.open(TcpStream::from_std(near)).expect("it is open");
-    far.write_all(&[TLS_BYTE]).expect("it is open");
-    assert_eq!(bench.wait(), Change::None);
-    assert_eq!(bench.sockets.read(link), Read::Nothing);
-    bench.sockets.update_ready();
-    far.write_all(b"this is no TLS").expect("it is open");
-    assert_eq!(bench.wait(), Change::None);
-    bench.sockets.begin_turn(bench.sockets.due_at().expect("a handshake has begun"));
-    assert_eq!(bench.sockets.all_ready(), [link]);
-    assert_eq!(bench.sockets.read(link), Read::Nothing);
-    assert_eq!(bench.sockets.pop_dead(), Some(link));
+    fixture.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
+    let mut remote = StdStream::connect(fixture.peer).expect("it listens");
+    let (local, _) = listener.accept().expect("it arrives");
+    local.set_nonblocking(true).expect("an option of the socket");
+    let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
+    remote.write_all(&[TLS_BYTE]).expect("it is open");
+    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.sockets.read(link), Read::Nothing);
+    fixture.sockets.update_ready();
+    remote.write_all(b"this is no TLS").expect("it is open");
+    assert_eq!(fixture.wait(), Change::None);
+    fixture.sockets.begin_turn(fixture.sockets.due_at().expect("a handshake has begun"));
+    assert_eq!(fixture.sockets.all_ready(), [link]);
+    assert_eq!(fixture.sockets.read(link), Read::Nothing);
+    assert_eq!(fixture.sockets.pop_dead(), Some(link));
 }

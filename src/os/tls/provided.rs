@@ -10,7 +10,7 @@ use rustls::{
 
 use super::{
     error::{Problem, TlsError},
-    explain::{self, Side},
+    explain::{self, LinkInfo},
     files::{self, Authorities},
     verifier::{NodeVerifier, names_of},
     x509::{X509, date},
@@ -19,7 +19,7 @@ use base::members::Members;
 use node::{CertificateEnds, expiry_warning};
 
 /// What the files of `--tls-cert`, `--tls-key` and `--tls-ca` hold.
-pub(super) struct Own<'a> {
+pub(super) struct ProvidedFiles<'a> {
     pub(super) certified: CertifiedKey,
     pub(super) roots: RootCertStore,
     authorities: Authorities,
@@ -27,13 +27,15 @@ pub(super) struct Own<'a> {
     authorities_path: &'a Path,
 }
 
-impl<'a> Own<'a> {
+impl<'a> ProvidedFiles<'a> {
     pub(super) fn read(
-        [certificate_path, key, authorities_path]: [&'a Path; 3],
+        certificate_path: &'a Path,
+        key: &Path,
+        authorities_path: &'a Path,
         provider: &CryptoProvider,
     ) -> Result<Self, TlsError> {
         let (authorities, roots) = Authorities::read(authorities_path)?;
-        let certified = files::certified_key([certificate_path, key], &authorities, provider)?;
+        let certified = files::certified_key(certificate_path, key, &authorities, provider)?;
         Ok(Self { certified, roots, authorities, certificate_path, authorities_path })
     }
 
@@ -47,9 +49,11 @@ impl<'a> Own<'a> {
         let Err(error) = verifier.check(certificate, intermediates, &names, UnixTime::now()) else {
             return Ok(());
         };
-        let cause = self.cause_in_chain(&error).unwrap_or_else(|| explain::of(&error, Side::OWN));
+        let cause = self
+            .cause_in_chain(&error)
+            .unwrap_or_else(|| explain::link_failure(&error, LinkInfo::PROVIDED_NODE));
         if members.len() > 1 {
-            return Err(Problem::Unfit(cause).of(self.certificate_path));
+            return Err(Problem::RefusedByPeers(cause).of(self.certificate_path));
         }
         let path = self.certificate_path.display();
         tracing::warn!("{path}: clients may refuse this node: {cause}");
@@ -63,7 +67,7 @@ impl<'a> Own<'a> {
         let blame = |is_it: &dyn Fn(&X509) -> bool| {
             let subject =
                 chain.iter().position(is_it).filter(|at| *at > 0).map(|at| chain[at].subject())?;
-            Some(format!("the intermediate {subject} {}", explain::flaw(problem)))
+            Some(format!("the intermediate {subject} {}", explain::certificate_problem(problem)))
         };
         match problem {
             CertificateError::ExpiredContext { not_after, .. } => {
@@ -79,12 +83,12 @@ impl<'a> Own<'a> {
                 let found = if X509::all(&self.authorities.0).any(|one| last.names_as_issuer(&one))
                 {
                     format!(
-                        "the {issuer} in {path} has another key, or one of RSA with fewer than 2048 bits"
+                        "the {issuer} in {path} has a different key, or an RSA key with fewer than 2048 bits"
                     )
                 } else {
                     format!("{path} lacks {issuer}")
                 };
-                Some(format!("{}: {found}", explain::of(error, Side::OWN)))
+                Some(format!("{}: {found}", explain::link_failure(error, LinkInfo::PROVIDED_NODE)))
             }
             _ => None,
         }
@@ -96,7 +100,8 @@ impl<'a> Own<'a> {
         let (chain, authorities) = (&self.certified.cert, &self.authorities.0);
         let all: Vec<X509> = X509::all(chain).chain(X509::all(authorities)).collect();
         let is_current = |one: &X509| {
-            !all.iter().any(|other| other.has_same_holder(one) && other.end_s() > one.end_s())
+            !all.iter()
+                .any(|other| other.has_same_subject_and_key(one) && other.end_s() > one.end_s())
         };
         // A self-signed certificate is in both files, and counts as the node's.
         let (mut own_s, mut authority_s) = (X509::all(chain).next().map(|own| own.end_s()), None);
