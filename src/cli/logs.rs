@@ -54,15 +54,15 @@ const PARTS: [(&str, &str); 7] = [
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Logs")]
 pub(super) struct LogFlags {
-    /// Log this much: off, error, warn, info, debug, trace, or a filter like os=debug
+    /// Log at this level: off, error, warn, info, debug, trace, or a filter like quorate::os=debug
     #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = checked)]
     log: String,
 
-    /// Write each event as a line of text or of JSON
+    /// Write each event as one line in this format: text or json
     #[arg(long, value_name = "FORMAT", value_enum, default_value_t = Format::Text)]
     log_format: Format,
 
-    /// Append to this file; SIGHUP reopens it, so it can be rotated [default: stderr]
+    /// Append the log to this file; SIGHUP reopens it, so it can be rotated [default: stderr]
     #[arg(long, value_name = "FILE")]
     log_file: Option<PathBuf>,
 }

@@ -123,7 +123,7 @@ enum Command {
 
 /// Returns the clap definition of the subcommands and of the flags of a node.
 fn command_line() -> clap::Command {
-    settings::with_flags(Cli::command())
+    settings::Flags::add_to(Cli::command())
 }
 
 /// Runs the command that the arguments name.

@@ -19,7 +19,7 @@ use super::{
     failure::Failure,
     logs::Logs,
     output::{say, size},
-    settings::{Loaded, Running},
+    settings::{Flags, Loaded, Running},
 };
 use membership::{Place, listed_by_peers};
 
@@ -27,8 +27,8 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
     os::defer_sighup()?;
     let loaded = Loaded::of(arguments)?;
-    let (logs, _flushes_when_dropped) = Logs::start(&loaded.logs)?;
-    let logs_elsewhere = loaded.logs.is_for_programs();
+    let (logs, _flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
+    let logs_elsewhere = loaded.flags.logs.is_for_programs();
     serve(arguments, loaded, logs).inspect_err(|failure| {
         if logs_elsewhere {
             tracing::error!("{failure}");
@@ -38,14 +38,14 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
 
 fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failure> {
     loaded.warn_of_misspellings();
-    let Loaded { node, network, .. } = &loaded;
+    let Flags { node, network, .. } = &loaded.flags;
     let (config, mut access) = network.settle(node)?;
     let initial_members = config.initial_members().filter(|_| node.join.is_empty());
     let listed = initial_members
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
     let mut listeners = Listeners::bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
-    loaded.settle_ports(&config, port, &mut access)?;
+    loaded.flags.add_client_ports(&config, port, &mut access)?;
     let (flagged, options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
     let place =

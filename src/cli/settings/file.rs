@@ -8,14 +8,14 @@ use std::{
     path::Path,
 };
 
-use clap::Arg;
+use clap::{Arg, Command};
 use os::text_file;
 use tempfile::NamedTempFile;
 use toml_edit::{Document, DocumentMut, Item, Value};
 
 use super::{
     redis_names::{self, Instead},
-    setting::{CONFIG, FOR_ONE_START, Origin, Setting, is_switch, name_of},
+    setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of},
 };
 use crate::cli::failure::Failure;
 
@@ -23,7 +23,10 @@ use crate::cli::failure::Failure;
 /// in redis.conf).
 const MAY_BE_EMPTY: [&str; 4] = ["join", "listen", "log-file", "peers"];
 
-pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
+pub(super) fn read<'a>(
+    path: &Path,
+    command: &'a Command,
+) -> Result<Vec<(&'a Arg, Setting)>, Failure> {
     let text = text_file::read(path).map_err(Failure::refused)?;
     let origin = |span: Option<std::ops::Range<usize>>| {
         let before = text.bytes().take(span.unwrap_or_default().start);
@@ -37,7 +40,7 @@ pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, S
         let (origin, why) = (origin(error.span()), error.message());
         let before = text.get(..error.span().unwrap_or_default().start).unwrap_or_default();
         let key = before.rsplit('\n').next().and_then(|line| line.split_whitespace().next());
-        let of_redis = key.and_then(|key| Some((key, advice_for_redis(key, flags)?)));
+        let of_redis = key.and_then(|key| Some((key, advice_for_redis(key, command)?)));
         let advice = of_redis.map(|(key, advice)| format!("; in place of {key}, {advice}"));
         Failure::Refused(format!(
             "{origin}: this is not TOML: {why}; lines look like fsync = \"always\"{}",
@@ -48,7 +51,7 @@ pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, S
     for (name, item) in document.iter() {
         let origin = origin(document.key(name).and_then(toml_edit::Key::span));
         let refuse = |why: String| Failure::Refused(format!("{origin}: {why}"));
-        let flag = flag_of(name, item, flags).map_err(refuse)?;
+        let flag = flag_of(name, item, command).map_err(refuse)?;
         let value =
             value_of(flag, item).map_err(|kind| refuse(format!("{name} must be {kind}")))?;
         if !value.trim().is_empty() || item.is_array() && !flag.get_default_values().is_empty() {
@@ -60,17 +63,18 @@ pub(super) fn read<'a>(path: &Path, flags: &[&'a Arg]) -> Result<Vec<(&'a Arg, S
     Ok(settings)
 }
 
-fn flag_of<'a>(name: &str, item: &Item, flags: &[&'a Arg]) -> Result<&'a Arg, String> {
+fn flag_of<'a>(name: &str, item: &Item, command: &'a Command) -> Result<&'a Arg, String> {
     if !item.is_value() {
         return Err(format!("{name:?} is a table, but all settings are at the top level"));
     }
-    if name == CONFIG || FOR_ONE_START.contains(&name) {
+    let flag = command.get_arguments().find(|flag| name_of(flag) == name);
+    if name == CONFIG || flag.is_some_and(is_for_one_start) {
         return Err(format!("{name} can't be in a file; use --{name}"));
     }
-    flags.iter().copied().find(|flag| name_of(flag) == name).ok_or_else(|| {
+    flag.ok_or_else(|| {
         let typed = name.to_lowercase();
         let likeness = |known: &str| strsim::jaro_winkler(known, &typed);
-        let names = flags.iter().map(|flag| name_of(flag));
+        let names = command.get_arguments().filter(|flag| !is_for_one_start(flag)).map(name_of);
         let nearest = names.max_by(|a, b| likeness(a).total_cmp(&likeness(b))).unwrap_or_default();
         match redis_names::instead(name) {
             Some(Instead::Setting(ours, more)) => {
@@ -84,8 +88,8 @@ fn flag_of<'a>(name: &str, item: &Item, flags: &[&'a Arg]) -> Result<&'a Arg, St
 
 /// Returns advice on what to use instead of a redis.conf directive. `None` if the key is unknown or also one of our
 /// settings.
-fn advice_for_redis(key: &str, flags: &[&Arg]) -> Option<String> {
-    let is_ours = flags.iter().any(|flag| name_of(flag) == key);
+fn advice_for_redis(key: &str, command: &Command) -> Option<String> {
+    let is_ours = command.get_arguments().any(|flag| name_of(flag) == key);
     Some(redis_names::instead(key).filter(|_| !is_ours)?.advice(str::to_owned))
 }
 

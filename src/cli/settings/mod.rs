@@ -1,7 +1,8 @@
 //! The settings of a node. Each can be a flag, an environment variable or a key of the configuration file, in this
 //! order of precedence: `--max-memory`, `QUORATE_MAX_MEMORY`, `max-memory`.
 //!
-//! Settings are declared only as flags. Variables and keys are turned into flags, and parsed together with them.
+//! Each setting is declared once; [`flags`] says where. Variables and keys are turned into flags, and parsed together
+//! with them.
 
 mod file;
 pub(crate) mod flags;
@@ -17,27 +18,20 @@ use std::{
 };
 
 use clap::{
-    Arg, ArgMatches, Args as _, Command, FromArgMatches as _,
+    Arg, ArgMatches, Command, FromArgMatches as _,
     error::{ContextKind, ErrorKind},
     parser::ValueSource,
 };
-use os::{AccessOptions, config::Config};
+
 pub(super) use reload::Running;
 pub(super) use show::Show;
 
-use super::{arguments::refuse_passwords, failure::Failure, files::paths, logs::LogFlags};
-use flags::{cluster::ClusterFlags, network::Network, node::NodeFlags, sentinel::SentinelFlags};
-use setting::{CONFIG, FOR_ONE_START, Origin, PORT, Setting, is_switch, name_of, variable};
+use super::{arguments::refuse_passwords, failure::Failure, files::paths};
+pub(super) use flags::Flags;
+use setting::{CONFIG, Origin, PORT, Setting, is_for_one_start, is_switch, name_of, variable};
 
 const SWITCH_WORDS: [[&str; 5]; 2] =
     [["true", "1", "yes", "y", "on"], ["false", "0", "no", "n", "off"]];
-
-/// Adds all flags of a node to a clap command.
-pub(super) fn with_flags(command: Command) -> Command {
-    let command = Network::augment_args(NodeFlags::augment_args(command));
-    let command = ClusterFlags::augment_args(SentinelFlags::augment_args(command));
-    paths::resolve_in_flags(LogFlags::augment_args(command.args(flags::parameters::flags())))
-}
 
 /// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
 /// redis-server.
@@ -62,31 +56,11 @@ pub(super) fn refusal(error: clap::Error) -> Failure {
 /// All settings of a node. Each has been validated on its own.
 #[derive(Debug)]
 pub(super) struct Loaded {
-    pub(super) node: NodeFlags,
-    pub(super) network: Network,
-    pub(super) sentinel: SentinelFlags,
-    pub(super) cluster: ClusterFlags,
-    pub(super) logs: LogFlags,
+    pub(super) flags: Flags,
     all: Vec<Setting>,
 }
 
 impl Loaded {
-    /// Stores the options for the sentinel port and the cluster port in `access`. `port` is the node's main port.
-    pub(super) fn settle_ports(
-        &self,
-        config: &Config,
-        port: u16,
-        access: &mut AccessOptions,
-    ) -> Result<(), Failure> {
-        let http = self.network.http(config)?;
-        let mut taken: Vec<u16> =
-            config.listen().iter().chain(&http).map(|at| at.port()).chain([port]).collect();
-        access.sentinel = self.sentinel.options(port, &taken)?;
-        taken.extend(access.sentinel.as_ref().map(|options| options.port));
-        access.cluster = self.cluster.options(&taken)?;
-        Ok(())
-    }
-
     /// Loads the settings from the arguments, the environment and the file. `arguments` excludes the program name.
     pub(super) fn of(arguments: &[OsString]) -> Result<Self, Failure> {
         Self::with_port(arguments, None)
@@ -94,21 +68,19 @@ impl Loaded {
 
     /// Like `of`, with a fallback `port` for when no setting names one.
     fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
-        let command = with_flags(Command::new("quorate")).no_binary_name(true);
+        let command = Flags::add_to(Command::new("quorate")).no_binary_name(true);
         // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
         let given = command.clone().ignore_errors(true).try_get_matches_from(arguments);
         let given = given.map_err(Failure::usage)?;
-        let flags: Vec<&Arg> = command
-            .get_arguments()
-            .filter(|flag| !FOR_ONE_START.contains(&name_of(flag)))
-            .collect();
+        let flags: Vec<&Arg> =
+            command.get_arguments().filter(|flag| !is_for_one_start(flag)).collect();
         let set = flags.iter().filter_map(|flag| {
             let setting = of_flag(flag, &given).or_else(|| of_variable(flag))?;
             Some(with_path_resolved(flag, setting))
         });
         let mut set: Vec<Setting> = set.collect::<Result<_, _>>()?;
         if let Some(path) = set.iter().find(|setting| setting.name == CONFIG) {
-            for (flag, setting) in file::read(Path::new(&path.value), &flags)? {
+            for (flag, setting) in file::read(Path::new(&path.value), &command)? {
                 // A flag or a variable takes precedence over the file.
                 if set.iter().all(|earlier| earlier.name != setting.name) {
                     set.push(with_path_resolved(flag, setting)?);
@@ -136,22 +108,11 @@ impl Loaded {
             words.extend(added.and_then(|setting| word(flag, setting)));
             all.push(found.cloned().unwrap_or_else(|| by_default(flag)));
         }
-        let parse = |matches: ArgMatches| {
-            let (node, network) =
-                (NodeFlags::from_arg_matches(&matches)?, Network::from_arg_matches(&matches)?);
-            Ok(Self {
-                node,
-                network,
-                sentinel: SentinelFlags::from_arg_matches(&matches)?,
-                cluster: ClusterFlags::from_arg_matches(&matches)?,
-                logs: LogFlags::from_arg_matches(&matches)?,
-                all: all.clone(),
-            })
-        };
         words.extend_from_slice(arguments);
         refuse_passwords(&words)?;
         let matches = command.clone().try_get_matches_from(words);
-        matches.and_then(parse).map_err(|error| blame(error, &all))
+        let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
+        Ok(Self { flags: flags.map_err(|error| blame(error, &all))?, all })
     }
 
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other
@@ -280,3 +241,6 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::Flag | Origin::Default => refusal(error),
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,6 +1,6 @@
 //! Names of redis-server's flags and of redis.conf, and what to use in their place.
 
-use super::flags::parameters::PARAMETERS;
+use data::command::parameters::SETTINGS;
 
 /// What to use instead of a Redis setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,8 +15,8 @@ pub(super) enum Instead {
 pub(super) fn instead(name: &str) -> Option<Instead> {
     use Instead::{Nothing, Setting};
     let name = name.to_ascii_lowercase().replace('_', "-");
-    if let Some([ours, ..]) = PARAMETERS.iter().find(|[_, theirs, ..]| *theirs == name) {
-        return Some(Setting(ours, ""));
+    if let Some(spec) = SETTINGS.iter().find(|spec| spec.name == name && !spec.flag.is_empty()) {
+        return Some(Setting(spec.flag, ""));
     }
     Some(match name.as_str() {
         "aclfile" | "user" => Nothing("users are made with ACL SETUSER, and stored with the data"),

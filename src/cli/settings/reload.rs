@@ -6,14 +6,14 @@
 use std::ffi::OsString;
 
 use base::record::Db;
-use data::command::parameters::Settings;
+use data::command::parameters::{SETTINGS, Settings};
 use node::Node;
 use os::{Configuration, config::Password};
 use tracing::{error, info, warn};
 
 use super::{
     Loaded, file,
-    flags::parameters::{DEFAULTS, PARAMETERS},
+    flags::parameters::{DEFAULTS, spec_of},
     setting::{Origin, Setting},
 };
 use crate::cli::logs::Logs;
@@ -46,15 +46,16 @@ impl Running {
         let value = value.to_string_lossy();
         if name == LOG {
             self.logs.set_filter(&value);
-            (settings.log_level, self.saved.log_level) = (self.logs.level(), self.logs.level());
+            settings.log_level = self.logs.level();
+            self.saved.log_level = settings.log_level;
             return true;
         }
-        let Some([_, parameter, ..]) = PARAMETERS.iter().find(|[flag, ..]| flag == name) else {
+        let Some(spec) = spec_of(name) else {
             return name == PASSWORD_FILE && !value.is_empty();
         };
         for settings in [settings, &mut self.saved] {
             // The value is valid, but the system may allow fewer clients. The node reported that when it started.
-            if settings.set_named(parameter, &value).is_err() {
+            if spec.set(settings, value.as_bytes()).is_err() {
                 settings.clients_max = settings.clients_ceiling;
             }
         }
@@ -62,7 +63,7 @@ impl Running {
     }
 
     fn reload_password(&mut self, loaded: &Loaded, node: &mut Node) {
-        match loaded.network.password() {
+        match loaded.flags.network.password() {
             Ok(Some(password)) => {
                 node.set_password(password.as_bytes());
                 if Some(&password) != self.password.as_ref() && !node.has_stored_default_user() {
@@ -79,7 +80,7 @@ impl Running {
 impl Configuration for Running {
     fn apply(&mut self, node: &mut Node) {
         let mut settings =
-            Settings { has_file: self.loaded.node.config.is_some(), ..*node.settings() };
+            Settings { has_file: self.loaded.flags.node.config.is_some(), ..*node.settings() };
         self.saved = settings;
         for setting in self.loaded.all.clone() {
             self.set(&setting, &mut settings);
@@ -119,12 +120,14 @@ impl Configuration for Running {
     }
 
     fn rewrite(&mut self, settings: &Settings) -> Result<(), String> {
-        let names =
-            PARAMETERS.iter().map(|[flag, name, ..]| (*flag, *name)).chain([(LOG, "loglevel")]);
-        let changed = names.filter(|(_, name)| settings.named(name) != self.saved.named(name));
-        let changes: Vec<_> =
-            changed.filter_map(|(flag, name)| Some((flag, settings.named(name)?))).collect();
-        let path = self.loaded.node.config.as_ref().ok_or("there is none")?;
+        let changed = SETTINGS
+            .iter()
+            .filter(|spec| !spec.flag.is_empty() && spec.get(settings) != spec.get(&self.saved));
+        let mut changes: Vec<_> = changed.map(|spec| (spec.flag, spec.get(settings))).collect();
+        if settings.log_level != self.saved.log_level {
+            changes.push((LOG, settings.log_level.to_owned()));
+        }
+        let path = self.loaded.flags.node.config.as_ref().ok_or("there is none")?;
         file::rewrite(path, &changes).map_err(|error| format!("{}: {error}", path.display()))?;
         self.saved = *settings;
         for Setting { name, value, origin } in &mut self.loaded.all {

@@ -4,9 +4,8 @@ use std::{ffi::OsString, fmt, path::PathBuf};
 
 use clap::Arg;
 
-/// Flags that are meant for a single start. They can't be set in a variable or the file, which would apply to every
-/// start.
-pub(super) const FOR_ONE_START: [&str; 3] = ["cold-start", "repair", "reset-default-user"];
+use super::flags::node::FOR_ONE_START;
+
 pub(super) const PORT: &str = "port";
 pub(super) const CONFIG: &str = "config";
 
@@ -47,4 +46,10 @@ pub(super) fn variable(name: &str) -> String {
 
 pub(super) fn is_switch(flag: &Arg) -> bool {
     !flag.get_action().takes_values()
+}
+
+/// Whether a flag is meant for a single start. It can't be set in a variable or the file, which would apply to every
+/// start.
+pub(super) fn is_for_one_start(flag: &Arg) -> bool {
+    flag.get_help_heading() == Some(FOR_ONE_START)
 }

@@ -41,16 +41,16 @@ impl Show {
         // Without arguments the defaults are only listed, so a missing port is not an error.
         let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
         loaded.warn_of_misspellings();
-        loaded.logs.check()?;
-        let port = loaded.node.port;
-        let (config, mut access) = loaded.network.settle(&loaded.node)?;
-        loaded.settle_ports(&config, port, &mut access)?;
+        loaded.flags.logs.check()?;
+        let port = loaded.flags.node.port;
+        let (config, mut access) = loaded.flags.network.settle(&loaded.flags.node)?;
+        loaded.flags.add_client_ports(&config, port, &mut access)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;
         }
         for Setting { name, value, origin } in &mut loaded.all {
             match name.as_str() {
-                "data" if port != 0 => *value = loaded.node.directory(port).into(),
+                "data" if port != 0 => *value = loaded.flags.node.directory(port).into(),
                 "port" if *origin == Origin::Default => value.clear(),
                 _ => {}
             }

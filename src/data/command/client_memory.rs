@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use super::tuning::{self, Reason};
+use super::parameters::values::{Reason, bytes};
 use base::{
     limits::{Limits, OutputLimit},
     proto::integer,
@@ -28,7 +28,7 @@ pub enum ClientMemory {
 impl ClientMemory {
     pub(super) fn parse(value: &[u8]) -> Result<Self, Reason> {
         match value.strip_suffix(b"%").map(integer) {
-            None => Ok(Self::Bytes(tuning::bytes(value).ok_or(NOT_A_SHARE)? as u64)),
+            None => Ok(Self::Bytes(bytes(value).ok_or(NOT_A_SHARE)? as u64)),
             Some(Some(percent @ 0..=100)) => Ok(Self::Percent(percent as u64)),
             Some(Some(101..)) => Err("percentage argument must be less or equal to 100".into()),
             Some(_) => Err(NOT_A_SHARE.into()),
@@ -85,7 +85,7 @@ impl OutputLimits {
                 "replica" | "slave" => &mut self.replica,
                 _ => return Err(WRONG_CLASS.into()),
             };
-            let size = |text: &str| tuning::bytes(text.as_bytes()).ok_or(WRONG_LIMIT);
+            let size = |text: &str| bytes(text.as_bytes()).ok_or(WRONG_LIMIT);
             *limit = OutputLimit {
                 hard: size(hard)? as usize,
                 soft: size(soft)? as usize,

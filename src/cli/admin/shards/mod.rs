@@ -173,6 +173,6 @@ fn add(watch: &mut Watch, address: &str, yes: bool) -> Result<(), Failure> {
 }
 
 fn rate(text: &str) -> Result<u64, &'static str> {
-    let bytes = data::command::tuning::bytes(text.as_bytes());
+    let bytes = data::command::parameters::bytes(text.as_bytes());
     bytes.and_then(|bytes| u64::try_from(bytes).ok()).ok_or("expected a size, like 500kb or 20mb")
 }

@@ -10,12 +10,11 @@ use crate::cli::failure::Failure;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in cluster mode")]
 pub(crate) struct ClusterFlags {
-    /// Answer as a node of Redis Cluster does on this port of the node's addresses, so that cluster clients go to
-    /// the leader [default: none]
+    /// Act as a Redis Cluster node on this port, so that cluster clients connect to the leader [default: none]
     #[arg(long, value_name = "PORT")]
     cluster_port: Option<u16>,
 
-    /// Send cluster clients to this address [default: the host that the node has in the cluster, and the cluster port]
+    /// Direct cluster clients to this address [default: the node's host in the cluster, with the cluster port]
     #[arg(long, value_name = "HOST[:PORT]", requires = "cluster_port")]
     cluster_advertise: Option<String>,
 }

@@ -28,22 +28,22 @@ pub(crate) struct Network {
     #[arg(long, value_name = "ADDR[:PORT],...", value_delimiter = ',')]
     listen: Vec<String>,
 
-    /// Use this address for this node in the cluster, as the peers list it [default: the one in --peers that is this
-    /// machine's, else that of --listen, else localhost]
+    /// Use this as the node's address in the cluster, as its peers list it [default: this machine's entry in --peers,
+    /// else the --listen address, else localhost]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub(crate) advertise: Option<String>,
 
-    /// Ask clients for the password in this file, until the cluster has another one for the default user
+    /// Require the password in this file from clients, unless a command has changed the default user
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// Let everybody who reaches this node read and change all data: the network is private already, like
-    /// WireGuard or a pod network
+    /// Let anyone who can reach this node read and change all data. Use it only on a private network, like WireGuard or
+    /// a pod network
     #[arg(long)]
     trust_network: bool,
 
-    /// Serve the status page, /metrics, /healthz and /readyz at this address, to everybody; a port alone means
-    /// localhost. The node's own port serves them to its users
+    /// Serve the status page, /metrics, /healthz and /readyz at this address, without a login; a port alone means
+    /// localhost. The node's main port serves them too, with a login
     #[arg(long, value_name = "[IP:]PORT", value_parser = http_address)]
     http: Option<SocketAddr>,
 

@@ -12,7 +12,7 @@ pub(crate) struct NodeFlags {
     #[arg(value_parser = port)]
     pub(crate) port: u16,
 
-    /// Read settings from this TOML file, the port too; its keys are the names of flags. SIGHUP reads it again
+    /// Read settings, including the port, from this TOML file, whose keys are the names of flags. SIGHUP reloads it
     #[arg(long, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
 
@@ -20,7 +20,7 @@ pub(crate) struct NodeFlags {
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',')]
     pub(crate) peers: Vec<String>,
 
-    /// Join the running cluster of one of these nodes, with an empty directory [default: none]
+    /// Join a running cluster through one of these nodes; start with an empty directory [default: none]
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = MemberAddress::parse)]
     pub(crate) join: Vec<MemberAddress>,
 
@@ -29,40 +29,42 @@ pub(crate) struct NodeFlags {
     data: Option<PathBuf>,
 
     /// Choose when a write is durable and can be acknowledged
-    #[arg(long, value_enum, default_value_t = FsyncFlag::Always)]
+    #[arg(long, value_enum, value_name = "WHEN", default_value_t = FsyncFlag::Always)]
     fsync: FsyncFlag,
 
-    /// Choose the databases that are strong, unless the cluster has stored a value; auto is recommended
+    /// Choose which databases are strong, unless the cluster has stored a value; auto is recommended
     #[arg(long, value_enum, value_name = "WHICH", default_value_t = StrongDatabases::Default)]
     strong_databases: StrongDatabases,
 
-    /// Suspect another node after this many milliseconds of silence, 100 to 60000; heartbeats are five
-    /// times as frequent
+    /// Consider another node down after this many milliseconds of silence, 100 to 60000; five heartbeats are sent in
+    /// that time
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.silence.0)]
     #[arg(value_parser = clap::value_parser!(u64).range(SUSPECT_MS))]
     suspect_timeout: u64,
 
-    /// Fail requests when a leader with a majority commits nothing for this many milliseconds; it is at least
-    /// 1800, and four times the suspect timeout
+    /// Fail requests when a leader with a majority commits nothing for this many milliseconds, up to a day; it is
+    /// raised to at least 1800, and to four times the suspect timeout
     #[arg(long, value_name = "MS", default_value_t = Timing::DEFAULT.progress.0)]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=PROGRESS_MS_MAX))]
     progress_timeout: u64,
 
     /// Set damaged files aside, start with the intact data, and recover the rest from the peers
-    #[arg(long)]
+    #[arg(long, help_heading = FOR_ONE_START)]
     repair: bool,
 
-    /// Allow a disaster recovery start: if too many nodes have lost writes, continue from what all disks have. The last
-    /// writes may be lost. Use it for the nodes that `quorate status` names
-    #[arg(long = "cold-start")]
+    /// Allow disaster recovery: if too many nodes have lost writes, continue from what their disks have. The latest
+    /// writes may be lost. Use it on the nodes that `quorate status` names
+    #[arg(long = "cold-start", help_heading = FOR_ONE_START)]
     disaster_start: bool,
 
-    /// Regain access after a lost password or wrong rules: let the default user do everything again, on all nodes, with
-    /// the password in --password-file. Other users are kept
-    #[arg(long)]
+    /// Regain access after a lost password or wrong rules: give the default user all permissions again, on all nodes,
+    /// with the password in --password-file. Other users are kept
+    #[arg(long, help_heading = FOR_ONE_START)]
     pub(crate) reset_default_user: bool,
 }
 
+/// The heading of the flags that can't be set in a variable or the file.
+pub(crate) const FOR_ONE_START: &str = "Recovery (flags only, for one start)";
 const SUSPECT_MS: std::ops::RangeInclusive<u64> = Timing::SILENCE_MIN.0..=Timing::SILENCE_MAX.0;
 /// A day.
 const PROGRESS_MS_MAX: u64 = 24 * 3_600_000;
@@ -78,9 +80,9 @@ enum FsyncFlag {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum StrongDatabases {
-    /// 0 and 3 to 15; the level of 1 is quorum, and that of 2 is eventual
+    /// 0 and 3 to 15; database 1 has the level quorum, and database 2 eventual
     Default,
-    /// 0 to 15, as applications for Redis expect; SELECT quorum and SELECT eventual reach the other levels
+    /// 0 to 15, as Redis applications expect; SELECT quorum and SELECT eventual reach the other levels
     All,
     /// All for a new cluster; an existing one keeps what it has, and new members, shards and restores follow it
     Auto,

@@ -14,26 +14,25 @@ const NAME_SIZE_MAX: usize = 128;
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Clients in Sentinel mode")]
 pub(crate) struct SentinelFlags {
-    /// Answer as Redis Sentinel does on this port of the node's addresses, without a login, so that clients find a
-    /// live node [default: none]
+    /// Act as a Redis Sentinel on this port, without a login, so that clients can find a live node [default: none]
     #[arg(long, value_name = "PORT")]
     sentinel_port: Option<u16>,
 
-    /// Answer to this name, which clients call the name of the master; give all nodes the same
+    /// The master name that clients ask for; use the same on all nodes
     #[arg(long, value_name = "NAME", default_value = DEFAULT_NAME, value_parser = name)]
     sentinel_name: String,
 
-    /// Send clients to this address of this node [default: the one that it has in the cluster]
+    /// Direct clients to this node at this address [default: its address in the cluster]
     #[arg(long, value_name = "HOST[:PORT]", requires = "sentinel_port")]
     sentinel_advertise: Option<String>,
 
-    /// Tell clients that this node's sentinel has this port, such as a published one [default: the sentinel port]
+    /// Announce this port for the node's sentinel, such as a container's published port [default: the sentinel port]
     #[arg(long, value_name = "PORT", requires = "sentinel_port")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     sentinel_announce_port: Option<u16>,
 
-    /// List the followers as replicas, and report role:slave while this node follows, for clients that read from
-    /// replicas; set it at all nodes
+    /// List the followers as replicas, and report role:slave while this node is a follower, for clients that read from
+    /// replicas; set it on all nodes
     #[arg(long, requires = "sentinel_port")]
     sentinel_replicas: bool,
 }

@@ -11,19 +11,19 @@ const HEADING: &str = "Encryption";
 
 #[derive(Debug, Default, Args)]
 pub(super) struct TlsFlags {
-    /// Encrypt links between nodes, and offer TLS to clients, with the cluster's secret in this file, the same on all
-    /// nodes. Make it with: quorate secret > FILE. SIGHUP reads it again
+    /// Encrypt links between nodes, and offer TLS to clients, using the cluster secret in this file, which is the same
+    /// on all nodes. Create it with: quorate secret > FILE. SIGHUP reloads it
     #[arg(long, value_name = "FILE", help_heading = HEADING)]
     #[arg(conflicts_with_all = ["tls_cert", "tls_key", "tls_ca"])]
     secret_file: Option<PathBuf>,
 
-    /// Put these names and IP addresses into the node's certificate too: an alias or a load balancer, for clients that
-    /// do not send the name they have dialed (SNI)
+    /// Add these names and IP addresses to the node's certificate, such as an alias or a load balancer, for clients
+    /// that do not send the server name (SNI)
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING)]
     tls_names: Vec<HostName>,
 
-    /// Use certificates of your own instead of a secret: this file has the node's, in PEM, then any intermediates. It
-    /// must name the host at which other nodes reach this one. SIGHUP reads all three files again
+    /// Use your own certificates instead of a secret. This PEM file has the node's certificate, then any intermediates.
+    /// It must name the host at which other nodes reach this one. SIGHUP reloads all three files
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires_all = ["tls_key", "tls_ca"])]
     tls_cert: Option<PathBuf>,
 
@@ -31,21 +31,21 @@ pub(super) struct TlsFlags {
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_key: Option<PathBuf>,
 
-    /// The authorities that sign the certificates of nodes and clients. Intermediates of the node's certificate among
-    /// them are sent with it
+    /// The CA certificates that sign those of nodes and clients. Any intermediates of the node's certificate in this
+    /// file are sent with it
     #[arg(long, value_name = "FILE", help_heading = HEADING, requires = "tls_cert")]
     tls_ca: Option<PathBuf>,
 
     /// For a cluster with --tls-cert that is to become a shard: accept nodes with a certificate for one of these hosts,
-    /// the members of shard 0. Once it is a shard it knows the hosts of all
+    /// the members of shard 0. Once it is a shard, it knows the hosts of all shards
     #[arg(long, value_name = "HOST,...", value_delimiter = ',', help_heading = HEADING, requires = "tls_cert")]
     tls_shard_hosts: Vec<HostName>,
 
-    /// Refuse clients that speak plain text, also those on this machine
+    /// Refuse clients without TLS, even those on this machine
     #[arg(long, help_heading = HEADING)]
     tls_only: bool,
 
-    /// Ask clients for a certificate. Its common name is their user. Make one with: quorate certificate
+    /// Ask clients for a certificate. Its common name is their user name. Create one with: quorate certificate
     #[arg(long, value_name = "WHICH", value_enum, help_heading = HEADING)]
     tls_clients: Option<Ask>,
 }
@@ -54,7 +54,7 @@ pub(super) struct TlsFlags {
 enum Ask {
     /// Clients may present a certificate, or log in with a password
     Optional,
-    /// Clients must present a certificate, and may not speak plain text
+    /// Clients must use TLS and present a certificate
     Required,
 }
 
