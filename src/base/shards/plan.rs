@@ -228,6 +228,20 @@ impl Plan {
         self.roster.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
     }
 
+    /// Returns the refusal for a cluster that is already one of the shards. A plan stores only the text of a refusal,
+    /// so these words are part of its format.
+    #[must_use]
+    pub fn refusal_of_existing(shard: ShardId) -> String {
+        format!("it is shard {shard} already")
+    }
+
+    /// Returns the shard that a refusal from [`Self::refusal_of_existing`] names. `None` for any other refusal.
+    #[must_use]
+    pub fn existing_shard_in(refusal: &str) -> Option<ShardId> {
+        let (_, id) = refusal.strip_suffix(" already")?.rsplit_once("it is shard ")?;
+        id.parse().ok().map(ShardId)
+    }
+
     /// Decodes a plan. Returns `None` if the bytes are malformed, or if no cluster can have that plan.
     pub fn decode(fields: &mut Fields<'_>) -> Option<Self> {
         let (cluster, number, next_id) = (fields.u64()?, fields.u64()?, fields.u16()?);

@@ -7,6 +7,7 @@ use std::{
 
 use clap::Args;
 
+use super::request::fetch_status;
 use crate::cli::{
     client::{Login, Targets},
     failure::Failure,
@@ -48,17 +49,12 @@ impl CanStop {
         if self.node.contains(',') {
             return Err(Failure::Refused("name the one node that is to be stopped".to_owned()));
         }
-        let nodes = Targets::parse_with(std::slice::from_ref(&self.node), None)?;
+        let nodes = Targets::parse(&self.node)?;
         let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
         let deadline = Instant::now() + Duration::from_secs(self.wait.into());
         loop {
-            let reply =
-                connection.ask(&["STATUSJSON"]).map_err(|error| node.unreachable(&error))?;
-            if let Some(error) = reply.error() {
-                return Err(Failure::Remote(format!("{node} refused to show its status: {error}")));
-            }
-            let status: serde_json::Value =
-                serde_json::from_slice(reply.text().unwrap_or_default()).unwrap_or_default();
+            let status = fetch_status(&node, &mut connection, "STATUSJSON")?;
+            let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
             if status["can_stop"]["safe"] == true {
                 say(format_args!("{node} can be stopped\n"));
                 return Ok(());

@@ -3,12 +3,8 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::request::{TIMEOUT, ask, ask_json};
-use crate::cli::{
-    client::{Login, Targets},
-    failure::Failure,
-    output::say,
-};
+use super::request::{ask, ask_json, choose_node, with_json_error};
+use crate::cli::{client::Login, failure::Failure, output::say};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -43,18 +39,11 @@ pub(crate) struct Failover {
 
 impl Failover {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        self.move_and_show().inspect_err(|failure| {
-            if self.json {
-                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
-            }
-        })
+        with_json_error(self.json, self.move_and_show())
     }
 
     fn move_and_show(&self) -> Result<(), Failure> {
-        let nodes = Targets::parse(&self.nodes)?;
-        let access = self.login.access()?.to_all(&nodes)?;
-        let (node, _) = nodes.enter(&access, TIMEOUT)?;
-        let access = access.to(&node)?;
+        let (node, access, _) = choose_node(&self.nodes, &self.login)?;
         let list = || ask_json(&node, &access, &["MEMBERS", "JSON"]);
         let before = list()?;
         let mut request = vec!["FAILOVER"];

@@ -1,26 +1,20 @@
 //! `quorate members`: shows the members of a cluster, and changes them with the command MEMBERS.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::{thread, time::Instant};
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
+use serde_json::Value;
 
-use super::request::{TIMEOUT, ask, ask_json};
+use super::{
+    request::{ClusterFlags, ask, ask_json, choose_node, with_json_error},
+    wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
+};
 use crate::cli::{
-    client::{Access, Login, Target, Targets},
+    client::{Access, Target},
     failure::Failure,
     output::say,
 };
-
-/// The intervals of `--wait`: how often it polls, how often it prints progress, and how long all members may stay
-/// unreachable.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-const SAY_EVERY: Duration = Duration::from_secs(1);
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 
 const EXAMPLES: &str = "\
 Examples:
@@ -35,24 +29,12 @@ majority did not answer. 2: refused. The default --timeout is 10 seconds, and 5 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
 pub(crate) struct Members {
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    node: String,
-
-    /// Ask one of these nodes of the cluster; use this flag after a command
-    #[arg(long, value_name = "HOST:PORT,...")]
-    at: Option<String>,
-
     /// Wait until no change is in progress
     #[arg(long)]
     wait: bool,
 
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    cluster: ClusterFlags,
 
     #[command(subcommand)]
     change: Option<Change>,
@@ -122,26 +104,20 @@ impl Change {
 
 impl Members {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        self.change_and_show().inspect_err(|failure| {
-            if self.json {
-                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
-            }
-        })
+        with_json_error(self.cluster.json, self.change_and_show())
     }
 
     fn change_and_show(&self) -> Result<(), Failure> {
-        let nodes = Targets::parse(match &self.change {
+        let nodes = match &self.change {
             Some(Change::Rescue { survivor: Some(survivor), .. }) => survivor,
-            _ => self.at.as_ref().unwrap_or(&self.node),
-        })?;
+            _ => self.cluster.nodes(),
+        };
         // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
         if let Some(Change::Add { address } | Change::Replace { with: address, .. }) = &self.change
         {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let access = self.login.access()?.to_all(&nodes)?;
-        let (node, _) = nodes.enter(&access, TIMEOUT)?;
-        let access = access.to(&node)?;
+        let (node, access, _) = choose_node(nodes, &self.cluster.login)?;
         // List the members first: the node may leave the cluster before it can be asked again.
         let before = self.wait.then(|| list(&node, &access)).transpose()?;
         if let Some(change) = &self.change {
@@ -151,7 +127,7 @@ impl Members {
             Some(before) => self.follow(node, before, &access)?,
             None => (node, Vec::new()),
         };
-        let request: &[&str] = if self.json { &["MEMBERS", "JSON"] } else { &["MEMBERS"] };
+        let request: &[&str] = if self.cluster.json { &["MEMBERS", "JSON"] } else { &["MEMBERS"] };
         let shown = others.iter().fold(ask(&node, &access, request), |shown, other| {
             shown.or_else(|_| ask(other, &access, request))
         });
@@ -168,23 +144,20 @@ impl Members {
         mut last: Value,
         access: &Access,
     ) -> Result<(Target, Vec<Target>), Failure> {
-        let (mut heard_at, mut said_at, mut said) = (Instant::now(), Instant::now(), String::new());
+        let mut heard_at = Instant::now();
+        let mut printer = ProgressPrinter::new(self.cluster.json);
         let (mut failures, mut least) = (0, last["epoch"].as_u64());
         let mut is_first = self.change.is_some();
         loop {
             match list(&node, access) {
                 Ok(next) if next["epoch"].as_u64() >= least || heard_at.elapsed() > SILENCE_MAX => {
-                    (least, last, heard_at) = (next["epoch"].as_u64(), next, Instant::now());
+                    least = next["epoch"].as_u64();
+                    last = next;
+                    heard_at = Instant::now();
                     let Some(progress) = last["change"]["text"].as_str() else {
                         return Ok((node, members_of(&last)?));
                     };
-                    if !self.json && said_at.elapsed() >= SAY_EVERY && said != progress {
-                        say(format_args!(
-                            "{progress}
-"
-                        ));
-                        (said_at, said) = (Instant::now(), progress.to_owned());
-                    }
+                    printer.print(format!("{progress}\n"));
                 }
                 Err(failure) if heard_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {
@@ -195,7 +168,7 @@ impl Members {
                 }
             }
             is_first = false;
-            thread::sleep(ASK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

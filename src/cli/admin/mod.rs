@@ -9,3 +9,4 @@ pub(crate) mod shards;
 pub(crate) mod status;
 pub(crate) mod strong_databases;
 pub(crate) mod top;
+mod wait;

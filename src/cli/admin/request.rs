@@ -1,17 +1,79 @@
-//! Sends one administrative request to one node, on a connection of its own.
+//! What the subcommands for operators share: the choice of a node, single requests to it, and errors as JSON.
 
 use std::time::Duration;
 
+use clap::Args;
+use serde_json::json;
+
 use crate::cli::{
-    client::{Access, Connection, Target, Value},
+    client::{Access, Connection, Login, Target, Targets, Value},
     failure::Failure,
+    output::say,
 };
 
 /// How long a node may take to answer.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Sends a request, and returns the reply as text. An error that begins with ERR is a refusal; any other error may be
-/// temporary.
+// The flags of `members` and `shards`, which may also follow their own subcommands.
+#[derive(Debug, Args)]
+pub(super) struct ClusterFlags {
+    /// Ask one of these nodes of the cluster
+    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
+    node: String,
+
+    /// Ask one of these nodes of the cluster; use this flag after a command
+    #[arg(long, value_name = "HOST:PORT,...")]
+    at: Option<String>,
+
+    /// Print JSON
+    #[arg(long)]
+    pub(super) json: bool,
+
+    #[command(flatten)]
+    pub(super) login: Login,
+}
+
+impl ClusterFlags {
+    pub(super) fn nodes(&self) -> &str {
+        self.at.as_ref().unwrap_or(&self.node)
+    }
+}
+
+/// Chooses one of a list of nodes. Returns it with the options for further connections, and an open connection.
+pub(super) fn choose_node(
+    nodes: &str,
+    login: &Login,
+) -> Result<(Target, Access, Connection), Failure> {
+    let nodes = Targets::parse(nodes)?;
+    let access = login.access()?.to_all(&nodes)?;
+    let (node, connection) = nodes.enter(&access, TIMEOUT)?;
+    let access = access.to(&node)?;
+    Ok((node, access, connection))
+}
+
+/// Returns `outcome`. If it is a failure and `json` is set, also prints it on stdout, where programs expect a result.
+pub(super) fn with_json_error(json: bool, outcome: Result<(), Failure>) -> Result<(), Failure> {
+    if json && let Err(failure) = &outcome {
+        say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+    }
+    outcome
+}
+
+/// Sends STATUS or STATUSJSON, and returns the reply.
+pub(super) fn fetch_status(
+    node: &Target,
+    connection: &mut Connection,
+    command: &str,
+) -> Result<String, Failure> {
+    let reply = connection.ask(&[command]).map_err(|error| node.unreachable(&error))?;
+    match reply.error() {
+        Some(error) => Err(Failure::Remote(format!("{node} refused to show its status: {error}"))),
+        None => Ok(reply.lossy_text().replace('\r', "")),
+    }
+}
+
+/// Sends a request on a new connection, and returns the reply as text. An error that begins with ERR is a refusal; any
+/// other error may be temporary.
 pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<String, Failure> {
     let reply =
         Connection::enter(node, access, TIMEOUT).and_then(|mut connection| connection.ask(request));
@@ -19,7 +81,7 @@ pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<St
     let Some(error) = reply.error() else {
         return Ok(match reply {
             Value::Integer(number) => number.to_string(),
-            _ => String::from_utf8_lossy(reply.text().unwrap_or_default()).replace('\r', ""),
+            _ => reply.lossy_text().replace('\r', ""),
         });
     };
     Err(match error.strip_prefix("ERR ") {

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::request::fetch_status;
 use crate::cli::{
     client::{Login, Targets},
     failure::Failure,
@@ -45,11 +46,7 @@ impl Status {
         let nodes = Targets::parse_with(&self.nodes, None)?;
         let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
-        let status = connection.ask(&[request]).map_err(|error| node.unreachable(&error))?;
-        if let Some(error) = status.error() {
-            return Err(Failure::Remote(format!("{node} refused to show its status: {error}")));
-        }
-        let text = String::from_utf8_lossy(status.text().unwrap_or_default()).replace('\r', "");
+        let text = fetch_status(&node, &mut connection, request)?;
         say(format_args!("{}\n", text.trim_end()));
         let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
         if json["majority"]["reached"] == true || text.lines().any(|line| line.starts_with(REACHED))

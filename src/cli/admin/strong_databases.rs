@@ -3,9 +3,9 @@
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use super::request::{TIMEOUT, ask};
+use super::request::{ask, choose_node, with_json_error};
 use crate::cli::{
-    client::{Connection, Login, Target, Targets, Value},
+    client::{Connection, Login, Target, Value},
     failure::Failure,
     output::say,
 };
@@ -86,18 +86,12 @@ impl Which {
 
 impl Switch {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        self.switch().inspect_err(|failure| {
-            if self.json {
-                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
-            }
-        })
+        with_json_error(self.json, self.switch())
     }
 
     fn switch(&self) -> Result<(), Failure> {
-        let nodes = Targets::parse(&self.nodes)?;
-        let access = self.login.access()?.to_all(&nodes)?;
-        let (node, mut connection) = nodes.enter(&access, TIMEOUT)?;
-        let (access, wanted) = (access.to(&node)?, self.which.name());
+        let (node, access, mut connection) = choose_node(&self.nodes, &self.login)?;
+        let wanted = self.which.name();
         let info = ask(&node, &access, &["INFO", "strong"])?;
         let previous = info.lines().find_map(|line| line.strip_prefix("strong_databases:"));
         let previous =

@@ -201,9 +201,8 @@ impl Nodes {
             quorum
         };
         let info = connection.ask(&["INFO", "strong"]).map_err(failed)?;
-        let info = String::from_utf8_lossy(info.text().unwrap_or_default());
-        let all_are_strong = info.lines().any(|line| line == "strong_databases:all");
-        let is_shard = info.lines().any(|line| line.starts_with("shard_id:"));
+        let all_are_strong = info.info_field("strong_databases") == Some("all");
+        let is_shard = info.info_field("shard_id").is_some();
         drop(connection);
         let (sources, missing) = (Vec::new(), Vec::new());
         let mut nodes =
@@ -297,9 +296,7 @@ impl Nodes {
     fn have_become_shard(&mut self) -> bool {
         let mut left = self.sources.iter_mut().filter(|source| !source.is_lost);
         let info = left.find_map(|source| source.connection.ask(&["INFO", "strong"]).ok());
-        info.is_some_and(|info| {
-            String::from_utf8_lossy(info.text().unwrap_or_default()).contains("\nshard_id:")
-        })
+        info.is_some_and(|info| info.info_field("shard_id").is_some())
     }
 
     /// Requests all records of the databases in `wanted` from the nodes in `sources`. Calls `drain` after each reply.

@@ -26,7 +26,7 @@ use data::check::{
 use serde_json::{Value as Json, json};
 
 use super::{
-    client::{Access, Connection, Login, Target, Targets, Value},
+    client::{Access, Connection, Login, Target, Targets},
     failure::Failure,
     output::{plain, say},
     progress::Progress,
@@ -182,17 +182,11 @@ impl Check {
 /// Fails unless the database in the URL can be selected and is strong. Other databases don't guarantee linearizability.
 fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Failure> {
     let Some(db) = target.database else { return Ok(()) };
-    let mut ask =
-        |request: [&str; 2]| connection.ask(&request).map_err(|error| target.unreachable(&error));
-    if let Some(error) = ask(["SELECT", &db.to_string()])?.error() {
+    let failed = |error| target.unreachable(&error);
+    if let Some(error) = connection.ask(&["SELECT", &db.to_string()]).map_err(failed)?.error() {
         return Err(Failure::Refused(format!("{target} refused database {db}: {}", plain(error))));
     }
-    let is_all_strong = |info: Value| {
-        String::from_utf8_lossy(info.text().unwrap_or_default())
-            .lines()
-            .any(|line| line == "strong_databases:all")
-    };
-    if matches!(db, 1 | 2) && !is_all_strong(ask(["INFO", "strong"])?) {
+    if matches!(db, 1 | 2) && connection.all_databases_strong().map_err(failed)? != Some(true) {
         return Err(Failure::Refused(format!(
             "database {db} is not known to be strong at {target}, so it need not be linearizable; choose 0, or 3 to 15"
         )));

@@ -98,7 +98,7 @@ fn serves(connection: &mut Connection) -> io::Result<bool> {
         return Ok(false);
     }
     let info = connection.ask(&["INFO"])?;
-    let text = String::from_utf8_lossy(info.text().unwrap_or_default());
+    let text = info.lossy_text();
     let is_loading = info.error().is_some_and(|error| error.starts_with("LOADING"));
     Ok(!is_loading && !text.lines().any(|line| matches!(line, "majority_reached:0" | "loading:1")))
 }

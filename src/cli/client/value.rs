@@ -1,7 +1,10 @@
 //! A reply in RESP2 or RESP3, read from a stream. The server is not trusted: lines, strings, lists and nesting
 //! have limits, and no memory is reserved for an announced length.
 
-use std::io::{self, BufRead, Read as _};
+use std::{
+    borrow::Cow,
+    io::{self, BufRead, Read as _},
+};
 
 /// Maximum length of a line in a reply.
 const LINE_SIZE_MAX: u64 = 64 * 1024;
@@ -63,6 +66,17 @@ impl Value {
             Self::Simple(text) => Some(text.as_bytes()),
             _ => None,
         }
+    }
+
+    /// The text of any kind of string, with invalid UTF-8 replaced. Empty for other replies.
+    pub(crate) fn lossy_text(&self) -> Cow<'_, str> {
+        String::from_utf8_lossy(self.text().unwrap_or_default())
+    }
+
+    /// The value of a field in a reply to INFO.
+    pub(crate) fn info_field(&self, name: &str) -> Option<&str> {
+        let mut lines = str::from_utf8(self.text()?).ok()?.lines();
+        lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
     /// The value of a key in a map, or in a flat list of pairs.

@@ -133,10 +133,7 @@ impl Pipeline {
             return Ok(Some(is_strong));
         }
         self.finish()?;
-        let info = self.connection.ask(&["INFO", "strong"])?;
-        Ok(info.text().map(|info| {
-            String::from_utf8_lossy(info).lines().any(|line| line == "strong_databases:all")
-        }))
+        self.connection.all_databases_strong()
     }
 
     /// Sends the buffered requests and waits for all replies.

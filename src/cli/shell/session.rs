@@ -249,9 +249,8 @@ impl Session {
         if !is_needed || self.transaction.is_some() || connection.server.as_deref() != Some(OURS) {
             return;
         }
-        let Ok(info) = connection.ask(&["INFO", "strong"]) else { return self.forget() };
-        let text = String::from_utf8_lossy(info.text().unwrap_or_default());
-        self.all_are_strong = Some(text.contains("strong_databases:all"));
+        let Ok(all_are_strong) = connection.all_databases_strong() else { return self.forget() };
+        self.all_are_strong = Some(all_are_strong == Some(true));
     }
 
     /// Returns the prompt: the server, the database unless it is 0, and `(TX)` in a transaction.

@@ -183,7 +183,7 @@ impl Planner<'_> {
                 return is_late.then(|| UNREACHED.to_owned());
             }
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
-                format!("it is shard {} already", state.role.shard)
+                Plan::refusal_of_existing(state.role.shard)
             }
             own if own == plan.cluster && relay.has_had_slots.is_none() && !is_late => return None,
             _ => "it is or was a shard; start it with empty directories".to_owned(),

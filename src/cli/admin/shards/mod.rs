@@ -8,11 +8,10 @@ use std::time::Duration;
 
 use base::members::MemberAddress;
 use clap::{Args, Subcommand};
-use serde_json::json;
 
-use super::request::TIMEOUT;
+use super::request::{ClusterFlags, choose_node, with_json_error};
 use crate::cli::{
-    client::{Login, Target, Targets},
+    client::Target,
     failure::Failure,
     output::{say, warn},
 };
@@ -41,24 +40,12 @@ shard 0 did not answer. 2: refused. The default --timeout is 10 seconds, and 5 t
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES, mut_args(|arg| if arg.is_positional() { arg } else { arg.global(true) }))]
 pub(crate) struct Shards {
-    /// Ask one of these nodes of the cluster
-    #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
-    node: String,
-
-    /// Ask one of these nodes of the cluster; use this flag after a command
-    #[arg(long, value_name = "HOST:PORT,...")]
-    at: Option<String>,
-
     /// Wait until all slots have moved, and print the progress
     #[arg(long)]
     wait: bool,
 
-    /// Print JSON
-    #[arg(long)]
-    json: bool,
-
     #[command(flatten)]
-    login: Login,
+    cluster: ClusterFlags,
 
     #[command(subcommand)]
     action: Option<Action>,
@@ -103,22 +90,15 @@ enum Action {
 
 impl Shards {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        self.change_and_show().inspect_err(|failure| {
-            if self.json {
-                say(format_args!("{}\n", json!({ "error": failure.to_string() })));
-            }
-        })
+        with_json_error(self.cluster.json, self.change_and_show())
     }
 
     fn change_and_show(&self) -> Result<(), Failure> {
-        let nodes = Targets::parse(self.at.as_ref().unwrap_or(&self.node))?;
         // The node would refuse a bad address too, but a password in it would end up in the node's slow log.
         if let Some(Action::Add { address, .. }) = &self.action {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let access = self.login.access()?.to_all(&nodes)?;
-        let (node, _) = nodes.enter(&access, TIMEOUT)?;
-        let access = access.to(&node)?;
+        let (node, access, _) = choose_node(self.cluster.nodes(), &self.cluster.login)?;
         let mut watch = Watch::begin(node, access)?;
         match &self.action {
             Some(Action::Add { address, yes }) => {
@@ -127,8 +107,11 @@ impl Shards {
             }
             Some(Action::CrossSlot) => {
                 let counted = watch.cross_slot()?;
-                let shown =
-                    if self.json { format!("{}\n", counted.json()) } else { counted.text() };
+                let shown = if self.cluster.json {
+                    format!("{}\n", counted.json())
+                } else {
+                    counted.text()
+                };
                 say(format_args!("{shown}"));
                 return Ok(());
             }
@@ -142,9 +125,9 @@ impl Shards {
             None => {}
         }
         if self.wait && !matches!(self.action, Some(Action::Stop)) {
-            watch.finish(self.json)?;
+            watch.finish(self.cluster.json)?;
         }
-        say(format_args!("{}\n", watch.shown(self.json)?.trim_end()));
+        say(format_args!("{}\n", watch.shown(self.cluster.json)?.trim_end()));
         Ok(())
     }
 
@@ -155,7 +138,7 @@ impl Shards {
             return Ok(());
         }
         let counted = watch.cross_slot()?;
-        if !self.json {
+        if !self.cluster.json {
             say(format_args!("{}", counted.text()));
         }
         (yes || counted.count == 0).then_some(()).ok_or_else(|| Failure::refused(CROSSES))

@@ -3,11 +3,9 @@
 //! A node learns of a change shortly after it is committed. So each wait is for the effect of the change, and a list
 //! that does not show it yet is ignored.
 
-use std::{
-    thread,
-    time::{Duration, Instant},
-};
+use std::{thread, time::Instant};
 
+use base::shards::{Plan, ShardId};
 use serde_json::Value;
 
 use super::{
@@ -15,17 +13,14 @@ use super::{
     list::{has_heard_of, nodes, progress, shard, shards, state_of},
 };
 use crate::cli::{
-    admin::request::{ask, ask_json},
+    admin::{
+        request::{ask, ask_json},
+        wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
+    },
     client::{Access, Target},
     failure::Failure,
-    output::say,
 };
 
-/// How often the list is polled, and how often progress is printed.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-const SAY_EVERY: Duration = Duration::from_secs(1);
-/// How long all nodes may stay unreachable, and how long a committed change may take to appear in the list.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
 const LIST: [&str; 2] = ["SHARDS", "JSON"];
 
 pub(crate) struct Watch {
@@ -56,11 +51,8 @@ impl Watch {
         let refusal =
             self.list["refusal"].as_str().unwrap_or("the shard was removed meanwhile").to_owned();
         // An earlier run may have added the cluster, with its members listed under other names than `address`.
-        let earlier = refusal
-            .rsplit_once("it is shard ")
-            .and_then(|(_, rest)| rest.strip_suffix(" already")?.parse().ok());
-        match earlier {
-            Some(id @ 1..)
+        match Plan::existing_shard_in(&refusal) {
+            Some(ShardId(id @ 1..))
                 if self.has_joined(id)? && state_of(&self.list, id) == Some("active") =>
             {
                 Ok(())
@@ -121,7 +113,7 @@ impl Watch {
 
     /// Waits until each slot is at its target shard, and no shard is joining or leaving.
     pub(crate) fn finish(&mut self, is_quiet: bool) -> Result<(), Failure> {
-        let (mut said_at, mut said) = (Instant::now(), String::new());
+        let mut printer = ProgressPrinter::new(is_quiet);
         loop {
             let list = &self.list;
             if list["moves"].is_null() && shards(list).all(|shard| shard["state"] == "active") {
@@ -133,12 +125,8 @@ impl Watch {
                     "moves are stopped with {left} slots left; {advice}"
                 )));
             }
-            let progress = progress(list);
-            if !is_quiet && said_at.elapsed() >= SAY_EVERY && said != progress {
-                say(format_args!("{progress}"));
-                (said_at, said) = (Instant::now(), progress);
-            }
-            thread::sleep(ASK_EVERY);
+            printer.print(progress(list));
+            thread::sleep(POLL_INTERVAL);
             self.look()?;
         }
     }
@@ -173,7 +161,7 @@ impl Watch {
                     "the change has begun, but {node} does not show it yet; {why}"
                 )));
             }
-            thread::sleep(ASK_EVERY);
+            thread::sleep(POLL_INTERVAL);
             self.look()?;
         }
         Ok(())
@@ -196,7 +184,7 @@ impl Watch {
                 self.node = next;
             }
             self.failures += 1;
-            thread::sleep(ASK_EVERY);
+            thread::sleep(POLL_INTERVAL);
         }
     }
 }

@@ -1,10 +1,9 @@
 //! The flags for the cluster port, at which a node behaves like a Redis Cluster node.
 
-use base::members::MemberAddress;
 use clap::Args;
 use node::ClusterOptions;
 
-use super::network::with_port;
+use super::network::advertised;
 use crate::cli::failure::Failure;
 
 #[derive(Debug, Args)]
@@ -29,10 +28,7 @@ impl ClusterFlags {
                 "--cluster-port needs a port of its own, such as 19000; this node uses {port} already"
             )));
         }
-        let parse = |text: &String| MemberAddress::parse(&with_port(text, port));
-        let advertise = self.cluster_advertise.as_ref().map(parse).transpose();
-        let advertise =
-            advertise.map_err(|error| Failure::Refused(format!("--cluster-advertise: {error}")))?;
+        let advertise = advertised("--cluster-advertise", self.cluster_advertise.as_deref(), port)?;
         Ok(Some(ClusterOptions { port, advertise }))
     }
 }

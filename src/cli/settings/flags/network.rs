@@ -2,7 +2,7 @@
 
 use std::{env, net::SocketAddr, path::PathBuf};
 
-use base::address::Address;
+use base::{address::Address, members::MemberAddress};
 use clap::Args;
 use node::Access;
 use os::{
@@ -172,8 +172,18 @@ fn http_address(text: &str) -> Result<SocketAddr, &'static str> {
         .map_err(|_| "expected a port, or an IP address with one, like 0.0.0.0:9121 or [::]:9121")
 }
 
+/// Parses the value of `flag`, an address for clients. `port` applies if it has none.
+pub(super) fn advertised(
+    flag: &str,
+    value: Option<&str>,
+    port: u16,
+) -> Result<Option<MemberAddress>, Failure> {
+    let address = value.map(|value| MemberAddress::parse(&with_port(value, port))).transpose();
+    address.map_err(|error| Failure::Refused(format!("{flag}: {error}")))
+}
+
 /// Returns the address with `port` appended, unless it already has a port.
-pub(crate) fn with_port(name: &str, port: u16) -> String {
+fn with_port(name: &str, port: u16) -> String {
     match Address::parse(name) {
         Ok(Address { host, port: None, .. }) if host.contains(':') => format!("[{host}]:{port}"),
         Ok(Address { host, port: None, .. }) => format!("{host}:{port}"),

@@ -1,10 +1,9 @@
 //! The flags for the sentinel port, at which a node behaves like Redis Sentinel.
 
-use base::members::MemberAddress;
 use clap::Args;
 use node::SentinelOptions;
 
-use super::network::with_port;
+use super::network::advertised;
 use crate::cli::failure::Failure;
 
 pub(crate) const DEFAULT_NAME: &str = "mymaster";
@@ -51,10 +50,8 @@ impl SentinelFlags {
                 "--sentinel-port needs a port of its own, such as 26379; this node uses {own} already"
             )));
         }
-        let parse = |text: &String| MemberAddress::parse(&with_port(text, port));
-        let advertise = self.sentinel_advertise.as_ref().map(parse).transpose();
-        let advertise = advertise
-            .map_err(|error| Failure::Refused(format!("--sentinel-advertise: {error}")))?;
+        let advertise =
+            advertised("--sentinel-advertise", self.sentinel_advertise.as_deref(), port)?;
         Ok(Some(SentinelOptions {
             port: own,
             name: self.sentinel_name.as_str().into(),
