@@ -20,20 +20,20 @@ const LIST_FLAGS: [&str; 5] = ["--from", "--host", "--to", "-h", "-u"];
 /// Flags that take a password. A password may end with a comma, which must not be taken for an unfinished list.
 const PASSWORD_FLAGS: [&str; 4] = ["--against-password", "--pass", "--password", "-a"];
 
-pub(super) fn normal(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
-    let mut normal: Vec<OsString> = Vec::new();
+pub(super) fn normalize(arguments: impl IntoIterator<Item = OsString>) -> Vec<OsString> {
+    let mut normalized: Vec<OsString> = Vec::new();
     for argument in arguments {
-        let goes_on = ends_in_open_list(&normal) && !is_flag(&argument);
-        let is_cli = matches!(&normal[..], [_, command] if command == "cli");
-        match normal.last_mut() {
-            Some(list) if goes_on => list.push(argument),
+        let continues_list = ends_in_open_list(&normalized) && !is_flag(&argument);
+        let is_cli = matches!(&normalized[..], [_, command] if command == "cli");
+        match normalized.last_mut() {
+            Some(list) if continues_list => list.push(argument),
             Some(_) if is_cli && is_address(&argument) => {
-                normal.extend([OsString::from("--host"), argument]);
+                normalized.extend([OsString::from("--host"), argument]);
             }
-            Some(_) | None => normal.push(argument),
+            Some(_) | None => normalized.push(argument),
         }
     }
-    normal
+    normalized
 }
 
 /// Refuses a password in the address flags of a node. clap would split the password at its commas, and error messages
@@ -55,7 +55,7 @@ pub(super) fn refuse_passwords(arguments: &[OsString]) -> Result<(), Failure> {
 
 /// Converts a clap error in the arguments of a subcommand into a failure. Adds a hint for users who type the flags of
 /// redis-cli.
-pub(super) fn refusal(error: clap::Error) -> Failure {
+pub(super) fn usage_error(error: clap::Error) -> Failure {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     if error.kind() == ErrorKind::UnknownArgument
         && ["--host", "--port", "-p", "-u"].contains(&&*flag)
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn lists_may_have_spaces_and_cli_an_address() {
-        for (typed, meant) in [
+        for (typed, expected) in [
             ("9000 --peers a:1, b:2, c:3 --repair", "9000 --peers a:1,b:2,c:3 --repair"),
             ("--peers a:1, b:2 9000", "--peers a:1, b:2 9000"),
             ("top a:1, b:2", "top a:1,b:2"),
@@ -127,8 +127,8 @@ mod tests {
             ("cli PING", "cli PING"),
         ] {
             let words = ["quorate"].into_iter().chain(typed.split(' ')).map(OsString::from);
-            let meant = ["quorate"].into_iter().chain(meant.split(' ')).map(OsString::from);
-            assert_eq!(normal(words), meant.collect::<Vec<_>>(), "{typed}");
+            let expected = ["quorate"].into_iter().chain(expected.split(' ')).map(OsString::from);
+            assert_eq!(normalize(words), expected.collect::<Vec<_>>(), "{typed}");
         }
     }
 }

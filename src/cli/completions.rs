@@ -3,7 +3,7 @@
 use clap::{Args, Command};
 use clap_complete::{Shell, generate};
 
-use super::output::say;
+use super::output::print;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -22,6 +22,6 @@ impl Completions {
     pub(crate) fn run(self, mut command: Command) {
         let mut script = Vec::new();
         generate(self.shell, &mut command, "quorate", &mut script);
-        say(format_args!("{}", String::from_utf8_lossy(&script)));
+        print(format_args!("{}", String::from_utf8_lossy(&script)));
     }
 }

@@ -38,10 +38,10 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. In a filter, `quorate` matches all whose name begins with it.
-const SOURCES: [&str; 7] =
+const LOG_TARGETS: [&str; 7] =
     ["mio", "quorate", "quorate_data", "quorate_log", "quorate_node", "quorate_os", "rustyline"];
 /// Aliases that let a filter name each part of the binary as a module of `quorate`: the alias and the real path.
-const PARTS: [(&str, &str); 7] = [
+const MODULE_ALIASES: [(&str, &str); 7] = [
     ("quorate::config", "quorate_os::config"),
     ("quorate::conn", "quorate_node::conn"),
     ("quorate::log", "quorate_log"),
@@ -55,7 +55,7 @@ const PARTS: [(&str, &str); 7] = [
 #[command(next_help_heading = "Logs")]
 pub(super) struct LogFlags {
     /// Log at this level: off, error, warn, info, debug, trace, or a filter like quorate::os=debug
-    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = checked)]
+    #[arg(long, value_name = "LEVEL", default_value = "info", value_parser = validate_filter)]
     log: String,
 
     /// Write each event as one line in this format: text or json
@@ -75,10 +75,10 @@ enum Format {
 
 impl LogFlags {
     /// Returns the log settings for a subcommand. The filter is taken from `QUORATE_LOG`, or else is `level`.
-    pub(super) fn of_variable(level: &str) -> Result<Self, Failure> {
-        let wanted = env::var_os(VARIABLE).unwrap_or_default();
-        let wanted = wanted.to_string_lossy();
-        let log = checked(if wanted.trim().is_empty() { level } else { &wanted });
+    pub(super) fn from_env(level: &str) -> Result<Self, Failure> {
+        let spec = env::var_os(VARIABLE).unwrap_or_default();
+        let spec = spec.to_string_lossy();
+        let log = validate_filter(if spec.trim().is_empty() { level } else { &spec });
         let log = log.map_err(|why| {
             Failure::Refused(format!("the variable {VARIABLE} is invalid: {why}"))
         })?;
@@ -101,7 +101,7 @@ impl LogFlags {
     }
 
     /// Whether the log goes to a file or is JSON, so that its readers would miss a line of plain text on stderr.
-    pub(super) fn is_for_programs(&self) -> bool {
+    pub(super) fn bypasses_stderr(&self) -> bool {
         self.log_file.is_some() || self.log_format == Format::Json
     }
 }
@@ -158,11 +158,11 @@ impl Logs {
         self.level
     }
 
-    /// Replaces the filter. `wanted` must already be validated.
-    pub(super) fn set_filter(&mut self, wanted: &str) {
-        let filter = EnvFilter::new(normal(wanted).unwrap_or_default());
+    /// Replaces the filter. `spec` must already be validated.
+    pub(super) fn set_filter(&mut self, spec: &str) {
+        let filter = EnvFilter::new(translate_filter(spec).unwrap_or_default());
         self.level = match filter.max_level_hint() {
-            _ if wanted == "verbose" => "verbose",
+            _ if spec == "verbose" => "verbose",
             Some(LevelFilter::OFF) => "nothing",
             Some(LevelFilter::ERROR | LevelFilter::WARN) => "warning",
             Some(LevelFilter::INFO) => "notice",
@@ -177,7 +177,7 @@ impl Logs {
         let Some((path, sink)) = &self.file else { return };
         match open(path) {
             Ok(file) => *sink.lock() = file,
-            Err(why) => error!("{why}; the log goes on in the old file"),
+            Err(why) => error!("{why}; logging continues in the old file"),
         }
     }
 }
@@ -189,29 +189,31 @@ fn open(path: &Path) -> Result<Box<dyn Write + Send>, String> {
     ))
 }
 
-fn checked(wanted: &str) -> Result<String, String> {
-    if wanted.trim().is_empty() {
+fn validate_filter(spec: &str) -> Result<String, String> {
+    if spec.trim().is_empty() {
         return Err("it is empty; for no log, set it to off".to_owned());
     }
-    let filter =
-        normal(wanted).and_then(|text| EnvFilter::try_new(text).map_err(|error| error.to_string()));
-    filter.map(|_| wanted.to_owned()).map_err(|why| {
+    let filter = translate_filter(spec)
+        .and_then(|text| EnvFilter::try_new(text).map_err(|error| error.to_string()));
+    filter.map(|_| spec.to_owned()).map_err(|why| {
         format!("{why}; set it to off, error, warn, info, debug or trace, or to a filter like quorate=debug")
     })
 }
 
 /// Translates a filter into the syntax of `tracing`.
-fn normal(wanted: &str) -> Result<String, String> {
-    let wanted =
-        PARTS.iter().fold(wanted.to_owned(), |text, (part, path)| text.replace(part, path));
+fn translate_filter(spec: &str) -> Result<String, String> {
+    let spec =
+        MODULE_ALIASES.iter().fold(spec.to_owned(), |text, (part, path)| text.replace(part, path));
     // Filters with spans and fields are passed through: they may contain commas, and their author knows the syntax.
-    if wanted.contains('[') {
-        return Ok(wanted);
+    if spec.contains('[') {
+        return Ok(spec);
     }
-    let parts = wanted.split(',').map(str::trim).filter(|part| !part.is_empty());
+    let parts = spec.split(',').map(str::trim).filter(|part| !part.is_empty());
     let parts = parts.map(|part| match part.split_once('=') {
-        Some((source, level)) => Ok(format!("{}={}", known(source)?, level_of(level)?)),
-        None => level_of(part).or_else(|error| known(part).map(str::to_owned).map_err(|_| error)),
+        Some((source, level)) => Ok(format!("{}={}", check_target(source)?, level_of(level)?)),
+        None => {
+            level_of(part).or_else(|error| check_target(part).map(str::to_owned).map_err(|_| error))
+        }
     });
     Ok(parts.collect::<Result<Vec<String>, String>>()?.join(","))
 }
@@ -227,13 +229,13 @@ fn level_of(word: &str) -> Result<String, String> {
 }
 
 /// Returns the module path if it belongs to a crate that logs, and otherwise an error.
-fn known(source: &str) -> Result<&str, String> {
+fn check_target(source: &str) -> Result<&str, String> {
     let source = source.trim();
     let name = source.split("::").next().unwrap_or_default();
-    if SOURCES.contains(&name) {
+    if LOG_TARGETS.contains(&name) {
         return Ok(source);
     }
-    Err(format!("no module that logs is called {source:?}"))
+    Err(format!("there is no log target {source:?}"))
 }
 
 #[cfg(test)]
@@ -242,7 +244,7 @@ mod tests {
 
     #[test]
     fn levels_of_other_programs_are_translated() {
-        for (wanted, meant) in [
+        for (spec, expected) in [
             ("debug", "debug"),
             ("'debug '", ""),
             (" debug ", "debug"),
@@ -259,7 +261,7 @@ mod tests {
             ("quorate=loud", ""),
             ("info,quorat", ""),
         ] {
-            assert_eq!(normal(wanted).unwrap_or_default(), meant, "{wanted:?}");
+            assert_eq!(translate_filter(spec).unwrap_or_default(), expected, "{spec:?}");
         }
     }
 }

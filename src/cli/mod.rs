@@ -41,7 +41,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand, error::
 
 pub(crate) use failure::Failure;
 use logs::{LogFlags, Logs};
-use output::say;
+use output::print;
 
 const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUILT_FROM"), ")");
 
@@ -59,7 +59,7 @@ Examples:
   quorate backup --from localhost:9000 monday.backup       copy the data of a running cluster
 
 Each command has its own --help with examples. Logs go to stderr: QUORATE_LOG=off, error, warn, info,
-debug or trace sets how much (default: info, for the demo warn). The flags of a node may be variables:
+debug or trace sets the level (default: info; warn for the demo). A node's flags can also be set by variables:
 QUORATE_PEERS is --peers, and so on.";
 
 /// A replicated key-value store: as easy as netcat, as familiar as Redis.
@@ -77,47 +77,47 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Copies the data of a running cluster, or of one node, into a file
+    /// Backs up a running cluster, or one node, to a file
     Backup(backup::Backup),
     /// Measures throughput and latency of a running cluster, alone or against another server
     Bench(bench::Bench),
-    /// Prints the certificates that clients need to trust a cluster with a secret
+    /// Prints the CA certificates that clients need for a cluster that uses a secret
     Ca(admin::certificates::Ca),
-    /// Says whether a node can be stopped now without an outage
+    /// Checks whether a node can be stopped now without an outage
     CanStop(admin::can_stop::CanStop),
-    /// Makes a certificate with which a client authenticates as a user
+    /// Creates a client certificate for a user
     Certificate(admin::certificates::Certificate),
     /// Sends test traffic to a running cluster and checks that database 0 is linearizable
     Check(check::Check),
-    /// Sends commands to a node: typed in a session, as arguments, or from a file
+    /// Sends commands to a node: interactively, as arguments, or from a file
     Cli(shell::Cli),
-    /// Prints a script that lets a shell complete the arguments of quorate
+    /// Prints a shell completion script
     Completions(completions::Completions),
     /// Prints the settings that a node would have, each with its origin, and checks them
     Config(settings::Show),
     /// Runs a cluster of three nodes in this terminal, to try things out
     Demo(server::demo::Demo),
-    /// Moves the leadership to another member while the cluster serves
+    /// Transfers leadership to another member without downtime
     Failover(admin::failover::Failover),
     /// Copies the keys of an RDB file or of a running Redis into a cluster
     Import(import::Import),
     /// Writes the man pages of quorate and its commands into a directory
     Manual(manual::Manual),
-    /// Shows the members of a cluster, or adds, replaces or removes one while it serves
+    /// Shows the members of a cluster, or adds, replaces or removes one without downtime
     Members(admin::members::Members),
     /// Restores a backup into a new data directory or a running cluster
     Restore(restore::Restore),
-    /// Makes a new secret for a cluster, so that its links are encrypted
+    /// Creates a cluster secret, which encrypts the links between nodes
     Secret(admin::certificates::NewSecret),
-    /// Shows the shards of a cluster, or adds or removes one while it serves
+    /// Shows the shards of a cluster, or adds or removes one without downtime
     Shards(admin::shards::Shards),
     /// Shows the state of a cluster as one of its nodes sees it
     Status(admin::status::Status),
-    /// Makes databases 1 and 2 of a running cluster strong, or gives them their weaker levels again
-    StrongDatabases(admin::strong_databases::Switch),
+    /// Makes databases 1 and 2 of a running cluster strong, or restores their weaker levels
+    StrongDatabases(admin::strong_databases::StrongDatabases),
     /// Shows load, latency, lag and memory of all nodes, and updates them until you press q
     Top(admin::top::Top),
-    /// Checks a data directory or a backup for damage and changes nothing
+    /// Checks a data directory or a backup for damage, without changing it
     Verify(backup::verify::Verify),
 }
 
@@ -129,7 +129,7 @@ fn command_line() -> clap::Command {
 /// Runs the command that the arguments name.
 pub(crate) fn run() -> Result<(), Failure> {
     os::exit_on_signals()?;
-    let arguments = arguments::normal(std::env::args_os());
+    let arguments = arguments::normalize(std::env::args_os());
     let is_node =
         arguments.get(1).is_some_and(|first| !Command::has_subcommand(&first.to_string_lossy()));
     if is_node {
@@ -139,18 +139,18 @@ pub(crate) fn run() -> Result<(), Failure> {
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
         Err(answer) if !answer.use_stderr() => {
-            say(format_args!("{}", answer.render()));
+            print(format_args!("{}", answer.render()));
             return Ok(());
         }
         // The missing argument may be in an environment variable or in the configuration file.
         Err(error) if is_node && error.kind() == ErrorKind::MissingRequiredArgument => None,
-        Err(error) if is_node => return Err(settings::refusal(error)),
-        Err(error) => return Err(arguments::refusal(error)),
+        Err(error) if is_node => return Err(settings::usage_error(error)),
+        Err(error) => return Err(arguments::usage_error(error)),
     };
     let Some(command) = command else { return server::run(&arguments[1..]) };
     // The demo prints what to try, which the logs of three nodes would hide.
     let level = if matches!(command, Command::Demo(_)) { "warn" } else { "info" };
-    let _flushes_logs_when_dropped = Logs::start(&LogFlags::of_variable(level)?)?;
+    let _flushes_logs_when_dropped = Logs::start(&LogFlags::from_env(level)?)?;
     match command {
         Command::Backup(backup) => backup.run(),
         Command::Bench(bench) => bench.run(),

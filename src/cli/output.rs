@@ -7,15 +7,15 @@ use std::{
 };
 
 /// Maximum number of bytes of a key that are shown.
-pub(super) const KEY_SHOWN_MAX: usize = 100;
+pub(super) const KEY_DISPLAY_MAX: usize = 100;
 
 /// Prints to stdout and flushes. A closed stdout is not an error: a node must not exit because of it.
-pub(super) fn say(text: fmt::Arguments<'_>) {
-    print(text.to_string().as_bytes());
+pub(super) fn print(text: fmt::Arguments<'_>) {
+    print_bytes(text.to_string().as_bytes());
 }
 
 /// Prints to stdout and flushes. Returns false if stdout is closed.
-pub(super) fn print(bytes: &[u8]) -> bool {
+pub(super) fn print_bytes(bytes: &[u8]) -> bool {
     let mut out = io::stdout().lock();
     out.write_all(bytes).and_then(|()| out.flush()).is_ok()
 }
@@ -59,15 +59,15 @@ pub(super) fn now_ms() -> u64 {
 }
 
 /// Escapes the control characters in a text, so that a terminal does not interpret them.
-pub(super) fn plain(text: impl fmt::Display) -> String {
+pub(super) fn escape_controls(text: impl fmt::Display) -> String {
     let shown = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.into() };
     text.to_string().chars().map(shown).collect()
 }
 
-/// Returns a key as escaped ASCII, truncated to `KEY_SHOWN_MAX` bytes.
-pub(super) fn shown_key(key: &[u8]) -> String {
-    let more = if key.len() > KEY_SHOWN_MAX { "..." } else { "" };
-    format!("{}{more}", key.get(..KEY_SHOWN_MAX).unwrap_or(key).escape_ascii())
+/// Returns a key as escaped ASCII, truncated to `KEY_DISPLAY_MAX` bytes.
+pub(super) fn display_key(key: &[u8]) -> String {
+    let more = if key.len() > KEY_DISPLAY_MAX { "..." } else { "" };
+    format!("{}{more}", key.get(..KEY_DISPLAY_MAX).unwrap_or(key).escape_ascii())
 }
 
 /// Prints a warning to stderr. A closed stderr is not an error.

@@ -11,7 +11,7 @@ use super::request::fetch_status;
 use crate::cli::{
     client::{Login, Targets},
     failure::Failure,
-    output::say,
+    output::print,
 };
 
 /// How long the node may take to answer.
@@ -24,15 +24,15 @@ Examples:
   quorate can-stop && systemctl stop quorate     stop the node at localhost:9000 if that is safe
   quorate can-stop db2:9000 --wait 300           wait for the node that was restarted before it
 
-A node can be stopped if a majority of its cluster is left whose members vote, reach each other, have
-caught up, and have disks that store writes. With shards that is a majority of the node's own shard.
+A node can be stopped if the remaining members form a majority that votes, is connected, has caught
+up, and has working disks. With shards, that is a majority of the node's own shard.
 
 With exit code 0 the node can be stopped. With exit code 1 it can't, or it did not answer.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct CanStop {
-    /// The node that is to be stopped
+    /// The node to stop
     #[arg(value_name = "HOST:PORT", default_value = "localhost:9000")]
     node: String,
 
@@ -47,21 +47,22 @@ pub(crate) struct CanStop {
 impl CanStop {
     pub(crate) fn run(self) -> Result<(), Failure> {
         if self.node.contains(',') {
-            return Err(Failure::Refused("name the one node that is to be stopped".to_owned()));
+            return Err(Failure::Refused("name exactly one node to stop".to_owned()));
         }
         let nodes = Targets::parse(&self.node)?;
-        let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
+        let (node, mut connection) =
+            nodes.connect_any(&self.login.options()?.for_targets(&nodes)?, TIMEOUT)?;
         let deadline = Instant::now() + Duration::from_secs(self.wait.into());
         loop {
             let status = fetch_status(&node, &mut connection, "STATUSJSON")?;
             let status: serde_json::Value = serde_json::from_str(&status).unwrap_or_default();
             if status["can_stop"]["safe"] == true {
-                say(format_args!("{node} can be stopped\n"));
+                print(format_args!("{node} can be stopped\n"));
                 return Ok(());
             }
             let Some(reason) = status["can_stop"]["reason"].as_str() else {
                 return Err(Failure::Remote(format!(
-                    "{node} runs an earlier release, which can't tell; check /readyz of all other nodes"
+                    "{node} runs an earlier release without this check; check /readyz of all other nodes"
                 )));
             };
             if Instant::now() >= deadline {

@@ -10,7 +10,7 @@ use rustix::fs::{FileType, Mode, fchmod, fstat};
 
 use crate::cli::{
     failure::Failure,
-    output::{print, say},
+    output::{print, print_bytes},
 };
 
 /// Maximum number of characters in a user name, which is the limit for the common name of a certificate.
@@ -19,7 +19,7 @@ const USER_LEN_MAX: usize = 64;
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  quorate secret > cluster.secret                          make it once, and copy the file to all nodes
+  quorate secret > cluster.secret                          create it once, and copy the file to all nodes
   quorate 9000 --secret-file cluster.secret                start a node with it")]
 pub(crate) struct NewSecret;
 
@@ -34,7 +34,7 @@ impl NewSecret {
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
-  quorate ca --secret-file cluster.secret > ca.pem         no secret is in this file
+  quorate ca --secret-file cluster.secret > ca.pem         this file is not secret
   redis-cli -p 9000 --tls --cacert ca.pem                  connect with it")]
 pub(crate) struct Ca {
     /// The cluster's secret
@@ -45,7 +45,7 @@ pub(crate) struct Ca {
 impl Ca {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         let text = Secret::read(&self.secret_file).and_then(|secrets| authorities(&secrets));
-        say(format_args!("{}", text.map_err(Failure::refused)?));
+        print(format_args!("{}", text.map_err(Failure::refused)?));
         Ok(())
     }
 }
@@ -73,7 +73,7 @@ impl Certificate {
     pub(crate) fn run(&self) -> Result<(), Failure> {
         if self.user.is_empty() || self.user.chars().count() > USER_LEN_MAX {
             return Err(Failure::Refused(format!(
-                "the name of a user in a certificate has 1 to {USER_LEN_MAX} characters"
+                "a user name in a certificate must have 1 to {USER_LEN_MAX} characters"
             )));
         }
         let secrets = Secret::read(&self.secret_file).map_err(Failure::refused)?;
@@ -82,7 +82,10 @@ impl Certificate {
         let (certificate, key) =
             client_certificate(secret, &self.user, self.days).map_err(Failure::refused)?;
         print_private(&format!("{certificate}{key}"))?;
-        tracing::info!("the certificate expires in {} days; make a new one before then", self.days);
+        tracing::info!(
+            "the certificate expires in {} days; create a new one before then",
+            self.days
+        );
         Ok(())
     }
 }
@@ -94,7 +97,7 @@ fn print_private(text: &str) -> Result<(), Failure> {
     if FileType::from_raw_mode(status.st_mode) == FileType::RegularFile {
         fchmod(&out, Mode::RUSR | Mode::WUSR).map_err(io::Error::from)?;
     }
-    if !print(text.as_bytes()) {
+    if !print_bytes(text.as_bytes()) {
         return Err(io::Error::other("can't write to stdout").into());
     }
     Ok(())

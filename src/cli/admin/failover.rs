@@ -3,13 +3,13 @@
 use clap::Args;
 use serde_json::{Value, json};
 
-use super::request::{ask, ask_json, choose_node, with_json_error};
-use crate::cli::{client::Login, failure::Failure, output::say};
+use super::request::{call, call_json, choose_node, with_json_error};
+use crate::cli::{client::Login, failure::Failure, output::print};
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate failover localhost:9000            let another member lead
-  quorate failover db1:9000 --to db2:9000    let db2 lead
+  quorate failover localhost:9000            make another member the leader
+  quorate failover db1:9000 --to db2:9000    make db2 the leader
   quorate failover db1:9000 --to 2           the same by its id in quorate members
 
 Any member can be asked. With several shards, the leader of that member's shard changes. No write is lost, and no
@@ -25,7 +25,7 @@ pub(crate) struct Failover {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: String,
 
-    /// Let this member lead; nothing changes if it does already [default: the follower with the longest log]
+    /// Make this member the leader; nothing changes if it already is [default: the follower with the longest log]
     #[arg(long, value_name = "ID|HOST:PORT")]
     to: Option<String>,
 
@@ -43,8 +43,8 @@ impl Failover {
     }
 
     fn move_and_show(&self) -> Result<(), Failure> {
-        let (node, access, _) = choose_node(&self.nodes, &self.login)?;
-        let list = || ask_json(&node, &access, &["MEMBERS", "JSON"]);
+        let (node, options, _) = choose_node(&self.nodes, &self.login)?;
+        let list = || call_json(&node, &options, &["MEMBERS", "JSON"]);
         let before = list()?;
         let mut request = vec!["FAILOVER"];
         if let Some(to) = &self.to {
@@ -56,16 +56,16 @@ impl Failover {
             })?;
             request.extend(["TO", host, port]);
         }
-        ask(&node, &access, &request)?;
+        call(&node, &options, &request)?;
         let after = list()?;
         let [from, to] = [&before, &after].map(|list| address_of(list, &list["coordinator"]));
         let line = match (from, to) {
             _ if self.json => json!({ "previous": from, "leader": to }).to_string(),
             (Some(from), Some(to)) if from != to => format!("{to} leads in place of {from}"),
             (_, Some(to)) => format!("{to} leads"),
-            (_, None) => "the leadership has moved, and another election has begun".to_owned(),
+            (_, None) => "leadership was transferred, and another election has begun".to_owned(),
         };
-        say(format_args!("{line}\n"));
+        print(format_args!("{line}\n"));
         Ok(())
     }
 }

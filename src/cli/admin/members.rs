@@ -7,23 +7,23 @@ use clap::{Args, Subcommand};
 use serde_json::Value;
 
 use super::{
-    request::{ClusterFlags, ask, ask_json, choose_node, with_json_error},
+    request::{ClusterFlags, call, call_json, choose_node, with_json_error},
     wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
 };
 use crate::cli::{
-    client::{Access, Target},
+    client::{ConnectOptions, Target},
     failure::Failure,
-    output::say,
+    output::print,
 };
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate members localhost:9000                      show the members, and how far a change is
+  quorate members localhost:9000                      show the members, and the progress of a change
   quorate 9003 --join localhost:9000                  add a node
   quorate members remove 2 --at db1:9000 --wait       remove member 2, and wait until it is gone
   quorate members replace 2 --with db4:9000 --dead    replace a dead machine; then start db4 with --join
 
-Any member can be asked, and every command may be repeated. Exit code 0: done or under way. 1: the node or a
+Any member can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the node or a
 majority did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
@@ -42,18 +42,18 @@ pub(crate) struct Members {
 
 #[derive(Debug, Subcommand)]
 enum Change {
-    /// Adds a node that is then started with --join. Needed only with certificates of your own
+    /// Adds a node that is then started with --join. Needed only if you use your own certificates
     Add {
         /// The address of the new node
         #[arg(value_name = "HOST:PORT")]
         address: String,
     },
     /// Removes a member, which transfers its data and stops
-    Remove(Leaver),
+    Remove(LeavingMember),
     /// Adds a node that is then started with --join, and removes a member once the new one has all data
     Replace {
         #[command(flatten)]
-        leaver: Leaver,
+        member: LeavingMember,
         /// The address of the new node
         #[arg(long, value_name = "HOST:PORT")]
         with: String,
@@ -75,7 +75,7 @@ enum Change {
 }
 
 #[derive(Debug, Args)]
-struct Leaver {
+struct LeavingMember {
     /// The member's id in the list of members
     id: String,
     /// The member will never come back. Writes to database 2 that only it has are lost
@@ -88,8 +88,10 @@ impl Change {
         let list;
         let (words, flag) = match self {
             Self::Add { address } => (vec!["ADD", address], None),
-            Self::Remove(Leaver { id, dead }) => (vec!["REMOVE", id], dead.then_some("DEAD")),
-            Self::Replace { leaver: Leaver { id, dead }, with } => {
+            Self::Remove(LeavingMember { id, dead }) => {
+                (vec!["REMOVE", id], dead.then_some("DEAD"))
+            }
+            Self::Replace { member: LeavingMember { id, dead }, with } => {
                 (vec!["REPLACE", id, with], dead.then_some("DEAD"))
             }
             Self::Stop => (vec!["STOP"], None),
@@ -117,52 +119,59 @@ impl Members {
         {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let (node, access, _) = choose_node(nodes, &self.cluster.login)?;
+        let (node, options, _) = choose_node(nodes, &self.cluster.login)?;
         // List the members first: the node may leave the cluster before it can be asked again.
-        let before = self.wait.then(|| list(&node, &access)).transpose()?;
+        let before = self.wait.then(|| list(&node, &options)).transpose()?;
         if let Some(change) = &self.change {
-            ask(&node, &access, &change.request().iter().map(String::as_str).collect::<Vec<_>>())?;
+            call(
+                &node,
+                &options,
+                &change.request().iter().map(String::as_str).collect::<Vec<_>>(),
+            )?;
         }
         let (node, others) = match before {
-            Some(before) => self.follow(node, before, &access)?,
+            Some(before) => self.wait_for_change(node, before, &options)?,
             None => (node, Vec::new()),
         };
         let request: &[&str] = if self.cluster.json { &["MEMBERS", "JSON"] } else { &["MEMBERS"] };
-        let shown = others.iter().fold(ask(&node, &access, request), |shown, other| {
-            shown.or_else(|_| ask(other, &access, request))
+        let shown = others.iter().fold(call(&node, &options, request), |shown, other| {
+            shown.or_else(|_| call(other, &options, request))
         });
-        say(format_args!("{}\n", shown?.trim_end()));
+        print(format_args!("{}\n", shown?.trim_end()));
         Ok(())
     }
 
     /// Waits for the membership change to complete. Returns a node that knows it is complete, and the members that this
     /// node lists. Switches to other members if `node` leaves or fails meanwhile. `last` is its reply to MEMBERS JSON
     /// from before the change.
-    fn follow(
+    fn wait_for_change(
         &self,
         mut node: Target,
         mut last: Value,
-        access: &Access,
+        options: &ConnectOptions,
     ) -> Result<(Target, Vec<Target>), Failure> {
-        let mut heard_at = Instant::now();
+        let mut replied_at = Instant::now();
         let mut printer = ProgressPrinter::new(self.cluster.json);
-        let (mut failures, mut least) = (0, last["epoch"].as_u64());
+        let (mut failures, mut epoch_min) = (0, last["epoch"].as_u64());
         let mut is_first = self.change.is_some();
         loop {
-            match list(&node, access) {
-                Ok(next) if next["epoch"].as_u64() >= least || heard_at.elapsed() > SILENCE_MAX => {
-                    least = next["epoch"].as_u64();
+            match list(&node, options) {
+                Ok(next)
+                    if next["epoch"].as_u64() >= epoch_min
+                        || replied_at.elapsed() > SILENCE_MAX =>
+                {
+                    epoch_min = next["epoch"].as_u64();
                     last = next;
-                    heard_at = Instant::now();
+                    replied_at = Instant::now();
                     let Some(progress) = last["change"]["text"].as_str() else {
                         return Ok((node, members_of(&last)?));
                     };
-                    printer.print(format!("{progress}\n"));
+                    printer.print_bytes(format!("{progress}\n"));
                 }
-                Err(failure) if heard_at.elapsed() > SILENCE_MAX => return Err(failure),
+                Err(failure) if replied_at.elapsed() > SILENCE_MAX => return Err(failure),
                 Ok(_) | Err(_) => {
                     // Another member may not know yet that the change has begun, so require a later epoch.
-                    least = least.map(|epoch| epoch + u64::from(is_first));
+                    epoch_min = epoch_min.map(|epoch| epoch + u64::from(is_first));
                     node = members_of(&last)?.into_iter().cycle().nth(failures).unwrap_or(node);
                     failures += 1;
                 }
@@ -178,6 +187,6 @@ fn members_of(list: &Value) -> Result<Vec<Target>, Failure> {
     all.map(|member| Target::parse(member["address"].as_str().unwrap_or_default())).collect()
 }
 
-fn list(node: &Target, access: &Access) -> Result<Value, Failure> {
-    ask_json(node, access, &["MEMBERS", "JSON"])
+fn list(node: &Target, options: &ConnectOptions) -> Result<Value, Failure> {
+    call_json(node, options, &["MEMBERS", "JSON"])
 }

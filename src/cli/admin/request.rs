@@ -6,9 +6,9 @@ use clap::Args;
 use serde_json::json;
 
 use crate::cli::{
-    client::{Access, Connection, Login, Target, Targets, Value},
+    client::{ConnectOptions, Connection, Login, Target, Targets, Value},
     failure::Failure,
-    output::say,
+    output::print,
 };
 
 /// How long a node may take to answer.
@@ -43,18 +43,18 @@ impl ClusterFlags {
 pub(super) fn choose_node(
     nodes: &str,
     login: &Login,
-) -> Result<(Target, Access, Connection), Failure> {
+) -> Result<(Target, ConnectOptions, Connection), Failure> {
     let nodes = Targets::parse(nodes)?;
-    let access = login.access()?.to_all(&nodes)?;
-    let (node, connection) = nodes.enter(&access, TIMEOUT)?;
-    let access = access.to(&node)?;
-    Ok((node, access, connection))
+    let options = login.options()?.for_targets(&nodes)?;
+    let (node, connection) = nodes.connect_any(&options, TIMEOUT)?;
+    let options = options.for_target(&node)?;
+    Ok((node, options, connection))
 }
 
 /// Returns `outcome`. If it is a failure and `json` is set, also prints it on stdout, where programs expect a result.
 pub(super) fn with_json_error(json: bool, outcome: Result<(), Failure>) -> Result<(), Failure> {
     if json && let Err(failure) = &outcome {
-        say(format_args!("{}\n", json!({ "error": failure.to_string() })));
+        print(format_args!("{}\n", json!({ "error": failure.to_string() })));
     }
     outcome
 }
@@ -65,7 +65,7 @@ pub(super) fn fetch_status(
     connection: &mut Connection,
     command: &str,
 ) -> Result<String, Failure> {
-    let reply = connection.ask(&[command]).map_err(|error| node.unreachable(&error))?;
+    let reply = connection.call(&[command]).map_err(|error| node.unreachable(&error))?;
     match reply.error() {
         Some(error) => Err(Failure::Remote(format!("{node} refused to show its status: {error}"))),
         None => Ok(reply.lossy_text().replace('\r', "")),
@@ -74,9 +74,13 @@ pub(super) fn fetch_status(
 
 /// Sends a request on a new connection, and returns the reply as text. An error that begins with ERR is a refusal; any
 /// other error may be temporary.
-pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<String, Failure> {
-    let reply =
-        Connection::enter(node, access, TIMEOUT).and_then(|mut connection| connection.ask(request));
+pub(super) fn call(
+    node: &Target,
+    options: &ConnectOptions,
+    request: &[&str],
+) -> Result<String, Failure> {
+    let reply = Connection::connect(node, options, TIMEOUT)
+        .and_then(|mut connection| connection.call(request));
     let reply = reply.map_err(|error| node.unreachable(&error))?;
     let Some(error) = reply.error() else {
         return Ok(match reply {
@@ -94,12 +98,12 @@ pub(super) fn ask(node: &Target, access: &Access, request: &[&str]) -> Result<St
     })
 }
 
-/// Like `ask`, but parses the reply as JSON.
-pub(super) fn ask_json(
+/// Like `call`, but parses the reply as JSON.
+pub(super) fn call_json(
     node: &Target,
-    access: &Access,
+    options: &ConnectOptions,
     request: &[&str],
 ) -> Result<serde_json::Value, Failure> {
     let unreadable = |_| Failure::Remote(format!("{node} sent no JSON for {}", request.join(" ")));
-    serde_json::from_str(&ask(node, access, request)?).map_err(unreadable)
+    serde_json::from_str(&call(node, options, request)?).map_err(unreadable)
 }

@@ -8,7 +8,7 @@ use super::request::fetch_status;
 use crate::cli::{
     client::{Login, Targets},
     failure::Failure,
-    output::say,
+    output::print,
 };
 
 /// How long a node may take to answer.
@@ -44,10 +44,11 @@ pub(crate) struct Status {
 impl Status {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let nodes = Targets::parse_with(&self.nodes, None)?;
-        let (node, mut connection) = nodes.enter(&self.login.access()?.to_all(&nodes)?, TIMEOUT)?;
+        let (node, mut connection) =
+            nodes.connect_any(&self.login.options()?.for_targets(&nodes)?, TIMEOUT)?;
         let request = if self.json { "STATUSJSON" } else { "STATUS" };
         let text = fetch_status(&node, &mut connection, request)?;
-        say(format_args!("{}\n", text.trim_end()));
+        print(format_args!("{}\n", text.trim_end()));
         let json: serde_json::Value = serde_json::from_str(&text).unwrap_or_default();
         if json["majority"]["reached"] == true || text.lines().any(|line| line.starts_with(REACHED))
         {

@@ -3,11 +3,11 @@
 use clap::{Args, ValueEnum};
 use serde_json::json;
 
-use super::request::{ask, choose_node, with_json_error};
+use super::request::{call, choose_node, with_json_error};
 use crate::cli::{
     client::{Connection, Login, Target, Value},
     failure::Failure,
-    output::say,
+    output::print,
 };
 
 const EXAMPLES: &str = "\
@@ -25,10 +25,10 @@ Exit code 0: the cluster has the value. 1: a node did not answer. 2: refused.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
-pub(crate) struct Switch {
-    /// Choose the databases that are strong
+pub(crate) struct StrongDatabases {
+    /// Choose which databases are strong
     #[arg(value_enum)]
-    which: Which,
+    which: Mode,
 
     /// Ask one of these nodes of the cluster
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
@@ -47,14 +47,14 @@ pub(crate) struct Switch {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum Which {
-    /// 0 to 15, as applications for Redis expect
+enum Mode {
+    /// 0 to 15, as Redis applications expect
     All,
-    /// 0 and 3 to 15; the level of 1 is quorum, and that of 2 is eventual
+    /// 0 and 3 to 15; database 1 has the level quorum, and database 2 eventual
     Default,
 }
 
-impl Which {
+impl Mode {
     const fn name(self) -> &'static str {
         match self {
             Self::All => "all",
@@ -84,18 +84,18 @@ impl Which {
     }
 }
 
-impl Switch {
+impl StrongDatabases {
     pub(crate) fn run(self) -> Result<(), Failure> {
         with_json_error(self.json, self.switch())
     }
 
     fn switch(&self) -> Result<(), Failure> {
-        let (node, access, mut connection) = choose_node(&self.nodes, &self.login)?;
+        let (node, options, mut connection) = choose_node(&self.nodes, &self.login)?;
         let wanted = self.which.name();
-        let info = ask(&node, &access, &["INFO", "strong"])?;
+        let info = call(&node, &options, &["INFO", "strong"])?;
         let previous = info.lines().find_map(|line| line.strip_prefix("strong_databases:"));
         let previous =
-            previous.ok_or_else(|| Failure::Refused(format!("{node} is no quorate node")))?;
+            previous.ok_or_else(|| Failure::Refused(format!("{node} is not a quorate node")))?;
         let keys = if previous == wanted {
             [0, 0]
         } else {
@@ -107,30 +107,31 @@ impl Switch {
                 "nothing was changed; add --yes to switch. There are {effect}"
             )));
         }
-        ask(&node, &access, &["STRONGDATABASES", wanted])?;
+        call(&node, &options, &["STRONGDATABASES", wanted])?;
         if self.json {
-            let told = json!({ "previous": previous, "strong_databases": wanted, "keys_left_behind": keys });
-            say(format_args!("{told}\n"));
+            let report = json!({ "previous": previous, "strong_databases": wanted, "keys_left_behind": keys });
+            print(format_args!("{report}\n"));
         } else if previous == wanted {
-            say(format_args!("strong-databases is {wanted}, as before\n"));
+            print(format_args!("strong-databases is {wanted}, as before\n"));
         } else {
             let effect = effect.map_or_else(
                 || "Databases 1 and 2 had no keys".into(),
                 |it| format!("There were {it}"),
             );
-            say(format_args!("strong-databases is {wanted} now. {effect}\n"));
+            print(format_args!("strong-databases is {wanted} now. {effect}\n"));
         }
         Ok(())
     }
 }
 
 fn count_keys(node: &Target, connection: &mut Connection, db: &str) -> Result<i64, Failure> {
-    let mut ask = |words: &[&str]| connection.ask(words).map_err(|error| node.unreachable(&error));
-    let selected = ask(&["SELECT", db])?;
-    match if selected.error().is_some() { selected } else { ask(&["DBSIZE"])? } {
+    let mut call =
+        |words: &[&str]| connection.call(words).map_err(|error| node.unreachable(&error));
+    let selected = call(&["SELECT", db])?;
+    match if selected.error().is_some() { selected } else { call(&["DBSIZE"])? } {
         Value::Integer(count) => Ok(count),
         other => {
-            let why = other.error().unwrap_or("the reply is no number");
+            let why = other.error().unwrap_or("the reply is not a number");
             Err(Failure::Remote(format!("{node} can't count the keys of database {db}: {why}")))
         }
     }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::cli::output::say;
+use crate::cli::output::print;
 
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long all nodes may stay unreachable, and how long a committed change may take to become visible.
@@ -21,10 +21,10 @@ impl ProgressPrinter {
         Self { is_quiet, printed: String::new(), printed_at: Instant::now() }
     }
 
-    pub(super) fn print(&mut self, progress: String) {
+    pub(super) fn print_bytes(&mut self, progress: String) {
         if !self.is_quiet && self.printed_at.elapsed() >= PRINT_INTERVAL && self.printed != progress
         {
-            say(format_args!("{progress}"));
+            print(format_args!("{progress}"));
             self.printed = progress;
             self.printed_at = Instant::now();
         }

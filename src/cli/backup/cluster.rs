@@ -22,13 +22,13 @@ use node::backup::{BackupReader, BackupWriter, ClusterCopy, MalformedAnswer, Nex
 
 use super::{
     shards::{PAUSE, Shards, no_backup},
-    sink::Output,
+    sink::Sink,
 };
 use crate::cli::{
     admin::top::Sample,
-    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value},
     failure::Failure,
-    output::plain,
+    output::escape_controls,
 };
 
 /// A voting node that data is copied from.
@@ -42,7 +42,7 @@ struct Source {
 }
 
 /// Why a node did not provide a complete snapshot.
-enum NoImage {
+enum SnapshotError {
     /// The node runs a release from before Raft.
     TooOld,
     /// The node refused to start a snapshot. The connection is still usable.
@@ -70,21 +70,21 @@ struct Nodes {
 
 /// Copies the databases in `wanted` from the cluster at `from`, and passes each entry to `visit`. [`Db::STRONG`] stands
 /// for all strong databases. Returns the number of shards in the cluster.
-pub(super) fn gather(
+pub(super) fn copy_cluster(
     from: &Targets,
-    access: &Access,
+    options: &ConnectOptions,
     wanted: &[Db],
     visit: impl FnMut(Entry<'_>) -> Result<(), Failure>,
 ) -> Result<usize, Failure> {
-    let access = access.to_all(from)?.needed(true);
-    let (target, _) = from.enter(&access, BUSY_TIMEOUT)?;
+    let options = options.for_targets(from)?.required(true);
+    let (target, _) = from.connect_any(&options, BUSY_TIMEOUT)?;
     // Use the same credentials for the other nodes.
-    let access = access.to(&target)?;
+    let options = options.for_target(&target)?;
     let needs_all = wanted.contains(&Db::EVENTUAL);
-    let mut nodes = Nodes::find(&target, &access, needs_all)?;
-    let mut shards = nodes.is_shard.then(|| Shards::find(&target, &access)).transpose()?;
+    let mut nodes = Nodes::find(&target, &options, needs_all)?;
+    let mut shards = nodes.is_shard.then(|| Shards::find(&target, &options)).transpose()?;
     if let Some(shards) = &mut shards {
-        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &access, needs_all)?;
+        nodes = Nodes::find(&shards.member_of(ShardId::FIRST)?, &options, needs_all)?;
     }
     let levels: Vec<Db> = wanted.iter().copied().filter(|db| *db != Db::STRONG).collect();
     // Fail early if there are too few nodes, rather than after the other databases have been copied.
@@ -96,26 +96,24 @@ pub(super) fn gather(
     }
     let count = shards.as_ref().map_or(1, Shards::count);
     let total = nodes.keys_of(wanted).saturating_mul(count as u64);
-    let mut output = Output::new(visit, total);
+    let mut sink = Sink::new(visit, total);
     match &mut shards {
         _ if !wanted.contains(&Db::STRONG) => {}
-        Some(shards) => shards.copy_strong(&mut output)?,
-        None => nodes.copy_strong(&mut output)?,
+        Some(shards) => shards.copy_strong(&mut sink)?,
+        None => nodes.copy_strong(&mut sink)?,
     }
     if nodes.all_are_strong {
-        (output.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
+        (sink.visit)(Entry::Strong(&BackupWriter::all_are_strong()))?;
     }
     match &mut shards {
         Some(shards) => {
-            levels.iter().try_for_each(|db| copy_level(shards, *db, &access, &mut output))?
+            levels.iter().try_for_each(|db| copy_level(shards, *db, &options, &mut sink))?
         }
         None if levels.is_empty() => {}
         None => {
-            nodes.merge(nodes.left(), &levels, &mut output)?;
+            nodes.merge(nodes.left(), &levels, &mut sink)?;
             if nodes.have_become_shard() {
-                return Err(no_backup(
-                    "the cluster has got a second shard meanwhile; try again".to_owned(),
-                ));
+                return Err(no_backup("a second shard was added meanwhile; try again".to_owned()));
             }
         }
     }
@@ -128,8 +126,8 @@ pub(super) fn gather(
 fn copy_level(
     shards: &mut Shards<'_>,
     db: Db,
-    access: &Access,
-    output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    options: &ConnectOptions,
+    sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
 ) -> Result<(), Failure> {
     let (mut missing, mut found_at) = (SlotSet::of(0..shards.slots()), Instant::now());
     while !missing.is_empty() {
@@ -141,7 +139,7 @@ fn copy_level(
             if before.slots_of(shard).among(&missing).is_empty() {
                 continue;
             }
-            let mut nodes = Nodes::find(&target, access, db == Db::EVENTUAL)?;
+            let mut nodes = Nodes::find(&target, options, db == Db::EVENTUAL)?;
             nodes.copy(nodes.left(), &[db], |copy| {
                 let Some(range) = copy.completed() else { return Ok(()) };
                 let (_, after) = shards.owners_of_levels(shard).map_err(no_backup)?;
@@ -154,21 +152,21 @@ fn copy_level(
                 let is_taken = |key: &[u8]| taken.contains(Slot::of(key, before.slots()).0);
                 copy.drain(|entry| match entry {
                     Entry::Record(one) if one.value.is_some() && is_taken(one.key) => {
-                        output.copied += 1;
-                        (output.visit)(entry)
+                        sink.copied += 1;
+                        (sink.visit)(entry)
                     }
                     _ => Ok(()),
                 })?;
-                output.show_progress();
+                sink.show_progress();
                 Ok(())
             })?;
         }
         if missing.len() < count {
             found_at = Instant::now();
-        } else if found_at.elapsed() > access.timeout().unwrap_or(BUSY_TIMEOUT) {
+        } else if found_at.elapsed() > options.timeout().unwrap_or(BUSY_TIMEOUT) {
             reasons.insert(
                 0,
-                format!("no shard shows database {} for {count} of the slots", db.number()),
+                format!("no shard provides database {} for {count} of the slots", db.number()),
             );
             return Err(no_backup(reasons.join("; ")));
         } else {
@@ -181,26 +179,23 @@ fn copy_level(
 impl Nodes {
     /// Connects to all members that `target` knows. Waits for a busy node if the backup needs all nodes, or if there
     /// would be no majority without that node.
-    fn find(target: &Target, access: &Access, needs_all: bool) -> Result<Self, Failure> {
+    fn find(target: &Target, options: &ConnectOptions, needs_all: bool) -> Result<Self, Failure> {
         let failed = |error| Failure::Remote(format!("can't talk to {target}: {error}"));
-        let (mut connection, sample) = meet(target, access).map_err(failed)?;
-        let figure = |name| {
-            let missing = || failed(io::Error::other(format!("INFO tells no {name}")));
+        let (mut connection, sample) = connect_and_sample(target, options).map_err(failed)?;
+        let field = |name| {
+            let missing = || failed(io::Error::other(format!("INFO has no field {name}")));
             sample.number(name).ok_or_else(missing)
         };
-        let (quorum, slots) = (figure("voters_needed")? as usize, figure("slots")? as u32);
+        let (quorum, slots) = (field("voters_needed")? as usize, field("slots")? as u32);
         if !(1..=SLOTS_MAX).contains(&slots) {
-            return Err(failed(io::Error::other(format!("INFO tells {slots} slots"))));
+            return Err(failed(io::Error::other(format!("INFO reports {slots} slots"))));
         }
         let keys = std::array::from_fn(|db| sample.part(&format!("db{db}"), "keys").unwrap_or(0));
         let all = sample.members().len();
         // Learners may lack what a majority of the voters has.
-        let quorum = if figure("members_changing").is_ok_and(|changing| changing > 0) {
-            all
-        } else {
-            quorum
-        };
-        let info = connection.ask(&["INFO", "strong"]).map_err(failed)?;
+        let quorum =
+            if field("members_changing").is_ok_and(|changing| changing > 0) { all } else { quorum };
+        let info = connection.call(&["INFO", "strong"]).map_err(failed)?;
         let all_are_strong = info.info_field("strong_databases") == Some("all");
         let is_shard = info.info_field("shard_id").is_some();
         drop(connection);
@@ -209,12 +204,14 @@ impl Nodes {
             Self { sources, missing, all, quorum, slots, keys, all_are_strong, is_shard };
         for member in sample.members() {
             let name = member.name.clone();
-            let met = Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
+            let connected =
+                Target::parse(&name).map_err(|error| io::Error::other(error.to_string()));
             // Wait only for a node that the backup can't do without. Once too many are missing, it fails anyway.
             let spare = if needs_all { 0 } else { all.saturating_sub(quorum) };
-            let met =
-                met.and_then(|target| meet(&target, &access.needed(nodes.missing.len() == spare)));
-            match met {
+            let connected = connected.and_then(|target| {
+                connect_and_sample(&target, &options.required(nodes.missing.len() == spare))
+            });
+            match connected {
                 Ok((connection, sample)) if sample.state() == Some("voting") => {
                     nodes.sources.push(Source { name, connection, db: Db::STRONG, is_lost: false });
                 }
@@ -239,49 +236,49 @@ impl Nodes {
     /// supersedes the incomplete one.
     fn copy_strong(
         &mut self,
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     ) -> Result<(), Failure> {
         let (mut old, mut reasons) = (Vec::new(), self.missing.clone());
         for node in 0..self.sources.len() {
-            let why = match self.sources[node].copy_image(output) {
+            let why = match self.sources[node].copy_snapshot(sink) {
                 Ok(()) => return Ok(()),
-                Err(NoImage::Output(failure)) => return Err(failure),
-                Err(NoImage::Refused(why)) => why,
-                Err(NoImage::Lost(error)) => {
-                    self.lose(node, &error);
+                Err(SnapshotError::Output(failure)) => return Err(failure),
+                Err(SnapshotError::Refused(why)) => why,
+                Err(SnapshotError::Lost(error)) => {
+                    self.mark_lost(node, &error);
                     error.to_string()
                 }
-                Err(NoImage::TooOld) => {
+                Err(SnapshotError::TooOld) => {
                     old.push(node);
                     "it runs an earlier release".to_owned()
                 }
             };
             // The upgraded nodes are not a majority, so there is no Raft log yet.
             if old.len() >= self.quorum {
-                return self.merge(old, &[Db::STRONG], output);
+                return self.merge(old, &[Db::STRONG], sink);
             }
-            reasons.push(format!("{}: {}", self.sources[node].name, plain(why)));
+            reasons.push(format!("{}: {}", self.sources[node].name, escape_controls(why)));
         }
         Err(Failure::Remote(format!(
-            "no backup was written: no node has shown all of the strong databases ({})",
+            "no backup was written: no node provided a complete snapshot of the strong databases ({})",
             reasons.join("; ")
         )))
     }
 
-    /// Merges the records that the nodes in `sources` have of the databases in `wanted`, and writes them to `output`.
+    /// Merges the records that the nodes in `sources` have of the databases in `wanted`, and writes them to `sink`.
     fn merge(
         &mut self,
         sources: Vec<usize>,
         wanted: &[Db],
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     ) -> Result<(), Failure> {
         self.copy(sources, wanted, |copy| {
             copy.drain(|entry| {
                 let is_key = matches!(entry, Entry::Record(one) if one.value.is_some());
-                output.copied += u64::from(is_key);
-                (output.visit)(entry)
+                sink.copied += u64::from(is_key);
+                (sink.visit)(entry)
             })?;
-            output.show_progress();
+            sink.show_progress();
             Ok(())
         })
     }
@@ -295,7 +292,7 @@ impl Nodes {
     /// member, so the first node that answers knows about it.
     fn have_become_shard(&mut self) -> bool {
         let mut left = self.sources.iter_mut().filter(|source| !source.is_lost);
-        let info = left.find_map(|source| source.connection.ask(&["INFO", "strong"]).ok());
+        let info = left.find_map(|source| source.connection.call(&["INFO", "strong"]).ok());
         info.is_some_and(|info| info.info_field("shard_id").is_some())
     }
 
@@ -312,9 +309,9 @@ impl Nodes {
         loop {
             match copy.next() {
                 Next::Answer { node, db, at } => {
-                    if let Err(error) = self.ask(node, db, at, &mut copy) {
+                    if let Err(error) = self.fetch_records(node, db, at, &mut copy) {
                         copy.lose(node);
-                        self.lose(node, &error);
+                        self.mark_lost(node, &error);
                     }
                     drain(&mut copy)?;
                 }
@@ -324,24 +321,30 @@ impl Nodes {
         }
     }
 
-    fn lose(&mut self, node: usize, error: &io::Error) {
+    fn mark_lost(&mut self, node: usize, error: &io::Error) {
         let Some(source) = self.sources.get_mut(node) else { return };
         source.is_lost = true;
         self.missing.push(format!("{}: {error}", source.name));
     }
 
     /// Requests the records at the cursor `at` from one node, and passes them to `copy`.
-    fn ask(&mut self, node: usize, db: Db, at: [u64; 3], copy: &mut ClusterCopy) -> io::Result<()> {
+    fn fetch_records(
+        &mut self,
+        node: usize,
+        db: Db,
+        at: [u64; 3],
+        copy: &mut ClusterCopy,
+    ) -> io::Result<()> {
         let source = self.sources.get_mut(node).ok_or(io::ErrorKind::NotFound)?;
         if source.db != db {
             // Select the database by name, because its number may refer to a strong database.
-            source.ask(&["SELECT", db.name()])?;
+            source.call(&["SELECT", db.name()])?;
             source.db = db;
         }
-        let [slot, layout, place] = at.map(|number| number.to_string());
-        let reply = source.ask(&["RECORDS", &slot, &layout, &place])?;
+        let [slot, layout, position] = at.map(|number| number.to_string());
+        let reply = source.call(&["RECORDS", &slot, &layout, &position])?;
         let (next, entries) =
-            read_piece(&reply).ok_or_else(|| io::Error::other(MalformedAnswer))?;
+            parse_records(&reply).ok_or_else(|| io::Error::other(MalformedAnswer))?;
         copy.take(next, entries).map_err(io::Error::other)
     }
 
@@ -360,51 +363,58 @@ impl Nodes {
     }
 }
 
-fn meet(target: &Target, access: &Access) -> io::Result<(Connection, Sample)> {
-    let mut connection = Connection::enter(target, access, BUSY_TIMEOUT)?;
+fn connect_and_sample(
+    target: &Target,
+    options: &ConnectOptions,
+) -> io::Result<(Connection, Sample)> {
+    let mut connection = Connection::connect(target, options, BUSY_TIMEOUT)?;
     let sample = Sample::take(&mut connection)?;
     Ok((connection, sample))
 }
 
 impl Source {
-    /// Streams the node's snapshot of the strong databases to `output`.
-    fn copy_image(
+    /// Streams the node's snapshot of the strong databases to `sink`.
+    fn copy_snapshot(
         &mut self,
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), NoImage> {
-        let lost = |why: &str| NoImage::Lost(io::Error::other(why.to_owned()));
-        let (mut reader, mut image) = (BackupReader::default(), None);
-        output.copied = 0;
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), SnapshotError> {
+        let lost = |why: &str| SnapshotError::Lost(io::Error::other(why.to_owned()));
+        let (mut reader, mut snapshot) = (BackupReader::default(), None);
+        sink.copied = 0;
         loop {
-            let reply = self.connection.ask(&["SNAPSHOT"]).map_err(NoImage::Lost)?;
+            let reply = self.connection.call(&["SNAPSHOT"]).map_err(SnapshotError::Lost)?;
             match reply.error() {
-                Some(why) if image.is_some() => return Err(lost(why)),
-                Some(why) if why.starts_with("ERR unknown command") => return Err(NoImage::TooOld),
-                Some(why) => return Err(NoImage::Refused(why.to_owned())),
+                Some(why) if snapshot.is_some() => return Err(lost(why)),
+                Some(why) if why.starts_with("ERR unknown command") => {
+                    return Err(SnapshotError::TooOld);
+                }
+                Some(why) => return Err(SnapshotError::Refused(why.to_owned())),
                 None => {}
             }
             let piece = reader.take(reply.text().unwrap_or_default());
-            let piece = piece.map_err(|error| NoImage::Lost(io::Error::other(error)))?;
+            let piece = piece.map_err(|error| SnapshotError::Lost(io::Error::other(error)))?;
             // The node's parts may be too long for a block of the file, so they are re-encoded.
             let mut write =
-                |part: &[u8]| (output.visit)(Entry::Strong(part)).map_err(NoImage::Output);
-            match (piece, &mut image) {
-                (Piece::Begin(version), None) => image = Some(BackupWriter::begin(version, write)?),
-                (Piece::Keys(keys), Some(image)) => {
+                |part: &[u8]| (sink.visit)(Entry::Strong(part)).map_err(SnapshotError::Output);
+            match (piece, &mut snapshot) {
+                (Piece::Begin(version), None) => {
+                    snapshot = Some(BackupWriter::begin(version, write)?)
+                }
+                (Piece::Keys(keys), Some(snapshot)) => {
                     for change in keys.changes() {
-                        image.push(change, &mut write)?;
-                        output.copied += u64::from(matches!(change, Change::Put { .. }));
+                        snapshot.push(change, &mut write)?;
+                        sink.copied += u64::from(matches!(change, Change::Put { .. }));
                     }
                 }
-                (Piece::End, Some(image)) => return image.finish(write),
+                (Piece::End, Some(snapshot)) => return snapshot.finish(write),
                 _ => return Err(lost("its answer to SNAPSHOT is out of place")),
             }
-            output.show_progress();
+            sink.show_progress();
         }
     }
 
-    fn ask(&mut self, words: &[&str]) -> io::Result<Value> {
-        let reply = self.connection.ask(words)?;
+    fn call(&mut self, words: &[&str]) -> io::Result<Value> {
+        let reply = self.connection.call(words)?;
         match reply.error() {
             Some(error) => Err(io::Error::other(error.to_owned())),
             None => Ok(reply),
@@ -413,9 +423,9 @@ impl Source {
 }
 
 /// Parses a reply to RECORDS into the cursor for the next request and the encoded entries.
-fn read_piece(reply: &Value) -> Option<([u64; 3], &[u8])> {
+fn parse_records(reply: &Value) -> Option<([u64; 3], &[u8])> {
     let Value::Array(parts) = reply else { return None };
-    let [slot, layout, place, entries] = parts.as_slice() else { return None };
+    let [slot, layout, position, entries] = parts.as_slice() else { return None };
     let number = |part: &Value| str::from_utf8(part.text()?).ok()?.parse().ok();
-    Some(([number(slot)?, number(layout)?, number(place)?], entries.text()?))
+    Some(([number(slot)?, number(layout)?, number(position)?], entries.text()?))
 }

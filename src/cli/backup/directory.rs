@@ -19,14 +19,14 @@ pub(super) enum Item<'a> {
 }
 
 /// The result of reading a data directory to its end.
-pub(super) struct DirectoryRead {
+pub(super) struct DirectoryScan {
     pub(super) verified: Verified,
     pub(super) strong: Replay,
     /// What is wrong with the data of the strong databases, although its checksums are right.
     pub(super) malformed: Option<MalformedPart>,
 }
 
-impl DirectoryRead {
+impl DirectoryScan {
     /// Returns the number of faults found, including those that did not fit in the list of findings.
     pub(super) fn faults(&self) -> u64 {
         let Verified { findings, findings_more, .. } = &self.verified;
@@ -59,7 +59,7 @@ fn is_alone(home: Option<&Home>) -> bool {
 pub(super) fn read_directory(
     path: &Path,
     visit: &mut dyn FnMut(Item<'_>),
-) -> Result<DirectoryRead, Failure> {
+) -> Result<DirectoryScan, Failure> {
     let mut directory = Directory::open_read_only(path).map_err(Failure::refused)?;
     let (mut strong, mut malformed) =
         (Replay::new(is_alone(Home::read(&mut directory).as_ref())), None);
@@ -75,7 +75,7 @@ pub(super) fn read_directory(
     let verified = log::verify(&mut directory, &mut take, &mut show)?;
     let is_there =
         verified.checkpoint.is_some() || verified.segments > 0 || verified.home.is_some();
-    let read = DirectoryRead { verified, strong, malformed };
+    let read = DirectoryScan { verified, strong, malformed };
     if is_there || read.faults() > 0 {
         return Ok(read);
     }

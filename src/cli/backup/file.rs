@@ -25,7 +25,8 @@ use crate::cli::{failure::Failure, files::InputFile, progress::Progress};
 /// A backup in format 1 is a checkpoint file. It is read under this name, and begins with `CHECKPOINT_MAGIC`.
 const NAME: &str = "checkpoint-0000000000000001";
 const CHECKPOINT_MAGIC: &[u8] = b"quorachk";
-const ADVICE: &str = "restore takes a file that `quorate backup` wrote, import one of Redis";
+const ADVICE: &str =
+    "restore takes a file that `quorate backup` wrote; for a Redis file, use import";
 
 type Visit<'a> = dyn FnMut(Entry<'_>) -> Result<(), Failure> + 'a;
 
@@ -43,9 +44,9 @@ pub(crate) struct Contents {
     /// A hash of all keys and their versions, in file order.
     pub(crate) digest: u64,
     /// The version of the snapshot of the strong databases, if the backup has one.
-    pub(crate) image: Option<Version>,
+    pub(crate) snapshot: Option<Version>,
     /// Number of keys in the snapshot, by database.
-    image_keys: [u64; StrongDb::COUNT],
+    snapshot_keys: [u64; StrongDb::COUNT],
     /// Whether the cluster ran with `--strong-databases all`.
     all_are_strong: bool,
     /// Whether database 0 is stored as records, as releases before Raft store it.
@@ -53,11 +54,11 @@ pub(crate) struct Contents {
     reader: BackupReader,
     parts: u64,
     /// Number of leading parts that belong to aborted snapshots and must be skipped.
-    void_parts: u64,
+    aborted_parts: u64,
 }
 
 impl Contents {
-    pub(crate) fn note(&mut self, entry: Entry<'_>) -> io::Result<()> {
+    pub(crate) fn record_entry(&mut self, entry: Entry<'_>) -> io::Result<()> {
         match entry {
             Entry::Record(record) => {
                 self.records += 1;
@@ -69,7 +70,7 @@ impl Contents {
             Entry::Flush { db, version } => {
                 self.flushed[db.index()] = self.flushed[db.index()].max(Some(version));
             }
-            Entry::Strong(part) => self.note_part(part)?,
+            Entry::Strong(part) => self.record_part(part)?,
             _ => {}
         }
         Ok(())
@@ -77,8 +78,8 @@ impl Contents {
 
     /// Runs the checks that are possible only after the last entry.
     pub(crate) fn finish(&self) -> io::Result<()> {
-        if self.has_old_table && self.image.is_some() {
-            return Err(invalid("it has database 0 twice, as records and as an image"));
+        if self.has_old_table && self.snapshot.is_some() {
+            return Err(invalid("it has database 0 twice, as records and as a snapshot"));
         }
         self.reader.finish().map_err(invalid)
     }
@@ -89,7 +90,7 @@ impl Contents {
     }
 
     pub(crate) fn records(&self) -> u64 {
-        self.records + self.image_keys.iter().sum::<u64>()
+        self.records + self.snapshot_keys.iter().sum::<u64>()
     }
 
     /// Returns the number of records with a value in a database. [`Db::STRONG`] stands for all strong databases.
@@ -99,7 +100,7 @@ impl Contents {
 
     /// Returns the number of keys in each strong database.
     pub(crate) fn strong_keys(&self) -> [u64; StrongDb::COUNT] {
-        let mut keys = self.image_keys;
+        let mut keys = self.snapshot_keys;
         keys[0] += self.keys[Db::STRONG.index()];
         keys
     }
@@ -108,19 +109,19 @@ impl Contents {
     /// name.
     pub(crate) fn are_all_strong(&self) -> bool {
         self.all_are_strong
-            || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.image_keys[db.index()] > 0)
+            || [Db::QUORUM, Db::EVENTUAL].iter().any(|db| self.snapshot_keys[db.index()] > 0)
     }
 
-    fn note_part(&mut self, part: &[u8]) -> io::Result<()> {
+    fn record_part(&mut self, part: &[u8]) -> io::Result<()> {
         match self.reader.take(part).map_err(invalid)? {
             Piece::AllAreStrong(all_are_strong) => self.all_are_strong = all_are_strong,
             Piece::Begin(version) => {
-                (self.image, self.image_keys) = (Some(version), Default::default());
-                (self.void_parts, self.all_are_strong) = (self.parts, false);
+                (self.snapshot, self.snapshot_keys) = (Some(version), Default::default());
+                (self.aborted_parts, self.all_are_strong) = (self.parts, false);
             }
             Piece::End => {}
             Piece::Keys(keys) => keys.iter().for_each(|(db, record)| {
-                self.image_keys[usize::from(db.number())] += 1;
+                self.snapshot_keys[usize::from(db.number())] += 1;
                 self.digest = digest_with(self.digest ^ u64::from(db.number()), &record);
             }),
         }
@@ -161,13 +162,14 @@ impl BackupFile {
         let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
-        let mut note = |entry: Entry<'_>| contents.note(entry).map_err(malformed);
-        let header = read(&input, &mut note, &mut |offset| progress.bytes(offset, input.size))?;
+        let mut record_entry = |entry: Entry<'_>| contents.record_entry(entry).map_err(malformed);
+        let header =
+            read(&input, &mut record_entry, &mut |offset| progress.bytes(offset, input.size))?;
         contents.finish().map_err(malformed)?;
         // No checksum distinguishes the formats with pieces from those without, so compare with the contents.
         if archive::has_pieces(header.format) && !contents.has_pieces() {
             return Err(malformed(invalid(
-                "damaged: its content is not of the format that it names",
+                "damaged: its content does not match the format in its header",
             )));
         }
         Ok(Self { input, contents, header })
@@ -186,10 +188,10 @@ impl BackupFile {
         visit: &mut Visit<'_>,
         progress: &mut dyn FnMut(u64),
     ) -> Result<(), Failure> {
-        let mut void_parts = self.contents.void_parts;
+        let mut aborted_parts = self.contents.aborted_parts;
         let mut pass = |entry: Entry<'_>| match entry {
-            Entry::Strong(_) if void_parts > 0 => {
-                void_parts -= 1;
+            Entry::Strong(_) if aborted_parts > 0 => {
+                aborted_parts -= 1;
                 Ok(())
             }
             _ => visit(entry),
@@ -257,7 +259,7 @@ impl Disk for Checkpoint<'_> {
     }
 
     fn create(&mut self, _name: &str) -> Result<File, DiskError> {
-        self.refuse("make")
+        self.refuse("create")
     }
 
     fn open(&mut self, _name: &str) -> Result<File, DiskError> {
@@ -265,7 +267,9 @@ impl Disk for Checkpoint<'_> {
     }
 
     fn size(&mut self, file: &File) -> Result<u64, DiskError> {
-        file.metadata().map(|metadata| metadata.len()).map_err(|e| self.error("look at", &e))
+        file.metadata()
+            .map(|metadata| metadata.len())
+            .map_err(|e| self.error("read the size of", &e))
     }
 
     fn read(&mut self, file: &File, offset: u64, into: &mut [u8]) -> Result<usize, DiskError> {
@@ -286,7 +290,7 @@ impl Disk for Checkpoint<'_> {
     }
 
     fn truncate(&mut self, _file: &File, _size: u64) -> Result<(), DiskError> {
-        self.refuse("cut")
+        self.refuse("truncate")
     }
 
     fn sync(&mut self, _file: &File) -> Result<(), DiskError> {

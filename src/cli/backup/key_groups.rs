@@ -1,28 +1,28 @@
-//! Families of keys that must be replayed together, because a large collection was copied or renamed from one to
+//! Groups of keys that must be replayed together, because a large collection was copied or renamed from one to
 //! another.
 //!
 //! Keys are identified by a hash of their name, whatever their database. A key that was never joined with another is a
-//! family of its own.
+//! group of its own.
 
 use std::collections::HashMap;
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// A union-find structure.
-pub(super) struct Families {
+pub(super) struct KeyGroups {
     seed: u64,
     members: HashMap<u64, Member>,
 }
 
 #[derive(Clone, Copy)]
 struct Member {
-    /// The hash of the parent key. The root of a family is its own parent.
+    /// The hash of the parent key. The root of a group is its own parent.
     parent: u64,
-    /// For a root, the number of keys in its family. The smaller family joins the larger one, so paths stay short.
+    /// For a root, the number of keys in its group. The smaller group joins the larger one, so paths stay short.
     size: u64,
 }
 
-impl Families {
+impl KeyGroups {
     pub(super) fn new(seed: u64) -> Self {
         Self { seed, members: HashMap::new() }
     }
@@ -36,7 +36,7 @@ impl Families {
         !self.is_empty() && self.members.contains_key(&xxh3_64_with_seed(key, self.seed))
     }
 
-    /// Returns the id of the key's family, which all its keys share.
+    /// Returns the id of the key's group, which all its keys share.
     pub(super) fn of(&self, key: &[u8]) -> u64 {
         self.root(key).parent
     }

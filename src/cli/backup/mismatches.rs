@@ -1,4 +1,4 @@
-//! Counts the misfits in a data directory: changes that don't fit their collection, which a starting node therefore
+//! Counts the changes in a data directory that don't fit their collection, which a starting node therefore
 //! skips.
 //!
 //! An edit names the version that it was made for, and addresses elements by rank. So it is enough to keep the version
@@ -10,16 +10,16 @@ use base::record::Record;
 use data::store::strong::{Base, Change, StrongDb, Tables};
 
 /// The version and the number of elements of each collection in one database, by key.
-type Outlines = HashMap<Box<[u8]>, (Base, usize)>;
+type Summaries = HashMap<Box<[u8]>, (Base, usize)>;
 
-pub(super) struct Misfits {
-    databases: [Outlines; StrongDb::COUNT],
+pub(super) struct MismatchCounter {
+    databases: [Summaries; StrongDb::COUNT],
     /// Holds the last collection that was put, in order to count its elements.
     scratch: Tables,
     pub(super) count: u64,
 }
 
-impl Misfits {
+impl MismatchCounter {
     pub(super) fn new() -> Self {
         Self { databases: Default::default(), scratch: Tables::new(1, 0), count: 0 }
     }
@@ -32,25 +32,26 @@ impl Misfits {
     fn apply(&mut self, change: Change<'_>) -> Option<()> {
         match change {
             Change::Put { db, record } if record.is_collection => {
-                let outline = (Base::of(record.version), self.len_of(record)?);
-                self.of(db).insert(record.key.into(), outline);
+                let summary = (Base::of(record.version), self.len_of(record)?);
+                self.of(db).insert(record.key.into(), summary);
             }
             Change::Put { db, record: Record { key, .. } } | Change::Delete { db, key, .. } => {
                 self.of(db).remove(key);
             }
             Change::Edit { db, version, key, base, steps, .. } => {
-                let outline = self.of(db).get_mut(key).filter(|(held, _)| *held == base)?;
-                *outline = (Base::of(version), steps.effect_on(outline.1)?.len);
+                let summary = self.of(db).get_mut(key).filter(|(current, _)| *current == base)?;
+                *summary = (Base::of(version), steps.effect_on(summary.1)?.len);
             }
             Change::Copy { db, version, key, from: (other, source, base) } => {
-                let (_, len) = *self.of(other).get(source).filter(|(held, _)| *held == base)?;
+                let (_, len) =
+                    *self.of(other).get(source).filter(|(current, _)| *current == base)?;
                 self.of(db).insert(key.into(), (Base::of(version), len));
             }
             // These changes apply only to strings.
             Change::Expire { db, key, .. } | Change::Splice { db, key, .. } => {
                 return (!self.of(db).contains_key(key)).then_some(());
             }
-            Change::Flush { db, .. } => *self.of(db) = Outlines::new(),
+            Change::Flush { db, .. } => *self.of(db) = Summaries::new(),
             Change::Swap { db, other, .. } => {
                 self.databases.swap(db.number().into(), other.number().into());
             }
@@ -59,7 +60,7 @@ impl Misfits {
         Some(())
     }
 
-    fn of(&mut self, db: StrongDb) -> &mut Outlines {
+    fn of(&mut self, db: StrongDb) -> &mut Summaries {
         &mut self.databases[usize::from(db.number())]
     }
 
@@ -81,15 +82,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_change_is_a_misfit_if_the_tables_pass_over_it() {
-        let (rng, mut tables, mut misfits) = (&mut Rng::new(1), Tables::new(1, 0), Misfits::new());
+    fn a_change_is_a_mismatch_if_the_tables_skip_it() {
+        let (rng, mut tables, mut mismatches) =
+            (&mut Rng::new(1), Tables::new(1, 0), MismatchCounter::new());
         for step in 1..20_000 {
             let [db, other] = [(); 2].map(|()| StrongDb::new(rng.below(2) as u8).unwrap());
             let (key, source) = (&[rng.below(3) as u8], &[rng.below(3) as u8]);
             let (version, is_stale) = (Version::from_bits(step), rng.below(10) == 0);
             let base = |db, key| {
-                let held = tables.get(db, key).filter(|_| !is_stale);
-                Base::of(held.map_or(Version::NONE, |held| held.version))
+                let current = tables.get(db, key).filter(|_| !is_stale);
+                Base::of(current.map_or(Version::NONE, |current| current.version))
             };
             let (mut edit, rank) = (Edit::new(), rng.below(4) as usize);
             match rng.below(4) {
@@ -118,9 +120,9 @@ mod tests {
                 _ => Change::Edit { db, version, key, base: base(db, key), expires_at_ms, steps },
             };
             tables.apply_at(change, None);
-            misfits.take(change);
-            assert_eq!(misfits.count, tables.skipped(), "{change:?}");
+            mismatches.take(change);
+            assert_eq!(mismatches.count, tables.skipped(), "{change:?}");
         }
-        assert!((2000..15_000).contains(&misfits.count), "{}", misfits.count);
+        assert!((2000..15_000).contains(&mismatches.count), "{}", mismatches.count);
     }
 }

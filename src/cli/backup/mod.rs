@@ -21,12 +21,12 @@ use super::{
     client::{Login, Targets},
     failure::Failure,
     files::OutputFile,
-    output::{count, duration, now_ms, say, size, warn},
+    output::{count, duration, now_ms, print, size, warn},
     progress::Progress,
 };
 use clap::Args;
 pub(crate) use databases::DbFlag;
-use directory::{DirectoryRead, Item, read_directory};
+use directory::{DirectoryScan, Item, read_directory};
 pub(crate) use file::{BackupFile, Contents};
 use log::{
     Entry,
@@ -36,7 +36,7 @@ use node::{
     backup::{BackupWriter, Keys, MalformedPart},
     hlc_ms,
 };
-use replay::{MEMORY_MAX, MergedCopy, Strong};
+use replay::{MEMORY_MAX, Replayer, StrongFormat};
 use serde_json::json;
 pub(crate) use shard_part::ShardPart;
 use std::{
@@ -56,19 +56,18 @@ Examples:
   quorate backup --from localhost:9000 - | gpg -e ...  write it to standard output
   quorate restore monday.backup --data ./new-9000      start a new cluster from the copy
 
-With --from, any node of the cluster will do: it names the others. The file has every write that was
+With --from, any node of the cluster will do: it lists the others. The file has every write that was
 acknowledged before the backup began, and perhaps later ones. The strong databases, 0 and 3 to 15, are
-of one moment. They and database 1 need a majority of the nodes, database 2 needs all. If too many are
-down, no file is written and the exit code is 1. With several shards the file has them all, each slot
-of its own moment, also while slots move. The user needs the rules
+one consistent snapshot. They and database 1 need a majority of the nodes; database 2 needs all. If too
+many are down, no file is written and the exit code is 1. With several shards the file has all of them,
+even while slots move, and each slot is consistent in itself. The user needs the ACL rules
 %R~* alldbs +info +status +select +snapshot +records.
 
 With DIR, the file has the data of this one node, which may lack writes that the cluster has
-acknowledged. The strong databases go as far as its log knows them to be committed. The output says
-how much it may lack. Of a node of one of several shards, the file has only the slots of that shard,
-and says so.
+acknowledged. The strong databases include what its log knows to be committed. The output says how
+much may be missing. If the cluster has several shards, the file has only the slots of this node's shard.
 
-The backup is compressed. It gets its name only when it is complete.
+The backup is compressed. The file appears only when it is complete.
 The default --timeout is 60 seconds, and 5 to connect.";
 
 /// What to copy, and where to.
@@ -82,7 +81,7 @@ pub(crate) struct Backup {
     #[arg(required = true)]
     file: PathBuf,
 
-    /// Copy the running cluster of these nodes; one that answers is enough
+    /// Copy a running cluster through one of these nodes
     #[arg(long, value_name = "HOST:PORT,...")]
     from: Option<String>,
 
@@ -112,18 +111,18 @@ impl Backup {
         let mut output = OutputFile::create(&self.file)?;
         let failed = |error| output.failure(&error);
         let begun_ms = now_ms();
-        let copied = self.dir.as_deref().map(|dir| read_copy(dir, &output)).transpose()?;
+        let copied = self.dir.as_deref().map(|dir| replay_directory(dir, &output)).transpose()?;
         let part = copied.as_ref().and_then(|(_, read)| read.part()).map(ShardPart::encode);
         let mut writer =
             Writer::of_part(&output.file, begun_ms, part.as_deref()).map_err(failed)?;
         let mut push = |entry: Entry<'_>| {
-            contents.note(entry)?;
+            contents.record_entry(entry)?;
             writer.push(entry)
         };
         let (origin, complete, frame, part) =
-            if let Some((dir, (copy, read))) = self.dir.as_ref().zip(copied) {
-                write_copy(dir, (copy, &read), &output, push)?;
-                let origin = format!("{}\n{}", moment(&read), completeness(dir, &read));
+            if let Some((dir, (replayer, read))) = self.dir.as_ref().zip(copied) {
+                write_replayed(dir, replayer, &read, &output, push)?;
+                let origin = format!("{}\n{}", describe_position(&read), completeness(dir, &read));
                 let complete = read.is_alone() && !read.has_lost() && read.part().is_none();
                 (origin, complete, Some(read.verified.last.0), read.part().map(ShardPart::json))
             } else {
@@ -140,12 +139,12 @@ impl Backup {
         let (records, tombstones, took) =
             (contents.records(), contents.tombstones, begun.elapsed());
         let report = if self.json {
-            let told = json!({
+            let report = json!({
                 "file": self.file.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": written, "uncompressed_bytes": uncompressed, "complete": complete,
                 "frame": frame, "shard": part, "seconds": took.as_secs_f64(),
             });
-            format!("{told}\n")
+            format!("{report}\n")
         } else {
             format!(
                 "{}: {records} records, {tombstones} of them tombstones, {written} bytes; {origin}\n\
@@ -157,7 +156,7 @@ impl Backup {
             )
         };
         match output.path {
-            Some(_) => say(format_args!("{report}")),
+            Some(_) => print(format_args!("{report}")),
             // The backup itself is on stdout, so the report goes to stderr. A closed stderr is not an error.
             None => drop(io::stderr().write_all(report.as_bytes())),
         }
@@ -178,7 +177,8 @@ impl Backup {
                  that one alone"
             ));
         }
-        match cluster::gather(&from, &self.login.access()?, &DbFlag::wanted(&self.db), push) {
+        match cluster::copy_cluster(&from, &self.login.options()?, &DbFlag::wanted(&self.db), push)
+        {
             Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
             // A node reports only the first missing permission, so list them all.
             Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
@@ -190,24 +190,24 @@ impl Backup {
 }
 
 fn completeness_of_cluster(from: &Targets, shards: usize) -> String {
-    let moments = match shards {
+    let shards_note = match shards {
         1 => String::new(),
         _ => format!("; of {shards} shards, each slot as of its own moment"),
     };
     format!(
-        "complete: all writes that the cluster of {from} had acknowledged at the start{moments}"
+        "complete: all writes that the cluster of {from} had acknowledged at the start{shards_note}"
     )
 }
 
-fn read_copy<'a>(
+fn replay_directory<'a>(
     dir: &Path,
     output: &'a OutputFile,
-) -> Result<(MergedCopy<'a>, DirectoryRead), Failure> {
-    let (mut copy, mut taken) = (MergedCopy::new(&output.folder, MEMORY_MAX), Ok(()));
+) -> Result<(Replayer<'a>, DirectoryScan), Failure> {
+    let (mut replayer, mut taken) = (Replayer::new(&output.folder, MEMORY_MAX), Ok(()));
     let read = read_directory(dir, &mut |item| match item {
         _ if taken.is_err() => {}
-        Item::Change(change) => taken = copy.change(change),
-        Item::Entry(entry) => taken = copy.take(entry),
+        Item::Change(change) => taken = replayer.change(change),
+        Item::Entry(entry) => taken = replayer.take(entry),
     })?;
     taken.map_err(|e| Failure::disk("write temporary files in", output.folder.display(), &e))?;
     let shown = dir.display();
@@ -222,22 +222,23 @@ fn read_copy<'a>(
              from its peers, or use --from HOST:PORT"
         )));
     }
-    Ok((copy, read))
+    Ok((replayer, read))
 }
 
-fn write_copy(
+fn write_replayed(
     dir: &Path,
-    (copy, read): (MergedCopy<'_>, &DirectoryRead),
+    replayer: Replayer<'_>,
+    read: &DirectoryScan,
     output: &OutputFile,
     mut push: impl FnMut(Entry<'_>) -> io::Result<()>,
 ) -> Result<(), Failure> {
     let shown = dir.display();
     let (mut progress, mut written) = (Progress::new("writing"), 0);
     let slots = read.verified.owner.map_or(0, |owner| owner.slots);
-    let old_table = Strong::OldTable { next_slot: read.strong.next_old_slot(), slots };
-    let strong = read.strong.version(slots).map_or(old_table, Strong::Image);
+    let old_table = StrongFormat::OldTable { next_slot: read.strong.next_old_slot(), slots };
+    let strong = read.strong.version(slots).map_or(old_table, StrongFormat::Snapshot);
     let is_own = |db, key: &[u8]| read.part().is_none_or(|part| part.has(db, key));
-    let finished = copy.finish(strong, &is_own, &mut |entry, share| {
+    let finished = replayer.finish(strong, &is_own, &mut |entry, share| {
         progress.show((share * 1e6) as u64, 1_000_000, || format!("{} records", count(written)));
         written += match entry {
             Entry::Strong(part) => Keys::of(part).iter().count() as u64,
@@ -245,9 +246,9 @@ fn write_copy(
         };
         push(entry)
     });
-    let misfits = finished.map_err(|error| output.failure(&error))?;
+    let mismatches = finished.map_err(|error| output.failure(&error))?;
     // After a repair the node itself skips changes that don't fit their key, and the report says that data was lost.
-    if misfits > 0 && !read.has_lost() {
+    if mismatches > 0 && !read.has_lost() {
         return Err(Failure::Refused(format!(
             "{shown} is damaged, and a backup would hide that: {}; use another node, or --from HOST:PORT",
             MalformedPart::MISFIT
@@ -260,8 +261,8 @@ fn write_copy(
 }
 
 /// Describes how complete the backup of one node is, as far as its files show.
-fn completeness(dir: &Path, read: &DirectoryRead) -> String {
-    let DirectoryRead { verified, strong, .. } = read;
+fn completeness(dir: &Path, read: &DirectoryScan) -> String {
+    let DirectoryScan { verified, strong, .. } = read;
     let end = if verified.clean { "was stopped" } else { "runs or was killed" };
     let ago = |time_ms: u64| now_ms().saturating_sub(time_ms) / 1000;
     let written = last_written_ms(dir).map_or_else(String::new, |time_ms| {
@@ -283,12 +284,14 @@ fn completeness(dir: &Path, read: &DirectoryRead) -> String {
             "databases 1 and 2 have all that was written more than {} seconds ago",
             ago(hlc_ms(hlc))
         ),
-        Some(_) | None => "its files don't tell when it last agreed with others".to_owned(),
+        Some(_) | None => {
+            "its files don't show when it was last in sync with the others".to_owned()
+        }
     };
     let open = match strong.open_entries() {
         0 => String::new(),
         open => format!(
-            "; it does not know the last {open} entries of its log to be committed, so they are left out"
+            "; the last {open} entries of its log are not known to be committed, so they are left out"
         ),
     };
     format!(
@@ -309,7 +312,7 @@ fn last_written_ms(dir: &Path) -> Option<u64> {
 }
 
 /// Describes which node was backed up, and up to which frame of its log.
-fn moment(read: &DirectoryRead) -> String {
+fn describe_position(read: &DirectoryScan) -> String {
     let verified = &read.verified;
     let frame = format!("the state after frame {}", verified.last);
     let lost = if read.has_lost() { ", which lacks what a repair has lost" } else { "" };

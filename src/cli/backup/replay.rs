@@ -6,7 +6,7 @@
 //!
 //! Copying a large collection (`Change::Copy`) needs the state of another key, so that change goes to every file too.
 //! The changes of all keys linked by such copies are then gathered from the files and replayed separately. In that
-//! replay a [family](super::key_groups) of keys is partitioned like one key. A single key or family can't be split, and
+//! replay a [group](super::key_groups) of keys is partitioned like one key. A single key or group can't be split, and
 //! is held in memory whatever its size.
 
 use std::{
@@ -33,9 +33,9 @@ use log::{
 use node::backup::{BackupWriter, CHANGE_SIZE_MAX};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use super::key_groups::Families;
+use super::key_groups::KeyGroups;
 
-/// Maximum bytes of records in memory, unless they all belong to one key or family.
+/// Maximum bytes of records in memory, unless they all belong to one key or group.
 pub(super) const MEMORY_MAX: u64 = RECORD_SIZE_MAX as u64;
 /// Number of temporary files that one spill creates. Each level of spilling handles this many times more data.
 const PARTS: usize = 64;
@@ -44,10 +44,10 @@ const PARTS: usize = 64;
 type Visit<'a> = dyn FnMut(Entry<'_>, f64) -> io::Result<()> + 'a;
 
 /// A callback that receives the final state of a key and the fraction of the work that is done.
-type VisitKey<'a> = dyn FnMut(Kept<'_>, f64) -> io::Result<()> + 'a;
+type VisitKey<'a> = dyn FnMut(FinalState<'_>, f64) -> io::Result<()> + 'a;
 
 #[derive(Clone, Copy)]
-enum Kept<'a> {
+enum FinalState<'a> {
     /// One of the changes that rebuild a key of the strong databases.
     Change(Change<'a>),
     Record(Record<'a>),
@@ -55,19 +55,19 @@ enum Kept<'a> {
 
 /// How a data directory stores the strong databases.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Strong {
+pub(super) enum StrongFormat {
     /// The keys come from the Raft log, and are written as a snapshot with this version. The old table is left out.
-    Image(Version),
+    Snapshot(Version),
     /// Database 0 is the old table of a release before Raft. In the slots before `next_slot`, the Raft log has replaced
     /// its records.
     OldTable { next_slot: u32, slots: u32 },
 }
 
-impl Strong {
+impl StrongFormat {
     /// Returns whether the old table's record for this key is kept, provided that the Raft log lacks the key.
     fn keeps_old(self, key: &[u8]) -> bool {
         match self {
-            Self::Image(_) => false,
+            Self::Snapshot(_) => false,
             Self::OldTable { next_slot, slots } => {
                 next_slot == 0 || Slot::of(key, slots).0 >= next_slot
             }
@@ -75,7 +75,7 @@ impl Strong {
     }
 }
 
-pub(super) struct MergedCopy<'a> {
+pub(super) struct Replayer<'a> {
     folder: &'a Path,
     memory_max: u64,
     /// A random hash seed, so that nobody can choose keys that all fall into one temporary file or hash bucket.
@@ -86,17 +86,17 @@ pub(super) struct MergedCopy<'a> {
     flushed: [Version; Db::STORED_COUNT],
     bound: u64,
     /// Groups of keys that must go to the same temporary file.
-    families: Rc<Families>,
+    groups: Rc<KeyGroups>,
     /// The keys that copies have linked since the spill.
-    links: Families,
-    /// The family of the first change. `is_mixed` is set once a change of another family has been seen.
-    first_family: Option<u64>,
+    links: KeyGroups,
+    /// The group of the first change. `is_mixed` is set once a change of another group has been seen.
+    first_group: Option<u64>,
     is_mixed: bool,
     /// Number of changes that did not fit their collection before the spill.
-    misfits: u64,
+    mismatches: u64,
 }
 
-impl<'a> MergedCopy<'a> {
+impl<'a> Replayer<'a> {
     pub(super) fn new(folder: &'a Path, memory_max: u64) -> Self {
         let seed = RandomState::new().hash_one(0);
         let (store, flushed) = (Store::new(1, 0, seed), [Version::NONE; Db::STORED_COUNT]);
@@ -109,11 +109,11 @@ impl<'a> MergedCopy<'a> {
             parts: Vec::new(),
             flushed,
             bound: 0,
-            families: Rc::new(Families::new(seed)),
-            links: Families::new(seed),
-            first_family: None,
+            groups: Rc::new(KeyGroups::new(seed)),
+            links: KeyGroups::new(seed),
+            first_group: None,
             is_mixed: false,
-            misfits: 0,
+            mismatches: 0,
         }
     }
 
@@ -164,8 +164,8 @@ impl<'a> MergedCopy<'a> {
                 self.tables.free_garbage();
             }
             if let Some((_, key)) = change.key().filter(|_| !self.is_mixed) {
-                let family = self.families.of(key);
-                self.is_mixed = *self.first_family.get_or_insert(family) != family;
+                let group = self.groups.of(key);
+                self.is_mixed = *self.first_group.get_or_insert(group) != group;
             }
             let is_full = self.is_mixed && self.tables.keys_and_bytes().1 > self.memory_max;
             return if is_full { self.spill() } else { Ok(()) };
@@ -174,7 +174,7 @@ impl<'a> MergedCopy<'a> {
         change.encode(&mut encoded);
         let key = match change {
             Change::Copy { key, from: (_, source, _), .. }
-                if self.families.of(key) != self.families.of(source) =>
+                if self.groups.of(key) != self.groups.of(source) =>
             {
                 self.links.join(key, source);
                 None
@@ -191,11 +191,12 @@ impl<'a> MergedCopy<'a> {
     /// `is_own` rejects. Returns the number of changes that did not fit their collection.
     pub(super) fn finish(
         self,
-        strong: Strong,
+        strong: StrongFormat,
         is_own: &dyn Fn(Db, &[u8]) -> bool,
         visit: &mut Visit<'_>,
     ) -> io::Result<u64> {
-        let version = if let Strong::Image(version) = strong { Some(version) } else { None };
+        let version =
+            if let StrongFormat::Snapshot(version) = strong { Some(version) } else { None };
         visit(Entry::Bound { hlc: self.bound }, 0.0)?;
         for (db, flushed) in Db::ALL.into_iter().zip(self.flushed) {
             if flushed > Version::NONE && (db != Db::STRONG || version.is_none()) {
@@ -203,34 +204,35 @@ impl<'a> MergedCopy<'a> {
             }
         }
         let begin = |version| BackupWriter::begin(version, |part| visit(Entry::Strong(part), 0.0));
-        let mut image = version.map(begin).transpose()?;
-        let misfits =
-            self.drain(strong, (0.0, 1.0), &mut |kept, done| match (kept, &mut image) {
-                (Kept::Change(change), _)
+        let mut snapshot = version.map(begin).transpose()?;
+        let mismatches =
+            self.drain(strong, 0.0, 1.0, &mut |state, done| match (state, &mut snapshot) {
+                (FinalState::Change(change), _)
                     if change.key().is_some_and(|(_, key)| !is_own(Db::STRONG, key)) =>
                 {
                     Ok(())
                 }
-                (Kept::Record(record), _) if !is_own(record.db, record.key) => Ok(()),
-                (Kept::Change(change), Some(image)) => {
-                    image.push(change, |part| visit(Entry::Strong(part), done))
+                (FinalState::Record(record), _) if !is_own(record.db, record.key) => Ok(()),
+                (FinalState::Change(change), Some(snapshot)) => {
+                    snapshot.push(change, |part| visit(Entry::Strong(part), done))
                 }
-                (Kept::Change(Change::Put { record, .. }) | Kept::Record(record), _)
-                    if !record.is_collection =>
-                {
-                    visit(Entry::Record(record), done)
-                }
+                (
+                    FinalState::Change(Change::Put { record, .. }) | FinalState::Record(record),
+                    _,
+                ) if !record.is_collection => visit(Entry::Record(record), done),
                 _ => {
                     Err(io::Error::new(io::ErrorKind::InvalidData, "an old table has a collection"))
                 }
             })?;
-        image.map_or(Ok(()), |mut image| image.finish(|part| visit(Entry::Strong(part), 1.0)))?;
-        Ok(misfits)
+        snapshot.map_or(Ok(()), |mut snapshot| {
+            snapshot.finish(|part| visit(Entry::Strong(part), 1.0))
+        })?;
+        Ok(mismatches)
     }
 
     fn part_of(&mut self, key: &[u8]) -> &mut Writer<File> {
-        let family = self.families.of(key).to_le_bytes();
-        &mut self.parts[xxh3_64_with_seed(&family, self.seed) as usize % PARTS]
+        let group = self.groups.of(key).to_le_bytes();
+        &mut self.parts[xxh3_64_with_seed(&group, self.seed) as usize % PARTS]
     }
 
     fn spill(&mut self) -> io::Result<()> {
@@ -242,7 +244,7 @@ impl<'a> MergedCopy<'a> {
         let store = std::mem::replace(&mut self.store, Store::new(1, 0, self.seed));
         records(&store).try_for_each(|record| self.take(Entry::Record(record)))?;
         let tables = std::mem::replace(&mut self.tables, Tables::new(1, self.seed));
-        self.misfits += tables.skipped();
+        self.mismatches += tables.skipped();
         unfold(&tables, |change| self.change(change))
     }
 
@@ -250,41 +252,42 @@ impl<'a> MergedCopy<'a> {
     /// the fraction `done` precedes them. Returns the number of changes that did not fit their collection.
     fn drain(
         self,
-        strong: Strong,
-        (done, share): (f64, f64),
+        strong: StrongFormat,
+        done: f64,
+        share: f64,
         visit: &mut VisitKey<'_>,
     ) -> io::Result<u64> {
-        let Self { folder, memory_max, store, tables, parts, flushed, families, links, .. } = self;
-        let mut misfits = self.misfits + tables.skipped();
-        unfold(&tables, |change| visit(Kept::Change(change), done))?;
+        let Self { folder, memory_max, store, tables, parts, flushed, groups, links, .. } = self;
+        let mut mismatches = self.mismatches + tables.skipped();
+        unfold(&tables, |change| visit(FinalState::Change(change), done))?;
         let keeps_old = |key| strong.keeps_old(key) && tables.get(StrongDb::FIRST, key).is_none();
         records(&store)
             .filter(|record| record.version > flushed[record.db.index()])
             .filter(|record| record.db != Db::STRONG || keeps_old(record.key))
-            .try_for_each(|record| visit(Kept::Record(record), done))?;
+            .try_for_each(|record| visit(FinalState::Record(record), done))?;
         let finish = |part: Writer<File>| part.finish().map(|(file, _)| file);
         let files: Vec<_> = parts.into_iter().map(finish).collect::<Result<_, _>>()?;
         let (links, share) = (Rc::new(links), share / PARTS as f64);
         if !links.is_empty() {
-            let mut linked = Self { families: Rc::clone(&links), ..Self::new(folder, memory_max) };
+            let mut linked = Self { groups: Rc::clone(&links), ..Self::new(folder, memory_max) };
             linked.take_linked(&files)?;
-            misfits += linked.drain(strong, (done, 0.0), visit)?;
+            mismatches += linked.drain(strong, done, 0.0, visit)?;
         }
         for (index, file) in files.into_iter().enumerate() {
             let mut part =
-                Self { flushed, families: Rc::clone(&families), ..Self::new(folder, memory_max) };
+                Self { flushed, groups: Rc::clone(&groups), ..Self::new(folder, memory_max) };
             let mut reader = reopen(&file)?;
             while let Some(block) = reader.next_block()? {
                 block.into_iter().try_for_each(|entry| part.take_unlinked(entry, &links))?;
             }
             drop(reader);
             drop(file);
-            misfits += part.drain(strong, (done + share * index as f64, share), visit)?;
+            mismatches += part.drain(strong, done + share * index as f64, share, visit)?;
         }
-        Ok(misfits)
+        Ok(mismatches)
     }
 
-    fn take_unlinked(&mut self, entry: Entry<'_>, links: &Families) -> io::Result<()> {
+    fn take_unlinked(&mut self, entry: Entry<'_>, links: &KeyGroups) -> io::Result<()> {
         let Entry::Strong(encoded) = entry else { return self.take(entry) };
         let change = decode(encoded)?;
         if change.key().is_some_and(|(_, key)| links.has(key)) {
@@ -294,16 +297,17 @@ impl<'a> MergedCopy<'a> {
         }
     }
 
-    /// Applies the changes of the keys in `self.families` from the files. A change that is in all files acts as a
+    /// Applies the changes of the keys in `self.groups` from the files. A change that is in all files acts as a
     /// barrier: between two such changes, the order across files does not matter.
     fn take_linked(&mut self, files: &[File]) -> io::Result<()> {
-        let open =
-            |file| Ok(Linked { reader: reopen(file)?, changes: VecDeque::new(), is_over: false });
+        let open = |file| {
+            Ok(Linked { reader: reopen(file)?, changes: VecDeque::new(), is_finished: false })
+        };
         let mut all = files.iter().map(open).collect::<io::Result<Vec<_>>>()?;
         loop {
             let mut shared = None;
             for one in &mut all {
-                while let Some(encoded) = one.next(&self.families)? {
+                while let Some(encoded) = one.next(&self.groups)? {
                     let change = decode(&encoded)?;
                     if is_in_all_files(change) {
                         shared = Some(encoded);
@@ -323,14 +327,14 @@ struct Linked<'f> {
     reader: Reader<&'f File>,
     /// The changes from the last block read that have not been returned yet.
     changes: VecDeque<Vec<u8>>,
-    is_over: bool,
+    is_finished: bool,
 }
 
 impl Linked<'_> {
-    fn next(&mut self, links: &Families) -> io::Result<Option<Vec<u8>>> {
-        while self.changes.is_empty() && !self.is_over {
+    fn next(&mut self, links: &KeyGroups) -> io::Result<Option<Vec<u8>>> {
+        while self.changes.is_empty() && !self.is_finished {
             let block = self.reader.next_block()?;
-            self.is_over = block.is_none();
+            self.is_finished = block.is_none();
             for entry in block.into_iter().flatten() {
                 if let Entry::Strong(encoded) = entry
                     && decode(encoded)?.key().is_none_or(|(_, key)| links.has(key))
@@ -344,7 +348,7 @@ impl Linked<'_> {
     }
 }
 
-/// Returns whether a change was written to every temporary file. This is correct only if there were no families at the
+/// Returns whether a change was written to every temporary file. This is correct only if there were no groups at the
 /// spill. If there were, no further keys get linked, and this function is not needed.
 fn is_in_all_files(change: Change<'_>) -> bool {
     matches!(change, Change::Copy { key, from: (_, source, _), .. } if key != source)
@@ -394,7 +398,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for memory_max in [MEMORY_MAX, 2000, 200] {
             let (mut rng, mut store) = (Rng::new(memory_max), Store::new(1, 0, 0));
-            let mut copy = MergedCopy::new(folder.path(), memory_max);
+            let mut replayer = Replayer::new(folder.path(), memory_max);
             for step in 1..3000 {
                 let (db, key) = (Db::ALL[rng.below(3) as usize], &rng.below(300).to_le_bytes());
                 let version = Version::at(step + rng.below(500), NodeId(0), step);
@@ -418,17 +422,22 @@ mod tests {
                     store.merge(&record);
                     Entry::Record(record)
                 };
-                copy.take(entry).unwrap();
-                assert!(copy.store.bytes(db) <= memory_max);
+                replayer.take(entry).unwrap();
+                assert!(replayer.store.bytes(db) <= memory_max);
             }
-            let mut tick_off = |entry: Entry<'_>, _| {
+            let mut check_and_remove = |entry: Entry<'_>, _| {
                 if let Entry::Record(record) = entry {
                     assert_eq!(store.get(record.db, record.key), Some(record));
                     store.remove(record.db, record.key, record.version);
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot: 0, slots: 0 }, &|_, _| true, &mut tick_off)
+            replayer
+                .finish(
+                    StrongFormat::OldTable { next_slot: 0, slots: 0 },
+                    &|_, _| true,
+                    &mut check_and_remove,
+                )
                 .unwrap();
             assert_eq!(records(&store).count(), 0);
         }
@@ -447,12 +456,12 @@ mod tests {
     }
 
     #[test]
-    fn the_image_is_that_of_the_tables_whatever_the_limit() {
+    fn the_snapshot_is_that_of_the_tables_whatever_the_limit() {
         let folder = tempfile::tempdir().unwrap();
         for memory_max in [MEMORY_MAX, 2000, 300] {
             let (mut rng, mut tables) = (Rng::new(memory_max), Tables::new(1, 0));
-            let mut copy = MergedCopy::new(folder.path(), memory_max);
-            copy.take(Entry::Record(put(b"of the old table", 1))).unwrap();
+            let mut replayer = Replayer::new(folder.path(), memory_max);
+            replayer.take(Entry::Record(put(b"of the old table", 1))).unwrap();
             for step in 1..3000 {
                 let [db, other] = [(); 2].map(|()| StrongDb::new(5 * rng.below(4) as u8).unwrap());
                 let (key, version) = (&rng.below(200).to_le_bytes(), put(b"", step).version);
@@ -467,11 +476,11 @@ mod tests {
                     _ => Change::Put { db, record: put(key, step) },
                 };
                 tables.apply_at(change, None);
-                copy.change(change).unwrap();
-                assert!(copy.tables.counts(db).bytes <= memory_max);
+                replayer.change(change).unwrap();
+                assert!(replayer.tables.counts(db).bytes <= memory_max);
             }
             let (mut reader, version) = (BackupReader::default(), tables.version());
-            let mut tick_off = |entry: Entry<'_>, _| {
+            let mut check_and_remove = |entry: Entry<'_>, _| {
                 assert!(!matches!(entry, Entry::Record(_)), "{entry:?}");
                 if let Entry::Strong(part) = entry
                     && let Piece::Keys(keys) = reader.take(part).unwrap()
@@ -483,7 +492,9 @@ mod tests {
                 }
                 Ok(())
             };
-            copy.finish(Strong::Image(version), &|_, _| true, &mut tick_off).unwrap();
+            replayer
+                .finish(StrongFormat::Snapshot(version), &|_, _| true, &mut check_and_remove)
+                .unwrap();
             assert_eq!((tables.keys_and_bytes(), reader.finish()), ((0, 0), Ok(())));
         }
     }
@@ -494,7 +505,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         for memory_max in [MEMORY_MAX, 40_000, 3000] {
             let (mut rng, mut tables) = (Rng::new(memory_max), Tables::new(1, 0));
-            let (mut copy, mut misfits) = (MergedCopy::new(folder.path(), memory_max), 0);
+            let (mut replayer, mut mismatches) = (Replayer::new(folder.path(), memory_max), 0);
             for step in 1..2000_u64 {
                 let [db, other] = [(); 2].map(|()| StrongDb::new(rng.below(2) as u8).unwrap());
                 let number = rng.below(40) as u8;
@@ -521,7 +532,7 @@ mod tests {
                     (0, _) if db != other => Change::Swap { db, version, other },
                     (1..5, _) => Change::Delete { db, version, key },
                     (5, _) => {
-                        misfits += 1;
+                        mismatches += 1;
                         fill(Base::of(version))
                     }
                     (6..20, Some(base)) => {
@@ -531,7 +542,7 @@ mod tests {
                     (_, None) => Change::Put { db, record: list },
                 };
                 tables.apply_at(change, None);
-                copy.change(change).unwrap();
+                replayer.change(change).unwrap();
             }
             let (mut reader, mut restored) = (BackupReader::default(), Tables::new(1, 0));
             restored.reset(tables.version());
@@ -544,33 +555,37 @@ mod tests {
                 Ok(())
             };
             assert_eq!(
-                copy.finish(Strong::Image(tables.version()), &|_, _| true, &mut load).unwrap(),
-                misfits
+                replayer
+                    .finish(StrongFormat::Snapshot(tables.version()), &|_, _| true, &mut load)
+                    .unwrap(),
+                mismatches
             );
             assert_eq!((restored.digest(), restored.skipped()), (tables.digest(), 0));
         }
     }
 
     #[test]
-    fn during_the_founding_the_log_and_the_old_table_are_merged() {
+    fn during_the_import_the_log_and_the_old_table_are_merged() {
         let folder = tempfile::tempdir().unwrap();
         for (memory_max, next_slot, versions) in
             [(MEMORY_MAX, 0, &[2, 3, 4][..]), (40, 0, &[2, 3, 4]), (40, 1, &[3, 4])]
         {
-            let (mut copy, mut all) = (MergedCopy::new(folder.path(), memory_max), Vec::new());
+            let (mut replayer, mut all) = (Replayer::new(folder.path(), memory_max), Vec::new());
             for record in [put(b"both", 1), put(b"old", 2)] {
-                copy.take(Entry::Record(record)).unwrap();
+                replayer.take(Entry::Record(record)).unwrap();
             }
             for record in [put(b"both", 3), put(b"logged", 4)] {
-                copy.change(Change::Put { db: StrongDb::FIRST, record }).unwrap();
+                replayer.change(Change::Put { db: StrongDb::FIRST, record }).unwrap();
             }
-            let mut note = |entry: Entry<'_>, _| {
+            let mut collect = |entry: Entry<'_>, _| {
                 if let Entry::Record(record) = entry {
                     all.push(record.version.to_bits());
                 }
                 Ok(())
             };
-            copy.finish(Strong::OldTable { next_slot, slots: 1 }, &|_, _| true, &mut note).unwrap();
+            replayer
+                .finish(StrongFormat::OldTable { next_slot, slots: 1 }, &|_, _| true, &mut collect)
+                .unwrap();
             all.sort_unstable();
             assert_eq!(all, versions);
         }

@@ -64,7 +64,7 @@ impl fmt::Display for ShardPart<'_> {
         }
         holding.released.iter().try_for_each(|Release { slots, to }| {
             let (count, to) = (slots.end - slots.start, to.shard);
-            write!(f, "; it was handing {count} of them to shard {to}, which may have later writes")
+            write!(f, "; it was moving {count} of them to shard {to}, which may have later writes")
         })
     }
 }

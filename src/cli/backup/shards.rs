@@ -22,11 +22,11 @@ use data::store::strong::Change;
 use log::Entry;
 use node::backup::{BackupReader, BackupWriter, Piece};
 
-use super::sink::Output;
+use super::sink::Sink;
 use crate::cli::{
-    client::{Access, BUSY_TIMEOUT, Connection, Target, Value},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Value},
     failure::Failure,
-    output::{now_ms, plain},
+    output::{escape_controls, now_ms},
 };
 
 /// Maximum number of attempts, if nodes fail in the middle of the copy.
@@ -36,11 +36,11 @@ pub(super) const PAUSE: Duration = Duration::from_millis(20);
 /// Added to the high half of the highest version among the shards, to get the version of the combined snapshot. That
 /// version is written before the keys, and must be higher than theirs. The high half of a shard's versions rises by one
 /// with an election or a slot move, and that of a new shard is ahead by less than this.
-const VERSION_LEAD: u128 = 1 << 33;
+const VERSION_MARGIN: u128 = 1 << 33;
 
 /// The shards of a running cluster.
 pub(super) struct Shards<'a> {
-    access: &'a Access,
+    options: &'a ConnectOptions,
     /// The newest list of shards that any node has sent.
     plan: Plan,
     /// Nodes that have failed. They are tried last.
@@ -48,14 +48,14 @@ pub(super) struct Shards<'a> {
 }
 
 /// Why an attempt failed.
-enum Broken {
+enum AttemptError {
     /// A node's snapshot broke off or can't be used. Another attempt may succeed.
-    Image(String),
+    Snapshot(String),
     Backup(Failure),
 }
 
 /// One node's snapshot of a range of slots, while it is being received.
-struct Image {
+struct Snapshot {
     connection: Connection,
     request: [String; 3],
     reader: BackupReader,
@@ -65,10 +65,10 @@ struct Image {
 
 impl<'a> Shards<'a> {
     /// Asks a node of any shard for the list of all.
-    pub(super) fn find(target: &Target, access: &'a Access) -> Result<Self, Failure> {
-        let image = Image::open(target, access, &(0..1));
-        let plan = image.map_err(|error| no_backup(format!("{target}: {error}")))?.layout.plan;
-        Ok(Self { access, plan, failed: BTreeSet::new() })
+    pub(super) fn find(target: &Target, options: &'a ConnectOptions) -> Result<Self, Failure> {
+        let snapshot = Snapshot::open(target, options, &(0..1));
+        let plan = snapshot.map_err(|error| no_backup(format!("{target}: {error}")))?.layout.plan;
+        Ok(Self { options, plan, failed: BTreeSet::new() })
     }
 
     pub(super) const fn count(&self) -> usize {
@@ -88,61 +88,66 @@ impl<'a> Shards<'a> {
     /// Returns a member of the shard that can provide a snapshot, and the owner of each slot in databases 1 and 2,
     /// according to everything that the shard has committed.
     pub(super) fn owners_of_levels(&mut self, shard: ShardId) -> Result<(Target, Owners), String> {
-        let (address, image) = self.open(shard, &(0..1))?;
+        let (address, snapshot) = self.open(shard, &(0..1))?;
         let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
-        Ok((target, image.layout.holding.levels.owners))
+        Ok((target, snapshot.layout.holding.levels.owners))
     }
 
     /// Writes one snapshot with all slots. If an attempt fails, the next one supersedes what it wrote.
     pub(super) fn copy_strong(
         &mut self,
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     ) -> Result<(), Failure> {
         let mut reasons = Vec::new();
         while reasons.len() < ATTEMPTS_MAX {
-            match self.attempt(output) {
+            match self.attempt(sink) {
                 Ok(()) => return Ok(()),
-                Err(Broken::Image(why)) => reasons.push(why),
-                Err(Broken::Backup(failure)) => return Err(failure),
+                Err(AttemptError::Snapshot(why)) => reasons.push(why),
+                Err(AttemptError::Backup(failure)) => return Err(failure),
             }
         }
-        Err(no_backup(format!("the copy broke off {ATTEMPTS_MAX} times ({})", reasons.join("; "))))
+        Err(no_backup(format!(
+            "the copy was interrupted {ATTEMPTS_MAX} times ({})",
+            reasons.join("; ")
+        )))
     }
 
     fn attempt(
         &mut self,
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<(), Broken> {
-        let version = self.version().map_err(|why| Broken::Backup(no_backup(why)))?;
-        let mut writer = BackupWriter::begin(version, |part| write(output, part))?;
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<(), AttemptError> {
+        let version = self.version().map_err(|why| AttemptError::Backup(no_backup(why)))?;
+        let mut writer = BackupWriter::begin(version, |part| write(sink, part))?;
         let (mut missing, mut found_at) =
             (SlotSet::of(0..self.plan.targets.slots()), Instant::now());
-        output.copied = 0;
+        sink.copied = 0;
         while !missing.is_empty() {
             let (mut last, mut reasons, before) = (None, Vec::new(), missing.len());
             while let Some((shard, slots)) = self.shard_after(last).zip(span(&missing)) {
                 last = Some(shard);
                 let opened = self.open(shard, &slots).map_err(|why| reasons.push(why));
-                let Ok((address, mut image)) = opened else { continue };
-                let taken = image.layout.served().among(&missing);
-                if image.version > version {
-                    return Err(Broken::Image(format!("the versions of shard {shard} have leapt")));
+                let Ok((address, mut snapshot)) = opened else { continue };
+                let taken = snapshot.layout.served().among(&missing);
+                if snapshot.version > version {
+                    return Err(AttemptError::Snapshot(format!(
+                        "the version of shard {shard} has passed that of the backup"
+                    )));
                 } else if !taken.is_empty() {
-                    image.copy(&taken, &mut writer, output)?.map_err(|error| {
+                    snapshot.copy(&taken, &mut writer, sink)?.map_err(|error| {
                         self.failed.insert(address.clone());
-                        Broken::Image(format!("{address}: {error}"))
+                        AttemptError::Snapshot(format!("{address}: {error}"))
                     })?;
                     (missing, found_at) = (missing.without(&taken), Instant::now());
                 }
             }
-            if found_at.elapsed() > self.access.timeout().unwrap_or(BUSY_TIMEOUT) {
+            if found_at.elapsed() > self.options.timeout().unwrap_or(BUSY_TIMEOUT) {
                 reasons.insert(0, format!("no shard serves {} of the slots", missing.len()));
-                return Err(Broken::Backup(no_backup(reasons.join("; "))));
+                return Err(AttemptError::Backup(no_backup(reasons.join("; "))));
             } else if missing.len() == before {
                 thread::sleep(PAUSE);
             }
         }
-        writer.finish(|part| write(output, part))
+        writer.finish(|part| write(sink, part))
     }
 
     /// Returns a version higher than those of all shards. Its low half is the current time, so that two backups have
@@ -152,7 +157,7 @@ impl<'a> Shards<'a> {
         while let Some(shard) = self.shard_after(last) {
             last = Some(shard);
             match self.open(shard, &(0..1)) {
-                Ok((_, image)) => highest = highest.max(image.version),
+                Ok((_, snapshot)) => highest = highest.max(snapshot.version),
                 // Fail early, before the other shards are copied. A leaving shard may have no slots left.
                 Err(why) if self.plan.those(Phase::Active).any(|active| active.id == shard) => {
                     return Err(why);
@@ -160,7 +165,7 @@ impl<'a> Shards<'a> {
                 Err(_) => {}
             }
         }
-        let high = ((highest.to_bits() >> 64) + VERSION_LEAD).min(u64::MAX.into());
+        let high = ((highest.to_bits() >> 64) + VERSION_MARGIN).min(u64::MAX.into());
         Ok(Version::from_bits(high << 64 | u128::from(now_ms())))
     }
 
@@ -172,41 +177,41 @@ impl<'a> Shards<'a> {
     }
 
     /// Starts a snapshot of `slots` at the first member of the shard that provides one.
-    fn open(&mut self, shard: ShardId, slots: &Slots) -> Result<(MemberAddress, Image), String> {
+    fn open(&mut self, shard: ShardId, slots: &Slots) -> Result<(MemberAddress, Snapshot), String> {
         let mut members = self.plan.get(shard).map_or_else(Vec::new, |of| of.members.clone());
         members.sort_by_key(|address| self.failed.contains(address));
         let mut reasons = Vec::new();
         let count = members.len();
         for (at, address) in members.into_iter().enumerate() {
             let target = Target::parse(&address.to_string()).map_err(|error| error.to_string())?;
-            match Image::open(&target, &self.access.needed(at + 1 == count), slots) {
-                Ok(image)
-                    if (image.layout.plan.cluster, image.layout.me)
+            match Snapshot::open(&target, &self.options.required(at + 1 == count), slots) {
+                Ok(snapshot)
+                    if (snapshot.layout.plan.cluster, snapshot.layout.me)
                         == (self.plan.cluster, shard) =>
                 {
-                    if image.layout.plan.number > self.plan.number {
-                        self.plan.clone_from(&image.layout.plan);
+                    if snapshot.layout.plan.number > self.plan.number {
+                        self.plan.clone_from(&snapshot.layout.plan);
                     }
-                    return Ok((address, image));
+                    return Ok((address, snapshot));
                 }
-                Ok(_) => reasons.push(format!("{address} is no member of it")),
+                Ok(_) => reasons.push(format!("{address} is not a member of that shard")),
                 Err(error) => reasons.push(format!("{address}: {error}")),
             }
             self.failed.insert(address);
         }
-        Err(format!("no node of shard {shard} shows its keys ({})", reasons.join("; ")))
+        Err(format!("no node of shard {shard} provides a snapshot ({})", reasons.join("; ")))
     }
 }
 
-impl Image {
-    fn open(target: &Target, access: &Access, slots: &Slots) -> io::Result<Self> {
-        let mut connection = Connection::enter(target, access, BUSY_TIMEOUT)?;
+impl Snapshot {
+    fn open(target: &Target, options: &ConnectOptions, slots: &Slots) -> io::Result<Self> {
+        let mut connection = Connection::connect(target, options, BUSY_TIMEOUT)?;
         let request = ["SNAPSHOT".to_owned(), slots.start.to_string(), (slots.end - 1).to_string()];
         let layout = Layout::decode(&next_part(&mut connection, &request)?);
-        let layout = layout.ok_or_else(|| io::Error::other("it is no member of a shard"))?;
+        let layout = layout.ok_or_else(|| io::Error::other("it is not a member of a shard"))?;
         let (mut reader, first) = (BackupReader::default(), next_part(&mut connection, &request)?);
         let Piece::Begin(version) = reader.take(&first).map_err(io::Error::other)? else {
-            return Err(out_of_place());
+            return Err(unexpected_reply());
         };
         Ok(Self { connection, request, reader, layout, version })
     }
@@ -217,8 +222,8 @@ impl Image {
         &mut self,
         slots: &SlotSet,
         writer: &mut BackupWriter,
-        output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
-    ) -> Result<io::Result<()>, Broken> {
+        sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    ) -> Result<io::Result<()>, AttemptError> {
         let all = self.layout.holding.owners.slots();
         let is_taken = |change: &Change<'_>| {
             change.key().is_some_and(|(_, key)| slots.contains(Slot::of(key, all).0))
@@ -231,35 +236,35 @@ impl Image {
             let keys = match self.reader.take(&part) {
                 Ok(Piece::Keys(keys)) => keys,
                 Ok(Piece::End) => return Ok(Ok(())),
-                Ok(Piece::AllAreStrong(_) | Piece::Begin(_)) => return Ok(Err(out_of_place())),
+                Ok(Piece::AllAreStrong(_) | Piece::Begin(_)) => return Ok(Err(unexpected_reply())),
                 Err(error) => return Ok(Err(io::Error::other(error))),
             };
             for change in keys.changes().filter(is_taken) {
-                writer.push(change, |part| write(output, part))?;
-                output.copied += u64::from(matches!(change, Change::Put { .. }));
+                writer.push(change, |part| write(sink, part))?;
+                sink.copied += u64::from(matches!(change, Change::Put { .. }));
             }
-            output.show_progress();
+            sink.show_progress();
         }
     }
 }
 
 fn next_part(connection: &mut Connection, request: &[String]) -> io::Result<Vec<u8>> {
-    match connection.ask(request)? {
+    match connection.call(request)? {
         Value::Bulk(part) => Ok(part),
         Value::Error(why) => Err(io::Error::other(why)),
-        _ => Err(out_of_place()),
+        _ => Err(unexpected_reply()),
     }
 }
 
-fn out_of_place() -> io::Error {
+fn unexpected_reply() -> io::Error {
     io::Error::other("its answer to SNAPSHOT is out of place")
 }
 
 fn write(
-    output: &mut Output<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
+    sink: &mut Sink<impl FnMut(Entry<'_>) -> Result<(), Failure>>,
     part: &[u8],
-) -> Result<(), Broken> {
-    (output.visit)(Entry::Strong(part)).map_err(Broken::Backup)
+) -> Result<(), AttemptError> {
+    (sink.visit)(Entry::Strong(part)).map_err(AttemptError::Backup)
 }
 
 /// Returns the range from the first of these slots to the last.
@@ -268,5 +273,5 @@ fn span(slots: &SlotSet) -> Option<Slots> {
 }
 
 pub(super) fn no_backup(why: String) -> Failure {
-    Failure::Remote(format!("no backup was written: {}", plain(why)))
+    Failure::Remote(format!("no backup was written: {}", escape_controls(why)))
 }

@@ -2,7 +2,7 @@
 
 use crate::cli::{output::keys, progress::Progress};
 
-pub(super) struct Output<V> {
+pub(super) struct Sink<V> {
     /// Called with each entry.
     pub(super) visit: V,
     progress: Progress,
@@ -11,7 +11,7 @@ pub(super) struct Output<V> {
     total: u64,
 }
 
-impl<V> Output<V> {
+impl<V> Sink<V> {
     pub(super) fn new(visit: V, total: u64) -> Self {
         Self { visit, progress: Progress::new("copying"), copied: 0, total }
     }

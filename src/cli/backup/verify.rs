@@ -16,15 +16,15 @@ use node::backup::{ChangeCounts, MalformedPart, Replay};
 use serde_json::{Value as Json, json};
 
 use super::{
-    directory::{DirectoryRead, Item, read_directory},
+    directory::{DirectoryScan, Item, read_directory},
     file::{BackupFile, Header},
-    mismatches::Misfits,
+    mismatches::MismatchCounter,
     shard_part::ShardPart,
 };
 use crate::cli::{
     failure::Failure,
-    files::STANDARD,
-    output::{count, duration, keys, now_ms, say, size},
+    files::STDIO,
+    output::{count, duration, keys, now_ms, print, size},
 };
 
 const EXAMPLES: &str = "\
@@ -33,7 +33,7 @@ Examples:
   quorate verify monday.backup
 
 With exit code 0 the data is intact. With exit code 2 it is damaged, or there is no data. The node may
-run meanwhile. Each damage is shown with its file and byte. To repair it, start the node with --repair.";
+be running. Damage is listed with its file and offset. To repair it, start the node with --repair.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -49,32 +49,35 @@ pub(crate) struct Verify {
 
 impl Verify {
     pub(crate) fn run(self) -> Result<(), Failure> {
-        if self.path == Path::new(STANDARD) || (self.path.exists() && !self.path.is_dir()) {
-            say(format_args!("{}\n", describe_backup(&BackupFile::check(&self.path)?, self.json)));
+        if self.path == Path::new(STDIO) || (self.path.exists() && !self.path.is_dir()) {
+            print(format_args!(
+                "{}\n",
+                describe_backup(&BackupFile::check(&self.path)?, self.json)
+            ));
             return Ok(());
         }
         let shown = self.path.display().to_string();
-        let (mut flushes, mut misfits) = (0, Misfits::new());
+        let (mut flushes, mut mismatches) = (0, MismatchCounter::new());
         let mut read = read_directory(&self.path, &mut |item| {
             // A checkpoint also has an entry for each database that was never flushed.
             let flushed = matches!(item, Item::Entry(Entry::Flush { version, .. }) if version > Version::NONE);
             flushes += u64::from(flushed);
             if let Item::Change(change) = item {
-                misfits.take(change);
+                mismatches.take(change);
             }
         })?;
         // After damage or a repair, changes that don't fit their collection are to be expected.
-        if misfits.count > 0 && read.faults() == 0 && !read.has_lost() {
+        if mismatches.count > 0 && read.faults() == 0 && !read.has_lost() {
             read.malformed = Some(MalformedPart::MISFIT);
         }
         let (faults, counts) = (read.faults(), read.strong.counts());
         let flushes = flushes + counts.flushes;
         add_counts(&mut read.verified, counts);
         if self.json {
-            say(format_args!("{}\n", to_json(&shown, &read, flushes)));
+            print(format_args!("{}\n", to_json(&shown, &read, flushes)));
         } else {
             let result = if faults == 0 { "result      intact\n" } else { "" };
-            say(format_args!("directory   {shown}\n{}{result}", describe(&read, flushes)));
+            print(format_args!("directory   {shown}\n{}{result}", describe(&read, flushes)));
         }
         if faults > 0 {
             let can_repair = read.malformed.is_none()
@@ -105,7 +108,7 @@ fn describe_raft(strong: &Replay) -> String {
     format!("term {term}, committed up to entry {commit}{open}{gap}")
 }
 
-fn describe(DirectoryRead { verified, strong, malformed }: &DirectoryRead, flushes: u64) -> String {
+fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flushes: u64) -> String {
     let mut text = String::new();
     let mut line = |name: &str, content: &dyn Display| {
         // Writing to a string can't fail.
@@ -175,8 +178,8 @@ fn describe(DirectoryRead { verified, strong, malformed }: &DirectoryRead, flush
     text
 }
 
-fn to_json(directory: &str, read: &DirectoryRead, flushes: u64) -> Json {
-    let DirectoryRead { verified, strong, malformed } = read;
+fn to_json(directory: &str, read: &DirectoryScan, flushes: u64) -> Json {
+    let DirectoryScan { verified, strong, malformed } = read;
     let owner = verified.home.as_ref().map(|home| {
         let (node, cluster) = (home.node.index(), format!("{:016x}", home.cluster));
         json!({ "node": node, "name": home.name(), "cluster": cluster })
@@ -187,9 +190,9 @@ fn to_json(directory: &str, read: &DirectoryRead, flushes: u64) -> Json {
         let fault = found.fault.to_string();
         json!({ "file": found.file, "offset": found.offset, "frame": found.seq.0, "fault": fault })
     };
-    let unplaced =
+    let without_position =
         |why: String| json!({ "file": null, "offset": null, "frame": null, "fault": why });
-    let malformed = malformed.map(|malformed| unplaced(malformed.to_string()));
+    let malformed = malformed.map(|malformed| without_position(malformed.to_string()));
     let findings = verified.findings.iter().map(found).chain(malformed);
     json!({
         "directory": directory, "intact": read.faults() == 0, "owner": owner, "lost": verified.lost,
@@ -213,28 +216,29 @@ fn describe_backup(backup: &BackupFile, json: bool) -> String {
     let BackupFile { input, contents, header: Header { format, begun_ms, .. } } = backup;
     let strong = contents.strong_keys();
     if json {
-        let told = json!({
+        let report = json!({
             "file": input.name, "intact": true, "format": format, "bytes": input.size,
             "begun_unix_ms": begun_ms, "keys": Db::ALL.map(|db| contents.keys(db)),
             "strong_keys": strong, "records": contents.records(), "tombstones": contents.tombstones,
-            "version": contents.image.map(|version| format!("{:032x}", version.to_bits())),
+            "version": contents.snapshot.map(|version| format!("{:032x}", version.to_bits())),
             "shard": backup.part().map(ShardPart::json),
         });
-        return told.to_string();
+        return report.to_string();
     }
     let mut lines =
         vec![format!("backup      {}, {} in format {format}", input.name, size(input.size))];
     lines.extend(backup.part().map(|part| format!("part        {part}")));
     let age = begun_ms.map(|ms| Duration::from_millis(now_ms().saturating_sub(ms)));
     lines.extend(age.map(|age| format!("begun       {} ago", duration(age))));
-    lines.extend(contents.image.map(|version| format!("version     {:032x}", version.to_bits())));
+    lines
+        .extend(contents.snapshot.map(|version| format!("version     {:032x}", version.to_bits())));
     let levels = [Db::QUORUM, Db::EVENTUAL];
-    for (number, held) in strong.into_iter().enumerate() {
+    for (number, key_count) in strong.into_iter().enumerate() {
         let level =
             levels.into_iter().find(|db| db.index() == number && !contents.are_all_strong());
-        let held = level.map_or(held, |db| contents.keys(db));
-        if number < Db::COUNT || held > 0 {
-            lines.push(format!("database {number:<2} {}", keys(held)));
+        let key_count = level.map_or(key_count, |db| contents.keys(db));
+        if number < Db::COUNT || key_count > 0 {
+            lines.push(format!("database {number:<2} {}", keys(key_count)));
         }
     }
     if contents.are_all_strong() {

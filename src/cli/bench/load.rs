@@ -17,10 +17,10 @@ use mio::{Events, Interest, Poll, Token, event::Event, net::TcpStream};
 
 use super::{
     replies::{self, Reply},
-    stats::Tally,
-    workload::{Kind, Plan, Requests},
+    stats::Stats,
+    workload::{RequestKind, Requests, Workload},
 };
-use crate::cli::client::{Access, Stream, append_request};
+use crate::cli::client::{ConnectOptions, Stream, append_request};
 
 /// How long a request may wait for its answer, unless `--timeout` says otherwise.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,7 +41,7 @@ const EVENTS_MAX: usize = 1024;
 const READ_SIZE: usize = 64 * 1024;
 
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Pressure {
+pub(super) struct LoadOptions {
     pub(super) clients: u64,
     /// Maximum number of unanswered requests on one connection.
     pub(super) pipeline: usize,
@@ -66,26 +66,26 @@ pub(super) enum End {
 pub(super) struct Server<'p> {
     /// The host and the address of each node.
     pub(super) nodes: &'p [(String, SocketAddr)],
-    pub(super) access: &'p Access,
+    pub(super) options: &'p ConnectOptions,
     pub(super) db: &'p str,
 }
 
 /// Runs one round. `progress` is called about every [`TICK`].
 pub(super) fn run(
-    plan: &Plan,
-    pressure: Pressure,
+    workload: &Workload,
+    load_options: LoadOptions,
     round: u64,
     server: Server<'_>,
-    progress: &mut dyn FnMut(&Tally, Duration),
-) -> io::Result<Tally> {
+    progress: &mut dyn FnMut(&Stats, Duration),
+) -> io::Result<Stats> {
     let begin = Instant::now();
-    let links = (0..pressure.clients).map(|number| Link {
+    let connections = (0..load_options.clients).map(|number| Connection {
         number,
         node: number as usize % server.nodes.len(),
         stream: None,
         dial_at: begin,
         ready: false,
-        requests: Requests::new(plan, round, number),
+        requests: Requests::new(workload, round, number),
         sent: 0,
         out: Vec::new(),
         input: Vec::new(),
@@ -93,35 +93,35 @@ pub(super) fn run(
         answered: Vec::new(),
     });
     let mut load = Load {
-        plan,
-        pressure,
+        workload,
+        load_options,
         server,
         poll: Poll::new()?,
-        links: links.collect(),
-        tally: Tally::new(),
+        connections: connections.collect(),
+        stats: Stats::new(),
         begin,
         last: begin,
         buffer: vec![0; READ_SIZE],
     };
     load.connect()?;
     load.run(progress)?;
-    Ok(load.tally)
+    Ok(load.stats)
 }
 
 struct Load<'p> {
-    plan: &'p Plan,
-    pressure: Pressure,
+    workload: &'p Workload,
+    load_options: LoadOptions,
     server: Server<'p>,
     poll: Poll,
-    links: Vec<Link<'p>>,
-    tally: Tally,
+    connections: Vec<Connection<'p>>,
+    stats: Stats,
     begin: Instant,
     /// When the last request succeeded.
     last: Instant,
     buffer: Vec<u8>,
 }
 
-struct Link<'p> {
+struct Connection<'p> {
     number: u64,
     /// The index in `Server::nodes` of the node to connect to.
     node: usize,
@@ -134,15 +134,15 @@ struct Link<'p> {
     out: Vec<u8>,
     input: Vec<u8>,
     /// Requests without an answer, in order.
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingRequest>,
     /// The kind and start time of each successful request that is not in the tally yet.
-    answered: Vec<(Kind, Instant)>,
+    answered: Vec<(RequestKind, Instant)>,
 }
 
 #[derive(Clone, Copy)]
-struct Waiting {
+struct PendingRequest {
     /// `None` for AUTH, SELECT and WAIT, which are not measured.
-    kind: Option<Kind>,
+    kind: Option<RequestKind>,
     /// The time from which the latency is measured.
     since: Instant,
     sent: Instant,
@@ -152,18 +152,21 @@ impl Load<'_> {
     /// Opens the connections before the round's clock starts. Those that fail or hang are handled during the round.
     fn connect(&mut self) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_MAX);
-        for first in (0..self.links.len()).step_by(DIALS_MAX) {
-            let (some, now) = (first..self.links.len().min(first + DIALS_MAX), Instant::now());
+        for first in (0..self.connections.len()).step_by(DIALS_MAX) {
+            let (some, now) =
+                (first..self.connections.len().min(first + DIALS_MAX), Instant::now());
             some.clone().for_each(|at| self.dial(at, now));
-            let is_opening = |links: &[Link<'_>]| links[some.clone()].iter().any(Link::is_opening);
-            while is_opening(&self.links) && now.elapsed() < DIAL_WAIT {
+            let is_opening = |connections: &[Connection<'_>]| {
+                connections[some.clone()].iter().any(Connection::is_opening)
+            };
+            while is_opening(&self.connections) && now.elapsed() < DIAL_WAIT {
                 self.sleep(&mut events, true)?;
                 for event in &events {
                     self.on_event(event);
                     self.flush(event.token().0);
                 }
             }
-            if is_opening(&self.links) {
+            if is_opening(&self.connections) {
                 break;
             }
         }
@@ -172,146 +175,153 @@ impl Load<'_> {
         Ok(())
     }
 
-    fn run(&mut self, progress: &mut dyn FnMut(&Tally, Duration)) -> io::Result<()> {
+    fn run(&mut self, progress: &mut dyn FnMut(&Stats, Duration)) -> io::Result<()> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         let mut tick_at = self.begin;
         loop {
             let now = Instant::now();
-            let over = self.is_over(now);
-            if over && self.links.iter().all(|link| link.waiting.is_empty()) {
+            let is_finished = self.is_finished(now);
+            if is_finished
+                && self.connections.iter().all(|connection| connection.waiting.is_empty())
+            {
                 break;
             }
             // In a closed loop only an answer makes room for a request.
-            if self.pressure.rate.is_some() || now >= tick_at {
-                (0..self.links.len()).for_each(|at| self.issue(at, now, over));
+            if self.load_options.rate.is_some() || now >= tick_at {
+                (0..self.connections.len()).for_each(|at| self.issue(at, now, is_finished));
             }
             if now >= tick_at {
-                progress(&self.tally, now - self.begin);
+                progress(&self.stats, now - self.begin);
                 tick_at = now + TICK;
                 self.time_out(now);
             }
-            self.sleep(&mut events, over)?;
+            self.sleep(&mut events, is_finished)?;
             for event in &events {
                 self.on_event(event);
-                self.issue(event.token().0, Instant::now(), over);
+                self.issue(event.token().0, Instant::now(), is_finished);
             }
         }
         self.finish();
         Ok(())
     }
 
-    fn is_over(&self, now: Instant) -> bool {
-        match self.pressure.end {
+    fn is_finished(&self, now: Instant) -> bool {
+        match self.load_options.end {
             End::After(time) => now >= self.begin + time,
             End::Filled | End::Requests(_) => {
                 // Without this timeout the round would never end if the server is gone.
                 self.last + GIVE_UP_AFTER <= now
-                    || self.links.iter().all(|link| self.due(link).is_none())
+                    || self.connections.iter().all(|connection| self.due(connection).is_none())
             }
         }
     }
 
     /// Returns when the next request of a link is due, or `None` if the link has sent all its requests.
-    fn due(&self, link: &Link<'_>) -> Option<Instant> {
-        let clients = self.pressure.clients;
-        let number = link.number + link.sent * clients;
-        match self.pressure.end {
-            End::Filled if number >= self.plan.keys => return None,
+    fn due(&self, connection: &Connection<'_>) -> Option<Instant> {
+        let clients = self.load_options.clients;
+        let number = connection.number + connection.sent * clients;
+        match self.load_options.end {
+            End::Filled if number >= self.workload.keys => return None,
             End::Requests(count) if number >= count => return None,
             End::After(_) | End::Filled | End::Requests(_) => {}
         }
-        Some(match self.pressure.rate {
+        Some(match self.load_options.rate {
             Some(rate) => self.begin + Duration::from_secs_f64(number as f64 / rate),
             None => self.begin,
         })
     }
 
     /// Sends the requests of a link that are due and have room in its pipeline.
-    fn issue(&mut self, at: usize, now: Instant, over: bool) {
-        if self.links[at].stream.is_none() && now >= self.links[at].dial_at && !over {
+    fn issue(&mut self, at: usize, now: Instant, is_finished: bool) {
+        if self.connections[at].stream.is_none()
+            && now >= self.connections[at].dial_at
+            && !is_finished
+        {
             self.dial(at, now);
         }
-        let end = match self.pressure.end {
+        let end = match self.load_options.end {
             End::After(time) => now.min(self.begin + time),
             End::Filled | End::Requests(_) => now,
         };
-        let sent = self.links[at].sent;
-        while !over && self.links[at].has_room(self.pressure.pipeline) {
-            let Some(due) = self.due(&self.links[at]).filter(|due| *due <= end) else { break };
-            let link = &mut self.links[at];
-            let kind = match self.pressure.end {
-                End::Filled => {
-                    let number = link.number + link.sent * self.pressure.clients;
-                    link.requests.fill(number, &mut link.out);
-                    Kind::Write
-                }
-                End::After(_) | End::Requests(_) => link.requests.next(&mut link.out),
+        let sent = self.connections[at].sent;
+        while !is_finished && self.connections[at].has_room(self.load_options.pipeline) {
+            let Some(due) = self.due(&self.connections[at]).filter(|due| *due <= end) else {
+                break;
             };
-            link.sent += 1;
-            let since = if self.pressure.rate.is_some() { due } else { now };
-            link.waiting.push_back(Waiting { kind: Some(kind), since, sent: now });
+            let connection = &mut self.connections[at];
+            let kind = match self.load_options.end {
+                End::Filled => {
+                    let number = connection.number + connection.sent * self.load_options.clients;
+                    connection.requests.fill(number, &mut connection.out);
+                    RequestKind::Write
+                }
+                End::After(_) | End::Requests(_) => connection.requests.next(&mut connection.out),
+            };
+            connection.sent += 1;
+            let since = if self.load_options.rate.is_some() { due } else { now };
+            connection.waiting.push_back(PendingRequest { kind: Some(kind), since, sent: now });
         }
-        let link = &mut self.links[at];
-        if let Some(replicas) = self.pressure.wait.filter(|_| link.sent > sent) {
-            append_request(&["WAIT", &replicas.to_string(), "0"], &mut link.out);
-            link.waiting.push_back(Waiting { kind: None, since: now, sent: now });
-            link.ready = false;
+        let connection = &mut self.connections[at];
+        if let Some(replicas) = self.load_options.wait.filter(|_| connection.sent > sent) {
+            append_request(&["WAIT", &replicas.to_string(), "0"], &mut connection.out);
+            connection.waiting.push_back(PendingRequest { kind: None, since: now, sent: now });
+            connection.ready = false;
         }
         self.flush(at);
     }
 
     fn dial(&mut self, at: usize, now: Instant) {
-        let link = &mut self.links[at];
-        let (host, address) = &self.server.nodes[link.node];
+        let connection = &mut self.connections[at];
+        let (host, address) = &self.server.nodes[connection.node];
         let stream = TcpStream::connect(*address).and_then(|mut stream| {
             // If this fails, the connection is only slower.
             let _ = stream.set_nodelay(true);
             let interests = Interest::READABLE | Interest::WRITABLE;
             self.poll.registry().register(&mut stream, Token(at), interests)?;
-            Stream::new(stream, host, self.server.access.tls())
+            Stream::new(stream, host, self.server.options.tls())
         });
         match stream {
             Ok(stream) => {
-                link.stream = Some(stream);
-                let opening = Waiting { kind: None, since: now, sent: now };
-                if let Some(words) = self.server.access.login() {
-                    append_request(&words, &mut link.out);
-                    link.waiting.push_back(opening);
+                connection.stream = Some(stream);
+                let opening = PendingRequest { kind: None, since: now, sent: now };
+                if let Some(words) = self.server.options.auth_request() {
+                    append_request(&words, &mut connection.out);
+                    connection.waiting.push_back(opening);
                 }
-                append_request(&["SELECT", self.server.db], &mut link.out);
-                link.waiting.push_back(opening);
+                append_request(&["SELECT", self.server.db], &mut connection.out);
+                connection.waiting.push_back(opening);
             }
-            Err(error) => self.lose(at, &error.to_string()),
+            Err(error) => self.reconnect(at, &error.to_string()),
         }
     }
 
     fn flush(&mut self, at: usize) {
-        let link = &mut self.links[at];
-        let Some(stream) = &mut link.stream else { return };
-        while !link.out.is_empty() {
-            match stream.write(&link.out) {
-                Ok(size) => _ = link.out.drain(..size),
+        let connection = &mut self.connections[at];
+        let Some(stream) = &mut connection.stream else { return };
+        while !connection.out.is_empty() {
+            match stream.write(&connection.out) {
+                Ok(size) => _ = connection.out.drain(..size),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
                 // The socket's buffer is full, or it is not connected yet. An event will follow.
-                Err(error) if is_for_later(&error) => return,
-                Err(error) => return self.lose(at, &error.to_string()),
+                Err(error) if must_wait(&error) => return,
+                Err(error) => return self.reconnect(at, &error.to_string()),
             }
         }
         // TLS has a buffer of its own.
         match stream.flush() {
-            Err(error) if !is_for_later(&error) => self.lose(at, &error.to_string()),
+            Err(error) if !must_wait(&error) => self.reconnect(at, &error.to_string()),
             Ok(()) | Err(_) => {}
         }
     }
 
     fn on_event(&mut self, event: &Event) {
         let at = event.token().0;
-        let Some(link) = self.links.get_mut(at) else { return };
-        let Some(stream) = link.stream.as_mut().map(Stream::socket) else { return };
+        let Some(connection) = self.connections.get_mut(at) else { return };
+        let Some(stream) = connection.stream.as_mut().map(Stream::socket) else { return };
         if event.is_error()
             && let Ok(Some(error)) | Err(error) = stream.take_error()
         {
-            return self.lose(at, &error.to_string());
+            return self.reconnect(at, &error.to_string());
         }
         if event.is_readable() {
             self.read(at, event.is_read_closed());
@@ -320,24 +330,24 @@ impl Load<'_> {
 
     fn read(&mut self, at: usize, closed: bool) {
         loop {
-            let link = &mut self.links[at];
-            let Some(stream) = &mut link.stream else { return };
+            let connection = &mut self.connections[at];
+            let Some(stream) = &mut connection.stream else { return };
             match stream.read(&mut self.buffer) {
-                Ok(0) => return self.lose(at, "the connection was closed"),
+                Ok(0) => return self.reconnect(at, "the connection was closed"),
                 Ok(size) => {
                     // After a short read the socket is empty, which saves the read that would return `WouldBlock`.
                     let drained = size < READ_SIZE && !closed && matches!(stream, Stream::Plain(_));
-                    link.input.extend_from_slice(&self.buffer[..size]);
+                    connection.input.extend_from_slice(&self.buffer[..size]);
                     if let Err(why) = self.take_replies(at) {
-                        return self.lose(at, &why);
+                        return self.reconnect(at, &why);
                     }
                     if drained {
                         return;
                     }
                 }
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if is_for_later(&error) => return,
-                Err(error) => return self.lose(at, &error.to_string()),
+                Err(error) if must_wait(&error) => return,
+                Err(error) => return self.reconnect(at, &error.to_string()),
             }
         }
     }
@@ -345,85 +355,92 @@ impl Load<'_> {
     fn take_replies(&mut self, at: usize) -> Result<(), String> {
         let now = Instant::now();
         let mut taken = 0;
-        let link = &mut self.links[at];
-        let broken = |()| "the answer is not in the Redis protocol".to_owned();
-        while let Some((reply, size)) = replies::next(&link.input[taken..]).map_err(broken)? {
+        let connection = &mut self.connections[at];
+        let broken = |()| "the reply is not in the Redis protocol".to_owned();
+        while let Some((reply, size)) = replies::next(&connection.input[taken..]).map_err(broken)? {
             taken += size;
-            let request = link.waiting.pop_front().ok_or("an answer without a request")?;
+            let request = connection.waiting.pop_front().ok_or("a reply without a request")?;
             match (request.kind, reply) {
                 (None, Reply::Error(error)) => {
-                    let command = match link.is_opening() {
+                    let command = match connection.is_opening() {
                         true => "AUTH",
-                        false if link.answered.is_empty() => "SELECT",
+                        false if connection.answered.is_empty() => "SELECT",
                         false => "WAIT",
                     };
                     return Err(format!("{command}: {error}"));
                 }
-                (None, _) => link.ready = !link.is_opening(),
-                (Some(_), Reply::Error(error)) => self.tally.fail(&error),
+                (None, _) => connection.ready = !connection.is_opening(),
+                (Some(_), Reply::Error(error)) => self.stats.fail(&error),
                 (Some(kind), reply) => {
-                    self.tally.misses += u64::from(reply == Reply::Null);
-                    link.answered.push((kind, request.since));
+                    self.stats.misses += u64::from(reply == Reply::Null);
+                    connection.answered.push((kind, request.since));
                 }
             }
         }
-        if link.ready && !link.answered.is_empty() {
-            for alike in link.answered.chunk_by(|one, next| one == next) {
+        if connection.ready && !connection.answered.is_empty() {
+            for alike in connection.answered.chunk_by(|one, next| one == next) {
                 let (kind, since) = alike[0];
-                self.tally.succeed(kind, now - since, alike.len() as u64);
+                self.stats.succeed(kind, now - since, alike.len() as u64);
             }
-            link.answered.clear();
-            self.tally.pause = self.tally.pause.max(now - self.last);
+            connection.answered.clear();
+            self.stats.pause = self.stats.pause.max(now - self.last);
             self.last = now;
         }
-        link.input.drain(..taken);
+        connection.input.drain(..taken);
         Ok(())
     }
 
     /// Closes the connection of a link, counts its pending requests as failed, and schedules a connection to the next
     /// node.
-    fn lose(&mut self, at: usize, why: &str) {
-        let link = &mut self.links[at];
-        let unanswered = link.waiting.iter().filter(|request| request.kind.is_some()).count();
-        let unanswered = unanswered + link.answered.drain(..).count();
+    fn reconnect(&mut self, at: usize, why: &str) {
+        let connection = &mut self.connections[at];
+        let unanswered = connection.waiting.iter().filter(|request| request.kind.is_some()).count();
+        let unanswered = unanswered + connection.answered.drain(..).count();
         if unanswered == 0 {
-            self.tally.fail(&format!("no connection: {why}"));
+            self.stats.fail(&format!("no connection: {why}"));
         }
-        self.tally.fail_times(&format!("no answer: {why}"), unanswered as u64);
-        if let Some(mut stream) = link.stream.take() {
+        self.stats.fail_times(&format!("no answer: {why}"), unanswered as u64);
+        if let Some(mut stream) = connection.stream.take() {
             // Dropping the stream closes it in any case.
             let _ = self.poll.registry().deregister(stream.socket());
         }
-        link.waiting.clear();
-        link.out.clear();
-        link.input.clear();
-        link.ready = false;
-        link.node = (link.node + 1) % self.server.nodes.len();
-        link.dial_at = Instant::now() + RECONNECT_AFTER;
+        connection.waiting.clear();
+        connection.out.clear();
+        connection.input.clear();
+        connection.ready = false;
+        connection.node = (connection.node + 1) % self.server.nodes.len();
+        connection.dial_at = Instant::now() + RECONNECT_AFTER;
     }
 
     /// Closes the connections that have waited too long for a reply.
     fn time_out(&mut self, now: Instant) {
-        let timeout = self.server.access.timeout().unwrap_or(TIMEOUT);
-        for at in 0..self.links.len() {
-            let oldest = self.links[at].waiting.front().map(|request| request.sent);
+        let timeout = self.server.options.timeout().unwrap_or(TIMEOUT);
+        for at in 0..self.connections.len() {
+            let oldest = self.connections[at].waiting.front().map(|request| request.sent);
             if oldest.is_some_and(|sent| sent + timeout <= now) {
-                self.lose(at, &format!("none within {} s", timeout.as_secs_f64()));
+                self.reconnect(at, &format!("none within {} s", timeout.as_secs_f64()));
             }
         }
     }
 
     /// Waits for events, at most until the next request is due.
-    fn sleep(&mut self, events: &mut Events, over: bool) -> io::Result<()> {
+    fn sleep(&mut self, events: &mut Events, is_finished: bool) -> io::Result<()> {
         let now = Instant::now();
         let mut timeout = TICK;
-        if !over {
-            if let End::After(time) = self.pressure.end {
+        if !is_finished {
+            if let End::After(time) = self.load_options.end {
                 timeout = timeout.min((self.begin + time).saturating_duration_since(now));
             }
-            let room = |link: &&Link<'_>| link.has_room(self.pressure.pipeline);
-            let due = || self.links.iter().filter(room).filter_map(|link| self.due(link)).min();
-            if let Some(due) = self.pressure.rate.and_then(|_| due()) {
+            let room =
+                |connection: &&Connection<'_>| connection.has_room(self.load_options.pipeline);
+            let due = || {
+                self.connections
+                    .iter()
+                    .filter(room)
+                    .filter_map(|connection| self.due(connection))
+                    .min()
+            };
+            if let Some(due) = self.load_options.rate.and_then(|_| due()) {
                 timeout = timeout.min(due.saturating_duration_since(now));
             }
         }
@@ -439,21 +456,21 @@ impl Load<'_> {
 
     fn finish(&mut self) {
         let now = Instant::now();
-        self.tally.elapsed = match self.pressure.end {
+        self.stats.elapsed = match self.load_options.end {
             End::After(time) => time.max(self.last - self.begin),
             End::Filled | End::Requests(_) => now - self.begin,
         };
-        let end = self.begin + self.tally.elapsed;
-        self.tally.pause = self.tally.pause.max(end.saturating_duration_since(self.last));
-        if let (Some(rate), End::After(time)) = (self.pressure.rate, self.pressure.end) {
+        let end = self.begin + self.stats.elapsed;
+        self.stats.pause = self.stats.pause.max(end.saturating_duration_since(self.last));
+        if let (Some(rate), End::After(time)) = (self.load_options.rate, self.load_options.end) {
             let due = (time.as_secs_f64() * rate) as u64;
-            let sent: u64 = self.links.iter().map(|link| link.sent).sum();
-            self.tally.unsent = due.saturating_sub(sent);
+            let sent: u64 = self.connections.iter().map(|connection| connection.sent).sum();
+            self.stats.unsent = due.saturating_sub(sent);
         }
     }
 }
 
-impl Link<'_> {
+impl Connection<'_> {
     /// Returns whether an AUTH, SELECT or WAIT is still unanswered. SELECT is sent after AUTH.
     fn is_opening(&self) -> bool {
         self.waiting.iter().any(|request| request.kind.is_none())
@@ -464,6 +481,6 @@ impl Link<'_> {
     }
 }
 
-fn is_for_later(error: &io::Error) -> bool {
+fn must_wait(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotConnected | io::ErrorKind::WouldBlock)
 }

@@ -15,15 +15,15 @@ use std::{net::SocketAddr, time::Duration};
 use clap::Args;
 
 use super::{
-    client::{Access, Connection, Level, Login, Target, Targets},
+    client::{ConnectOptions, Connection, Level, Login, Target, Targets},
     failure::Failure,
-    output::{count, say, warn},
+    output::{count, print, warn},
     progress::Progress,
 };
-use load::{End, Pressure};
-use report::Measured;
-use stats::Tally;
-use workload::Plan;
+use load::{End, LoadOptions};
+use report::SubjectResults;
+use stats::Stats;
+use workload::Workload;
 
 /// The minimum pipeline depth while the keys get their initial values.
 const FILL_PIPELINE: usize = 16;
@@ -86,7 +86,7 @@ pub(crate) struct Bench {
     #[arg(short, long, default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     clients: u64,
 
-    /// Let this many requests of a connection wait for answers at the same time
+    /// Keep up to this many requests in flight on each connection
     #[arg(short = 'P', long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     pipeline: u64,
 
@@ -126,7 +126,7 @@ pub(crate) struct Bench {
     #[arg(short, long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=1_000_000_000))]
     keys: u64,
 
-    /// Choose some keys more often, by Zipf's law with this exponent or 0.99 [default: all alike]
+    /// Choose some keys more often, by Zipf's law with this exponent or 0.99 [default: uniformly]
     #[arg(long, value_name = "EXPONENT", num_args = 0..=1, default_missing_value = "0.99")]
     #[arg(require_equals = true, value_parser = positive)]
     zipf: Option<f64>,
@@ -135,11 +135,11 @@ pub(crate) struct Bench {
     #[arg(short = 'd', long, default_value = "64", value_parser = sizes)]
     value_size: (usize, usize),
 
-    /// Begin the names of all keys with this text
+    /// Prefix all keys with this text
     #[arg(long, default_value = "bench:")]
     prefix: String,
 
-    /// Draw the requests from this random seed; the same seed gives the same requests
+    /// Generate the requests from this random seed; the same seed gives the same requests
     #[arg(long, default_value_t = 1)]
     seed: u64,
 
@@ -160,18 +160,18 @@ struct Subject {
     nodes: Vec<(String, SocketAddr)>,
     /// The database, as the argument of SELECT.
     db: String,
-    access: Access,
+    options: ConnectOptions,
 }
 
 impl Subject {
     /// Resolves the nodes in `lists`, and leaves out unreachable ones with a warning. A password or database in one
     /// address applies to all of them.
-    fn find(lists: &[String], access: &Access, db: Option<u16>) -> Result<Self, Failure> {
+    fn find(lists: &[String], options: &ConnectOptions, db: Option<u16>) -> Result<Self, Failure> {
         let targets = Targets::parse_with(lists, None)?;
-        let access = access.to_all(&targets)?;
+        let options = options.for_targets(&targets)?;
         let (mut nodes, mut failures) = (Vec::new(), Vec::new());
         for target in targets.iter() {
-            match resolve(target, &access) {
+            match resolve(target, &options) {
                 Ok(node) => nodes.push(node),
                 Err(failure) => failures.push(failure.to_string()),
             }
@@ -181,14 +181,14 @@ impl Subject {
         }
         failures.iter().for_each(|failure| warn(format_args!("left out: {failure}")));
         let db = db.or_else(|| targets.database()).unwrap_or(0).to_string();
-        Ok(Self { name: targets.to_string(), nodes, db, access })
+        Ok(Self { name: targets.to_string(), nodes, db, options })
     }
 }
 
 impl Bench {
     pub(crate) fn run(self) -> Result<(), Failure> {
         let subjects = self.subjects()?;
-        let plan = Plan {
+        let workload = Workload {
             reads: self.reads,
             mget: self.mget,
             write: self.write,
@@ -200,29 +200,29 @@ impl Bench {
         };
         let rounds = self.rounds.unwrap_or(if subjects.len() > 1 { 3 } else { 1 });
         if !self.json {
-            say(format_args!(
+            print(format_args!(
                 "{}\n",
                 self.describe(subjects.first().map_or(0, |own| own.nodes.len()), rounds)
             ));
         }
-        let mut measured: Vec<Measured> = Vec::new();
+        let mut results: Vec<SubjectResults> = Vec::new();
         for subject in &subjects {
-            let fill = if self.no_fill { None } else { Some(self.fill(&plan, subject)?) };
-            measured.push(Measured { name: subject.name.clone(), fill, rounds: Vec::new() });
+            let fill = if self.no_fill { None } else { Some(self.fill(&workload, subject)?) };
+            results.push(SubjectResults { name: subject.name.clone(), fill, rounds: Vec::new() });
         }
         for round in 1..=rounds {
-            for (subject, measured) in subjects.iter().zip(&mut measured) {
+            for (subject, results) in subjects.iter().zip(&mut results) {
                 let name = format!("round {round} of {rounds}, {}", subject.name);
-                let tally = measure(&plan, self.pressure(), round, subject, &name)?;
-                measured.rounds.push(tally);
+                let stats = measure(&workload, self.load_options(), round, subject, &name)?;
+                results.rounds.push(stats);
             }
         }
         if self.json {
-            say(format_args!("{:#}\n", report::json(&measured)));
+            print(format_args!("{:#}\n", report::json(&results)));
         } else {
-            say(format_args!("{}", report::text(&measured)));
+            print(format_args!("{}", report::text(&results)));
         }
-        match measured.iter().find(|one| one.done() == 0) {
+        match results.iter().find(|one| one.done() == 0) {
             None => Ok(()),
             Some(one) => {
                 let why = one.first_error().unwrap_or_else(|| "there was no answer".to_owned());
@@ -232,7 +232,7 @@ impl Bench {
     }
 
     fn subjects(&self) -> Result<Vec<Subject>, Failure> {
-        let own = Subject::find(&self.nodes, &self.login.access()?, None)?;
+        let own = Subject::find(&self.nodes, &self.login.options()?, None)?;
         let mut levels = self.level.clone();
         levels.dedup();
         if own.db != "0" && levels != [Level::Strong] {
@@ -255,37 +255,42 @@ impl Bench {
         };
         let mut subjects: Vec<Subject> = levels.iter().map(own).collect();
         if !self.against.is_empty() {
-            let access = self.login.elsewhere(self.against_password.clone());
-            subjects.push(Subject::find(&self.against, &access, self.against_db)?);
+            let options = self.login.for_other_server(self.against_password.clone());
+            subjects.push(Subject::find(&self.against, &options, self.against_db)?);
         }
         Ok(subjects)
     }
 
-    fn pressure(&self) -> Pressure {
+    fn load_options(&self) -> LoadOptions {
         let end = match self.requests {
             Some(count) => End::Requests(count),
             None => End::After(Duration::from_secs_f64(self.seconds)),
         };
         let pipeline = self.pipeline as usize;
-        Pressure { clients: self.clients, pipeline, rate: self.rate, wait: self.wait, end }
+        LoadOptions { clients: self.clients, pipeline, rate: self.rate, wait: self.wait, end }
     }
 
-    fn fill(&self, plan: &Plan, subject: &Subject) -> Result<Tally, Failure> {
+    fn fill(&self, workload: &Workload, subject: &Subject) -> Result<Stats, Failure> {
         let pipeline = FILL_PIPELINE.max(self.pipeline as usize);
-        let pressure =
-            Pressure { clients: self.clients, pipeline, rate: None, wait: None, end: End::Filled };
-        measure(plan, pressure, 0, subject, &format!("filling {}", subject.name))
+        let load_options = LoadOptions {
+            clients: self.clients,
+            pipeline,
+            rate: None,
+            wait: None,
+            end: End::Filled,
+        };
+        measure(workload, load_options, 0, subject, &format!("filling {}", subject.name))
     }
 
     /// Returns the summary of the settings that is printed before the first round.
     fn describe(&self, nodes: usize, rounds: u64) -> String {
         let keys = match self.zipf {
             Some(skew) => format!("chosen by Zipf's law with exponent {skew}"),
-            None => "chosen alike".to_owned(),
+            None => "chosen uniformly".to_owned(),
         };
         let sizes = match self.value_size {
-            (least, most) if least == most => least.to_string(),
-            (least, most) => format!("{least} to {most}"),
+            (min, max) if min == max => min.to_string(),
+            (min, max) => format!("{min} to {max}"),
         };
         let loops = match self.rate {
             Some(rate) => format!("open loop of {rate} requests a second"),
@@ -305,33 +310,33 @@ impl Bench {
 
 /// Runs one round against one subject, and shows the progress on a terminal.
 fn measure(
-    plan: &Plan,
-    pressure: Pressure,
+    workload: &Workload,
+    load_options: LoadOptions,
     round: u64,
     subject: &Subject,
     name: &str,
-) -> Result<Tally, Failure> {
+) -> Result<Stats, Failure> {
     let mut line = Progress::new(name);
-    let mut progress = |tally: &Tally, elapsed: Duration| {
-        let answered = tally.done() + tally.failed();
-        let (done, total) = match pressure.end {
+    let mut progress = |stats: &Stats, elapsed: Duration| {
+        let answered = stats.done() + stats.failed();
+        let (done, total) = match load_options.end {
             End::After(time) => (elapsed.as_millis() as u64, time.as_millis() as u64),
             End::Requests(requests) => (answered, requests),
-            End::Filled => (answered, plan.keys),
+            End::Filled => (answered, workload.keys),
         };
-        let rate = tally.done() as f64 / elapsed.as_secs_f64().max(0.001);
+        let rate = stats.done() as f64 / elapsed.as_secs_f64().max(0.001);
         line.show(done, total, || {
-            format!("{} ops/s, {} errors", count(rate as u64), tally.failed())
+            format!("{} ops/s, {} errors", count(rate as u64), stats.failed())
         });
     };
-    let server = load::Server { nodes: &subject.nodes, access: &subject.access, db: &subject.db };
-    Ok(load::run(plan, pressure, round, server, &mut progress)?)
+    let server = load::Server { nodes: &subject.nodes, options: &subject.options, db: &subject.db };
+    Ok(load::run(workload, load_options, round, server, &mut progress)?)
 }
 
 /// Logs in to a server, and returns its host name and socket address. A wrong password fails here, once, and not for
 /// each connection.
-fn resolve(target: &Target, access: &Access) -> Result<(String, SocketAddr), Failure> {
-    let find = || Connection::enter(target, access, LOGIN_TIMEOUT)?.address();
+fn resolve(target: &Target, options: &ConnectOptions) -> Result<(String, SocketAddr), Failure> {
+    let find = || Connection::connect(target, options, LOGIN_TIMEOUT)?.address();
     let address = find().map_err(|error| target.unreachable(&error))?;
     Ok((target.host.clone(), address))
 }
@@ -347,9 +352,9 @@ fn percent(text: &str) -> Result<f64, String> {
 }
 
 fn sizes(text: &str) -> Result<(usize, usize), String> {
-    let (least, most) = text.split_once('-').unwrap_or((text, text));
-    match (least.parse(), most.parse()) {
-        (Ok(least), Ok(most)) if least <= most && most <= SIZE_MAX => Ok((least, most)),
+    let (min, max) = text.split_once('-').unwrap_or((text, text));
+    match (min.parse(), max.parse()) {
+        (Ok(min), Ok(max)) if min <= max && max <= SIZE_MAX => Ok((min, max)),
         _ => Err(format!("it must be a size up to {SIZE_MAX} bytes, or a range like 16-1024")),
     }
 }

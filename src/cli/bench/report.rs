@@ -5,36 +5,36 @@ use std::fmt::Write as _;
 use hdrhistogram::Histogram;
 use serde_json::{Value as Json, json};
 
-use super::stats::Tally;
+use super::stats::Stats;
 
 const QUANTILES: [(&str, f64); 4] = [("p50", 0.5), ("p90", 0.9), ("p99", 0.99), ("p99.9", 0.999)];
 
 /// The results of all rounds for one level or server.
-pub(super) struct Measured {
+pub(super) struct SubjectResults {
     pub(super) name: String,
     /// The result of writing the initial values of all keys, before round one.
-    pub(super) fill: Option<Tally>,
-    pub(super) rounds: Vec<Tally>,
+    pub(super) fill: Option<Stats>,
+    pub(super) rounds: Vec<Stats>,
 }
 
-impl Measured {
-    fn all(&self) -> Tally {
-        let mut all = Tally::new();
+impl SubjectResults {
+    fn all(&self) -> Stats {
+        let mut all = Stats::new();
         self.rounds.iter().for_each(|round| all.add(round));
         all
     }
 
     pub(super) fn done(&self) -> u64 {
-        self.rounds.iter().map(Tally::done).sum()
+        self.rounds.iter().map(Stats::done).sum()
     }
 
     pub(super) fn first_error(&self) -> Option<String> {
-        let tallies = self.fill.iter().chain(&self.rounds);
-        tallies.flat_map(|tally| tally.errors.keys()).next().cloned()
+        let all_stats = self.fill.iter().chain(&self.rounds);
+        all_stats.flat_map(|stats| stats.errors.keys()).next().cloned()
     }
 
     fn rates(&self) -> Spread {
-        Spread::of(self.rounds.iter().map(Tally::rate).collect())
+        Spread::of(self.rounds.iter().map(Stats::rate).collect())
     }
 
     /// Returns the ratios of these rates and latencies to those of `other`. Rates are compared round by round.
@@ -50,17 +50,17 @@ impl Measured {
 }
 
 /// Returns the latencies of reads and writes in one histogram.
-fn latencies(tally: &Tally) -> Histogram<u64> {
-    let mut all = tally.reads.clone();
-    all.add(&tally.writes).expect("both have the same bounds");
+fn latencies(stats: &Stats) -> Histogram<u64> {
+    let mut all = stats.reads.clone();
+    all.add(&stats.writes).expect("both have the same bounds");
     all
 }
 
 /// The minimum, median and maximum over several rounds.
 struct Spread {
-    least: f64,
+    min: f64,
     median: f64,
-    most: f64,
+    max: f64,
 }
 
 impl Spread {
@@ -70,7 +70,7 @@ impl Spread {
         let (last, middle) = (values.len().saturating_sub(1), values.len() / 2);
         let median =
             if values.len() % 2 == 1 { at(middle) } else { (at(middle) + at(last / 2)) / 2.0 };
-        Self { least: at(0), median, most: at(last) }
+        Self { min: at(0), median, max: at(last) }
     }
 }
 
@@ -81,14 +81,14 @@ struct Ratio {
 }
 
 /// Returns the report as text. If several levels or servers were measured, each is compared with the last one.
-pub(super) fn text(measured: &[Measured]) -> String {
+pub(super) fn text(results: &[SubjectResults]) -> String {
     let mut text = String::new();
     // Writing to a string does not fail.
-    for one in measured {
+    for one in results {
         let (all, rates) = (one.all(), one.rates());
         let _ = write!(text, "{:26} {:.0} ops/s", one.name, rates.median);
         if one.rounds.len() > 1 {
-            let _ = write!(text, " (rounds: {:.0} to {:.0})", rates.least, rates.most);
+            let _ = write!(text, " (rounds: {:.0} to {:.0})", rates.min, rates.max);
         }
         text.push('\n');
         for (name, histogram) in [("reads", &all.reads), ("writes", &all.writes)] {
@@ -117,13 +117,13 @@ pub(super) fn text(measured: &[Measured]) -> String {
             let _ = writeln!(text, "  {when}: {times} x {why}");
         }
     }
-    if let Some((base, others)) = measured.split_last() {
+    if let Some((base, others)) = results.split_last() {
         for one in others {
             let Ratio { rates, p50, p99 } = one.against(base);
             let _ = writeln!(
                 text,
                 "{} / {}: ops/s x {:.2} (rounds: {:.2} to {:.2}), p50 x {p50:.2}, p99 x {p99:.2}",
-                one.name, base.name, rates.median, rates.least, rates.most
+                one.name, base.name, rates.median, rates.min, rates.max
             );
         }
     }
@@ -144,15 +144,15 @@ fn milliseconds(microseconds: u64) -> f64 {
 }
 
 /// Returns the report as JSON.
-pub(super) fn json(measured: &[Measured]) -> Json {
-    let base = measured.last();
-    let one = |one: &Measured| {
+pub(super) fn json(results: &[SubjectResults]) -> Json {
+    let base = results.last();
+    let one = |one: &SubjectResults| {
         let (all, rates) = (one.all(), one.rates());
-        let mut told = json!({
+        let mut report = json!({
             "name": one.name,
             "ops_per_second": {
-                "median": rates.median, "least": rates.least, "most": rates.most,
-                "rounds": one.rounds.iter().map(Tally::rate).collect::<Vec<f64>>(),
+                "median": rates.median, "least": rates.min, "most": rates.max,
+                "rounds": one.rounds.iter().map(Stats::rate).collect::<Vec<f64>>(),
             },
             "all": latency_json(&latencies(&all)),
             "reads": latency_json(&all.reads),
@@ -165,27 +165,27 @@ pub(super) fn json(measured: &[Measured]) -> Json {
         });
         if let Some(base) = base.filter(|base| base.name != one.name) {
             let Ratio { rates, p50, p99 } = one.against(base);
-            told["ratio"] = json!({
+            report["ratio"] = json!({
                 "to": base.name,
-                "ops": { "median": rates.median, "least": rates.least, "most": rates.most },
+                "ops": { "median": rates.median, "least": rates.min, "most": rates.max },
                 "p50": p50,
                 "p99": p99,
             });
         }
-        told
+        report
     };
-    measured.iter().map(one).collect()
+    results.iter().map(one).collect()
 }
 
 fn latency_json(histogram: &Histogram<u64>) -> Json {
     if histogram.is_empty() {
         return json!({ "count": 0 });
     }
-    let mut told = json!({ "count": histogram.len(), "max_ms": milliseconds(histogram.max()) });
+    let mut report = json!({ "count": histogram.len(), "max_ms": milliseconds(histogram.max()) });
     for (quantile, at) in QUANTILES {
-        told[format!("{quantile}_ms")] = milliseconds(histogram.value_at_quantile(at)).into();
+        report[format!("{quantile}_ms")] = milliseconds(histogram.value_at_quantile(at)).into();
     }
-    told
+    report
 }
 
 #[cfg(test)]
@@ -193,23 +193,23 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::cli::bench::workload::Kind;
+    use crate::cli::bench::workload::RequestKind;
 
-    fn round(reads: u64, took_us: u64) -> Tally {
-        let mut tally = Tally::new();
-        tally.succeed(Kind::Read, Duration::from_micros(took_us), reads);
-        tally.elapsed = Duration::from_secs(1);
-        tally
+    fn round(reads: u64, took_us: u64) -> Stats {
+        let mut stats = Stats::new();
+        stats.succeed(RequestKind::Read, Duration::from_micros(took_us), reads);
+        stats.elapsed = Duration::from_secs(1);
+        stats
     }
 
-    fn two() -> Vec<Measured> {
+    fn two() -> Vec<SubjectResults> {
         let mut first = round(100, 2000);
         first.fail("NOREPLICAS no");
         first.unsent = 5;
         let rounds = vec![first, round(300, 2000), round(200, 2000)];
-        let slow = Measured { name: "strong".to_owned(), fill: None, rounds };
+        let slow = SubjectResults { name: "strong".to_owned(), fill: None, rounds };
         let rounds = vec![round(200, 1000), round(400, 1000), round(1000, 1000)];
-        vec![slow, Measured { name: "other:1".to_owned(), fill: Some(round(1, 1)), rounds }]
+        vec![slow, SubjectResults { name: "other:1".to_owned(), fill: Some(round(1, 1)), rounds }]
     }
 
     #[test]
@@ -231,13 +231,13 @@ mod tests {
 
     #[test]
     fn the_json_has_the_same_figures() {
-        let told = json(&two());
-        assert_eq!(told[0]["ops_per_second"]["median"], 200.0);
-        assert_eq!(told[0]["errors"]["NOREPLICAS no"], 1);
-        assert_eq!(told[0]["not_sent"], 5);
-        assert_eq!(told[0]["ratio"]["ops"]["median"], 0.5);
-        assert_eq!(told[1]["reads"]["p99_ms"], 1.0);
-        assert!(told[1].get("ratio").is_none());
+        let report = json(&two());
+        assert_eq!(report[0]["ops_per_second"]["median"], 200.0);
+        assert_eq!(report[0]["errors"]["NOREPLICAS no"], 1);
+        assert_eq!(report[0]["not_sent"], 5);
+        assert_eq!(report[0]["ratio"]["ops"]["median"], 0.5);
+        assert_eq!(report[1]["reads"]["p99_ms"], 1.0);
+        assert!(report[1].get("ratio").is_none());
     }
 
     #[test]

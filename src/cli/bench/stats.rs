@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use hdrhistogram::Histogram;
 
-use super::workload::Kind;
+use super::workload::RequestKind;
 
 /// The highest latency that can be recorded, in microseconds. Longer ones are recorded as this.
 const LATENCY_MAX_US: u64 = 120_000_000;
@@ -17,7 +17,7 @@ const OTHERS: &str = "others";
 const KIND_SIZE_MAX: usize = 100;
 
 #[derive(Clone, Debug)]
-pub(super) struct Tally {
+pub(super) struct Stats {
     pub(super) reads: Histogram<u64>,
     pub(super) writes: Histogram<u64>,
     /// Number of reads of keys that do not exist.
@@ -31,7 +31,7 @@ pub(super) struct Tally {
     pub(super) pause: Duration,
 }
 
-impl Tally {
+impl Stats {
     pub(super) fn new() -> Self {
         let empty = Histogram::new_with_bounds(1, LATENCY_MAX_US, DIGITS);
         let empty = empty.expect("these bounds make a histogram");
@@ -47,11 +47,11 @@ impl Tally {
     }
 
     /// Counts `times` successes that took equally long.
-    pub(super) fn succeed(&mut self, kind: Kind, took: Duration, times: u64) {
+    pub(super) fn succeed(&mut self, kind: RequestKind, took: Duration, times: u64) {
         let took = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         match kind {
-            Kind::Read => self.reads.saturating_record_n(took, times),
-            Kind::Write => self.writes.saturating_record_n(took, times),
+            RequestKind::Read => self.reads.saturating_record_n(took, times),
+            RequestKind::Write => self.writes.saturating_record_n(took, times),
         }
     }
 
@@ -101,24 +101,24 @@ mod tests {
 
     #[test]
     fn errors_are_never_lost_however_many_kinds_there_are() {
-        let mut tally = Tally::new();
+        let mut stats = Stats::new();
         for kind in 0..100 {
-            tally.fail(&format!("ERR {kind}"));
-            tally.fail(&"long ".repeat(100));
+            stats.fail(&format!("ERR {kind}"));
+            stats.fail(&"long ".repeat(100));
         }
-        assert_eq!(tally.failed(), 200);
-        assert_eq!(tally.errors.len(), KINDS_MAX + 1);
-        let mut all = Tally::new();
+        assert_eq!(stats.failed(), 200);
+        assert_eq!(stats.errors.len(), KINDS_MAX + 1);
+        let mut all = Stats::new();
         all.fail("ERR 0");
-        all.add(&tally);
+        all.add(&stats);
         assert_eq!((all.failed(), all.errors["ERR 0"]), (201, 2));
     }
 
     #[test]
     fn rates_are_of_successes() {
-        let mut one = Tally::new();
-        one.succeed(Kind::Read, Duration::from_micros(100), 1);
-        one.succeed(Kind::Write, Duration::from_secs(9_999), 1);
+        let mut one = Stats::new();
+        one.succeed(RequestKind::Read, Duration::from_micros(100), 1);
+        one.succeed(RequestKind::Write, Duration::from_secs(9_999), 1);
         one.fail("ERR");
         one.elapsed = Duration::from_secs(2);
         let mut all = one.clone();

@@ -15,7 +15,7 @@ const VALUE_OFFSETS: usize = 1024;
 const DIGITS: usize = 10;
 
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Plan {
+pub(super) struct Workload {
     /// The percentage of reads.
     pub(super) reads: f64,
     /// Number of keys in each MGET. With `None`, reads use GET.
@@ -39,14 +39,14 @@ pub(super) enum Write {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum RequestKind {
     Read,
     Write,
 }
 
 /// Generates the requests of one connection.
 pub(super) struct Requests<'p> {
-    plan: &'p Plan,
+    workload: &'p Workload,
     rng: Xoshiro256PlusPlus,
     zipf: Option<Zipf<f64>>,
     text: Vec<u8>,
@@ -59,56 +59,56 @@ pub(super) struct Requests<'p> {
 impl<'p> Requests<'p> {
     /// Creates the generator for one connection in one round. All levels and servers that are measured get the same
     /// requests.
-    pub(super) fn new(plan: &'p Plan, round: u64, connection: u64) -> Self {
+    pub(super) fn new(workload: &'p Workload, round: u64, connection: u64) -> Self {
         let mut seed = [0; 32];
-        for (at, part) in [plan.seed, round, connection].into_iter().enumerate() {
+        for (at, part) in [workload.seed, round, connection].into_iter().enumerate() {
             seed[at * 8..][..8].copy_from_slice(&part.to_le_bytes());
         }
         let mut rng = Xoshiro256PlusPlus::from_rng(&mut StdRng::from_seed(seed));
-        let zipf = plan.skew.and_then(|skew| Zipf::new(plan.keys as f64, skew).ok());
-        let letters = (0..plan.sizes.1 + VALUE_OFFSETS).map(|_| rng.random_range(b'a'..=b'z'));
+        let zipf = workload.skew.and_then(|skew| Zipf::new(workload.keys as f64, skew).ok());
+        let letters = (0..workload.sizes.1 + VALUE_OFFSETS).map(|_| rng.random_range(b'a'..=b'z'));
         let text = letters.collect();
-        let counter = if plan.write == Write::Incr { "n:" } else { "" };
-        let key = format!("{}{counter}{:0DIGITS$}", plan.prefix, 0).into_bytes();
+        let counter = if workload.write == Write::Incr { "n:" } else { "" };
+        let key = format!("{}{counter}{:0DIGITS$}", workload.prefix, 0).into_bytes();
         let mut mget = vec![b"MGET".to_vec()];
-        mget.resize(1 + usize::from(plan.mget.unwrap_or(0)), key.clone());
-        Self { plan, rng, zipf, text, key, mget }
+        mget.resize(1 + usize::from(workload.mget.unwrap_or(0)), key.clone());
+        Self { workload, rng, zipf, text, key, mget }
     }
 
     /// Appends the next request to `out`, and returns whether it is a read or a write.
-    pub(super) fn next(&mut self, out: &mut Vec<u8>) -> Kind {
-        let reads = self.rng.random_range(0.0..100.0) < self.plan.reads;
-        if reads && self.plan.mget.is_some() {
+    pub(super) fn next(&mut self, out: &mut Vec<u8>) -> RequestKind {
+        let reads = self.rng.random_range(0.0..100.0) < self.workload.reads;
+        if reads && self.workload.mget.is_some() {
             for at in 1..self.mget.len() {
                 renumber(self.draw(), &mut self.mget[at]);
             }
             append_request(&self.mget, out);
-            return Kind::Read;
+            return RequestKind::Read;
         }
         renumber(self.draw(), &mut self.key);
         if reads {
             append_request(&[&b"GET"[..], &self.key], out);
-            return Kind::Read;
+            return RequestKind::Read;
         }
-        match self.plan.write {
+        match self.workload.write {
             Write::Incr => append_request(&[&b"INCR"[..], &self.key], out),
             Write::Set => self.set(out),
         }
-        Kind::Write
+        RequestKind::Write
     }
 
     /// Appends the request that writes the first value of a key.
     pub(super) fn fill(&mut self, number: u64, out: &mut Vec<u8>) {
         renumber(number, &mut self.key);
-        match self.plan.write {
+        match self.workload.write {
             Write::Incr => append_request(&[&b"SET"[..], &self.key, b"0"], out),
             Write::Set => self.set(out),
         }
     }
 
     fn set(&mut self, out: &mut Vec<u8>) {
-        let (least, most) = self.plan.sizes;
-        let size = self.rng.random_range(least..=most);
+        let (min, max) = self.workload.sizes;
+        let size = self.rng.random_range(min..=max);
         let offset = self.rng.random_range(0..VALUE_OFFSETS);
         append_request(&[&b"SET"[..], &self.key, &self.text[offset..offset + size]], out);
     }
@@ -118,7 +118,7 @@ impl<'p> Requests<'p> {
         match &self.zipf {
             // Ranks count from 1, and the first is the most frequent.
             Some(zipf) => zipf.sample(&mut self.rng) as u64 - 1,
-            None => self.rng.random_range(0..self.plan.keys),
+            None => self.rng.random_range(0..self.workload.keys),
         }
     }
 }
@@ -137,8 +137,8 @@ mod tests {
 
     use super::*;
 
-    fn plan() -> Plan {
-        Plan {
+    fn workload() -> Workload {
+        Workload {
             reads: 70.0,
             mget: None,
             write: Write::Set,
@@ -150,29 +150,29 @@ mod tests {
         }
     }
 
-    fn drawn(plan: &Plan, round: u64, connection: u64, count: usize) -> (Vec<u8>, usize) {
-        let mut requests = Requests::new(plan, round, connection);
+    fn drawn(workload: &Workload, round: u64, connection: u64, count: usize) -> (Vec<u8>, usize) {
+        let mut requests = Requests::new(workload, round, connection);
         let mut out = Vec::new();
-        let reads = (0..count).filter(|_| requests.next(&mut out) == Kind::Read).count();
+        let reads = (0..count).filter(|_| requests.next(&mut out) == RequestKind::Read).count();
         (out, reads)
     }
 
     #[test]
     fn a_seed_repeats_the_requests_and_each_connection_has_its_own() {
-        assert_eq!(drawn(&plan(), 1, 2, 100), drawn(&plan(), 1, 2, 100));
-        assert_ne!(drawn(&plan(), 1, 2, 100), drawn(&plan(), 1, 3, 100));
-        assert_ne!(drawn(&plan(), 1, 2, 100), drawn(&plan(), 2, 2, 100));
-        let other = Plan { seed: 8, ..plan() };
-        assert_ne!(drawn(&plan(), 1, 2, 100), drawn(&other, 1, 2, 100));
+        assert_eq!(drawn(&workload(), 1, 2, 100), drawn(&workload(), 1, 2, 100));
+        assert_ne!(drawn(&workload(), 1, 2, 100), drawn(&workload(), 1, 3, 100));
+        assert_ne!(drawn(&workload(), 1, 2, 100), drawn(&workload(), 2, 2, 100));
+        let other = Workload { seed: 8, ..workload() };
+        assert_ne!(drawn(&workload(), 1, 2, 100), drawn(&other, 1, 2, 100));
     }
 
     #[test]
     fn reads_and_keys_are_shared_out_as_asked() {
-        let (_, reads) = drawn(&plan(), 1, 1, 10_000);
+        let (_, reads) = drawn(&workload(), 1, 1, 10_000);
         assert!((6_800..7_200).contains(&reads), "{reads}");
         let counted = |skew| {
-            let plan = Plan { reads: 100.0, skew, ..plan() };
-            let mut requests = Requests::new(&plan, 1, 1);
+            let workload = Workload { reads: 100.0, skew, ..workload() };
+            let mut requests = Requests::new(&workload, 1, 1);
             let mut counts = BTreeMap::new();
             (0..20_000).for_each(|_| *counts.entry(requests.draw()).or_insert(0_u32) += 1);
             counts
@@ -188,18 +188,21 @@ mod tests {
 
     #[test]
     fn an_mget_names_keys_that_were_filled() {
-        let plan = Plan { reads: 100.0, mget: Some(2), keys: 1, ..plan() };
+        let workload = Workload { reads: 100.0, mget: Some(2), keys: 1, ..workload() };
         let key = "$16\r\nbench:0000000000\r\n";
-        assert_eq!(drawn(&plan, 1, 1, 1).0, format!("*3\r\n$4\r\nMGET\r\n{key}{key}").as_bytes());
+        assert_eq!(
+            drawn(&workload, 1, 1, 1).0,
+            format!("*3\r\n$4\r\nMGET\r\n{key}{key}").as_bytes()
+        );
         let mut out = Vec::new();
-        Requests::new(&plan, 0, 0).fill(1234, &mut out);
+        Requests::new(&workload, 0, 0).fill(1234, &mut out);
         assert!(out.starts_with(b"*3\r\n$3\r\nSET\r\n$16\r\nbench:0000001234\r\n"));
     }
 
     #[test]
     fn requests_are_whole_and_sized() {
-        let plan = Plan { reads: 0.0, ..plan() };
-        let mut requests = Requests::new(&plan, 1, 1);
+        let workload = Workload { reads: 0.0, ..workload() };
+        let mut requests = Requests::new(&workload, 1, 1);
         for _ in 0..1000 {
             let mut out = Vec::new();
             requests.next(&mut out);

@@ -16,21 +16,21 @@ use data::{
 };
 
 use super::workload::{Keys, Workload};
-use crate::cli::client::{Access, Connection, Target, Value, append_request};
+use crate::cli::client::{ConnectOptions, Connection, Target, Value, append_request};
 
 /// How long a node may take to answer: longer than nodes let an operation wait.
 const TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a node may take to accept a connection and a login.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// On average, a client switches to another node after this many operations.
-const MOVE_EVERY: u64 = 300;
+const SWITCH_EVERY: u64 = 300;
 /// Errors that are regular results of an operation. Any other error, except INDOUBT, means that it was not executed.
 const RESULTS: [&str; 2] = ["ERR value is not an integer", "ERR increment or decrement"];
 
 pub(super) struct Client<'k> {
     process: u64,
     clients: u64,
-    nodes: &'k [(Target, Access)],
+    nodes: &'k [(Target, ConnectOptions)],
     /// The index of the current node.
     at: usize,
     connection: Option<Connection>,
@@ -44,7 +44,7 @@ impl<'k> Client<'k> {
     pub(super) fn new(
         number: u64,
         clients: u64,
-        nodes: &'k [(Target, Access)],
+        nodes: &'k [(Target, ConnectOptions)],
         keys: &'k Keys,
         seed: u64,
         began: Instant,
@@ -70,12 +70,12 @@ impl<'k> Client<'k> {
     /// Runs one operation and records it. Returns false if the node could not be reached.
     pub(super) fn step(&mut self) -> bool {
         let Some(mut connection) = self.connection.take().or_else(|| self.connect()) else {
-            self.move_on();
+            self.switch_node();
             return false;
         };
-        let (place, asked) = self.workload.next();
+        let (index, asked) = self.workload.next();
         let start = self.now();
-        let fate = match ask(&mut connection, &asked) {
+        let fate = match call(&mut connection, &asked) {
             Ok(fate) => {
                 self.connection = Some(connection);
                 fate
@@ -84,17 +84,17 @@ impl<'k> Client<'k> {
         };
         let end = self.now();
         if let Fate::Ok(Told(Answer::Bulk(value))) = &fate {
-            self.workload.saw(place, value);
+            self.workload.on_read(index, value);
         }
         let process = self.process;
         if matches!(fate, Fate::Unknown(_)) {
-            self.keys.doubt(place);
+            self.keys.on_unknown_outcome(index);
             // The operation may still take effect, so what follows counts as another process.
             self.process += self.clients;
         }
         self.events.push(Event { process, asked, start, end, fate });
-        if self.connection.is_none() || self.workload.one_in(MOVE_EVERY) {
-            self.move_on();
+        if self.connection.is_none() || self.workload.one_in(SWITCH_EVERY) {
+            self.switch_node();
         }
         true
     }
@@ -103,18 +103,18 @@ impl<'k> Client<'k> {
         self.began.elapsed().as_nanos() as u64
     }
 
-    fn move_on(&mut self) {
+    fn switch_node(&mut self) {
         self.connection = None;
         self.at = (self.at + 1) % self.nodes.len();
     }
 
     fn connect(&self) -> Option<Connection> {
-        let (target, access) = &self.nodes[self.at];
-        let mut connection = Connection::enter(target, access, LOGIN_TIMEOUT).ok()?;
-        connection.wait_at_most(access.timeout().unwrap_or(TIMEOUT)).ok()?;
+        let (target, options) = &self.nodes[self.at];
+        let mut connection = Connection::connect(target, options, LOGIN_TIMEOUT).ok()?;
+        connection.set_timeout(options.timeout().unwrap_or(TIMEOUT)).ok()?;
         if let Some(db) = target.database {
             connection
-                .ask(&["SELECT", &db.to_string()])
+                .call(&["SELECT", &db.to_string()])
                 .ok()
                 .filter(|reply| reply.error().is_none())?;
         }
@@ -122,23 +122,23 @@ impl<'k> Client<'k> {
     }
 }
 
-fn ask(connection: &mut Connection, request: &Request) -> io::Result<Fate> {
+fn call(connection: &mut Connection, request: &Request) -> io::Result<Fate> {
     match request {
         Request::Group(transaction) => match &transaction.words()[..] {
-            [words] => fate(connection.ask(words)?, false),
+            [words] => fate(connection.call(words)?, false),
             commands => transact(connection, commands),
         },
         Request::Key(asked) => {
             let action = asked.action();
             let conditional = matches!(action, Action::Set { reply: SetReply::Outcome, .. });
-            fate(connection.ask(&asked.words())?, conditional)
+            fate(connection.call(&asked.words())?, conditional)
         }
     }
 }
 
 fn transact(connection: &mut Connection, commands: &[Vec<String>]) -> io::Result<Fate> {
     // Wait for the reply to MULTI: if it were refused, the commands would be executed one by one.
-    if let Value::Error(text) = connection.ask(&["MULTI"])? {
+    if let Value::Error(text) = connection.call(&["MULTI"])? {
         return Ok(Fate::Failed(text));
     }
     let mut requests = Vec::new();
@@ -146,8 +146,8 @@ fn transact(connection: &mut Connection, commands: &[Vec<String>]) -> io::Result
     append_request(&["EXEC"], &mut requests);
     connection.send(&requests)?;
     // A command that is not queued makes EXEC fail.
-    commands.iter().try_for_each(|_| connection.answer().map(drop))?;
-    fate(connection.answer()?, false)
+    commands.iter().try_for_each(|_| connection.read_reply().map(drop))?;
+    fate(connection.read_reply()?, false)
 }
 
 /// Converts a reply into the outcome of the operation. For a `conditional` SET, null means that its condition did not

@@ -32,7 +32,7 @@ pub(super) fn write(event: &Event, out: &mut impl Write) -> io::Result<()> {
     };
     let (kind, answer) = match &event.fate {
         Fate::Failed(why) => ("fail", why.clone()),
-        Fate::Ok(told) => ("ok", told.to_string()),
+        Fate::Ok(report) => ("ok", report.to_string()),
         Fate::Unknown(why) => ("info", why.clone()),
     };
     let line = json!({

@@ -26,9 +26,9 @@ use data::check::{
 use serde_json::{Value as Json, json};
 
 use super::{
-    client::{Access, Connection, Login, Target, Targets},
+    client::{ConnectOptions, Connection, Login, Target, Targets},
     failure::Failure,
-    output::{plain, say},
+    output::{escape_controls, print},
     progress::Progress,
 };
 use client::Client;
@@ -43,8 +43,8 @@ Kill, stop and restart nodes while it runs: the answers must still be those of a
 data, in which each command and transaction is one step. Exit code 0: they are. Exit code 1: they
 are not, or no node answered.
 
-It writes keys named check:... to database 0, or to the one of the URL, and leaves them there. The
-default --timeout is 5 seconds, and 1 to connect; after it, a client goes to the next node.";
+It writes keys named check:... to database 0, or to the database in the URL, and leaves them there. The
+default --timeout is 5 seconds, and 1 to connect; after it, a client tries the next node.";
 
 /// How long a client pauses after it fails to reach a node.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -74,7 +74,7 @@ pub(crate) struct Check {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u64).range(..=100_000))]
     groups: u64,
 
-    /// Write all requests and answers to this file, one JSON object a line [default: none]
+    /// Write all requests and answers to this file, one JSON object per line [default: none]
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
@@ -94,7 +94,7 @@ impl Check {
         let keys = Keys::new(format!("check:{seed:x}"), self.keys, self.groups);
         let began = Instant::now();
         let until = began + Duration::from_secs(self.seconds);
-        let events = self.ask(&nodes, &keys, seed, (began, until));
+        let events = self.run_clients(&nodes, &keys, seed, began, until);
         let took = began.elapsed();
         if let Some(path) = &self.history {
             let failed =
@@ -109,36 +109,37 @@ impl Check {
         drop(progress);
         let verdict = verdict(&events, &judgement);
         if self.json {
-            let mut told = to_json(&events, &judgement, self.clients, took);
-            told["passed"] = verdict.is_ok().into();
-            say(format_args!("{told}\n"));
+            let mut report = to_json(&events, &judgement, self.clients, took);
+            report["passed"] = verdict.is_ok().into();
+            print(format_args!("{report}\n"));
         } else {
             let result = if verdict.is_ok() { "result      linearizable\n" } else { "" };
-            say(format_args!("{}{result}", summary(&events, &judgement, self.clients, took)));
+            print(format_args!("{}{result}", summary(&events, &judgement, self.clients, took)));
         }
         verdict
     }
 
     /// Returns the nodes, each with its credentials. A login that no node accepts fails here, once, and not for each
     /// client.
-    fn nodes(&self) -> Result<Vec<(Target, Access)>, Failure> {
+    fn nodes(&self) -> Result<Vec<(Target, ConnectOptions)>, Failure> {
         let targets = Targets::parse_with(&self.nodes, None)?;
-        let access = self.login.access()?.to_all(&targets)?;
+        let options = self.login.options()?.for_targets(&targets)?;
         let database = targets.database().filter(|db| *db != 0);
         let in_database = |target: &Target| {
             let mut target = target.clone();
             target.database = database;
             target
         };
-        let nodes = targets.iter().map(|target| Ok((in_database(target), access.to(target)?)));
+        let nodes =
+            targets.iter().map(|target| Ok((in_database(target), options.for_target(target)?)));
         let nodes = nodes.collect::<Result<Vec<_>, Failure>>()?;
         let mut refusal = None;
-        for (target, access) in &nodes {
-            match Connection::enter(target, access, LOGIN_TIMEOUT) {
+        for (target, options) in &nodes {
+            match Connection::connect(target, options, LOGIN_TIMEOUT) {
                 Ok(mut connection) => {
                     return check_database(target, &mut connection).map(|()| nodes.clone());
                 }
-                Err(error) if is_for_later(&error) => {}
+                Err(error) if is_temporary(&error) => {}
                 Err(error) => refusal = refusal.or(Some(target.unreachable(&error))),
             }
         }
@@ -146,12 +147,13 @@ impl Check {
     }
 
     /// Runs the clients from `began` to `until`. Returns all their events, in no particular order.
-    fn ask(
+    fn run_clients(
         &self,
-        nodes: &[(Target, Access)],
+        nodes: &[(Target, ConnectOptions)],
         keys: &Keys,
         seed: u64,
-        (began, until): (Instant, Instant),
+        began: Instant,
+        until: Instant,
     ) -> Vec<Event> {
         thread::scope(|scope| {
             let client = |number| {
@@ -183,8 +185,11 @@ impl Check {
 fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Failure> {
     let Some(db) = target.database else { return Ok(()) };
     let failed = |error| target.unreachable(&error);
-    if let Some(error) = connection.ask(&["SELECT", &db.to_string()]).map_err(failed)?.error() {
-        return Err(Failure::Refused(format!("{target} refused database {db}: {}", plain(error))));
+    if let Some(error) = connection.call(&["SELECT", &db.to_string()]).map_err(failed)?.error() {
+        return Err(Failure::Refused(format!(
+            "{target} refused database {db}: {}",
+            escape_controls(error)
+        )));
     }
     if matches!(db, 1 | 2) && connection.all_databases_strong().map_err(failed)? != Some(true) {
         return Err(Failure::Refused(format!(
@@ -195,7 +200,7 @@ fn check_database(target: &Target, connection: &mut Connection) -> Result<(), Fa
 }
 
 /// Returns whether the error may only mean that the node is down for now.
-fn is_for_later(error: &io::Error) -> bool {
+fn is_temporary(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::ConnectionRefused
@@ -211,7 +216,7 @@ fn count(events: &[Event], which: impl Fn(&Fate) -> bool) -> usize {
 }
 
 /// Returns the numbers of answers, refusals and unknown outcomes, and the longest latency in milliseconds.
-fn figures(events: &[Event]) -> (usize, usize, usize, u64) {
+fn totals(events: &[Event]) -> (usize, usize, usize, u64) {
     let known = count(events, |fate| matches!(fate, Fate::Ok(_)));
     let failed = count(events, |fate| matches!(fate, Fate::Failed(_)));
     let unknown = count(events, |fate| matches!(fate, Fate::Unknown(_)));
@@ -220,7 +225,7 @@ fn figures(events: &[Event]) -> (usize, usize, usize, u64) {
 }
 
 fn to_json(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> Json {
-    let (known, failed, unknown, longest) = figures(events);
+    let (known, failed, unknown, longest) = totals(events);
     let undecided = judgement.undecided.iter().map(|key| key.escape_ascii().to_string());
     let violations = judgement.violations.iter().map(|(key, violation)| {
         json!({ "key": key.escape_ascii().to_string(), "violation": violation.to_string() })
@@ -235,7 +240,7 @@ fn to_json(events: &[Event], judgement: &Judgement, clients: u64, took: Duration
 
 fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> String {
     let mut text = String::new();
-    let (known, failed, unknown, longest) = figures(events);
+    let (known, failed, unknown, longest) = totals(events);
     let keys = judgement.keys;
     // Writing to a string does not fail.
     let _ = writeln!(
@@ -296,10 +301,10 @@ mod tests {
 
     #[test]
     fn a_violation_is_a_failure_and_so_is_no_answer() {
-        let told = |answer| Fate::Ok(Told(answer));
+        let report = |answer| Fate::Ok(Told(answer));
         for (fates, word) in [
-            (vec![told(Answer::Nil)], None),
-            (vec![told(Answer::Bulk(b"x"[..].into()))], Some("NOT linearizable")),
+            (vec![report(Answer::Nil)], None),
+            (vec![report(Answer::Bulk(b"x"[..].into()))], Some("NOT linearizable")),
             (vec![Fate::Failed("NOREPLICAS no".to_owned())], Some("NOREPLICAS no")),
             (vec![], Some("no node")),
         ] {

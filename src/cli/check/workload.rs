@@ -38,16 +38,16 @@ impl Keys {
 
     /// Counts one more operation on a place, and returns the name of its current key or group. A group's name has a
     /// hash tag, so its keys are in one slot.
-    fn name(&self, place: usize) -> String {
-        let count = self.counts[place].fetch_add(1, Ordering::Relaxed);
-        let name = format!("{place}:{}", count / OPERATIONS_MAX);
-        let name = if place < self.first_group { name } else { format!("{{{name}}}") };
+    fn name(&self, index: usize) -> String {
+        let count = self.counts[index].fetch_add(1, Ordering::Relaxed);
+        let name = format!("{index}:{}", count / OPERATIONS_MAX);
+        let name = if index < self.first_group { name } else { format!("{{{name}}}") };
         format!("{}:{name}", self.prefix)
     }
 
     /// Records that an operation on the key of this place has an unknown outcome, so that the key is replaced sooner.
-    pub(super) fn doubt(&self, place: usize) {
-        self.counts[place].fetch_add(UNKNOWN_WEIGHT, Ordering::Relaxed);
+    pub(super) fn on_unknown_outcome(&self, index: usize) {
+        self.counts[index].fetch_add(UNKNOWN_WEIGHT, Ordering::Relaxed);
     }
 }
 
@@ -68,19 +68,19 @@ impl<'k> Workload<'k> {
 
     /// Returns the place of the next operation's key, and the operation.
     pub(super) fn next(&mut self) -> (usize, Request) {
-        let place = self.rng.below(self.keys.counts.len() as u64) as usize;
-        let key = self.keys.name(place);
-        let asked = match place {
-            _ if place >= self.keys.first_group => Request::Group(self.transaction(key)),
-            _ if place.is_multiple_of(2) => Request::Key(self.text(place, &key)),
-            _ => Request::Key(self.number(place, &key)),
+        let index = self.rng.below(self.keys.counts.len() as u64) as usize;
+        let key = self.keys.name(index);
+        let asked = match index {
+            _ if index >= self.keys.first_group => Request::Group(self.transaction(key)),
+            _ if index.is_multiple_of(2) => Request::Key(self.text(index, &key)),
+            _ => Request::Key(self.number(index, &key)),
         };
-        (place, asked)
+        (index, asked)
     }
 
     /// Records that the client has read `value` from the key of this place.
-    pub(super) fn saw(&mut self, place: usize, value: &[u8]) {
-        self.seen[place] = value.to_vec();
+    pub(super) fn on_read(&mut self, index: usize, value: &[u8]) {
+        self.seen[index] = value.to_vec();
     }
 
     /// Returns true once in `times` calls, on average.
@@ -88,10 +88,10 @@ impl<'k> Workload<'k> {
         self.rng.below(times) == 0
     }
 
-    fn text(&mut self, place: usize, key: &str) -> Asked {
+    fn text(&mut self, index: usize, key: &str) -> Asked {
         self.writes += 1;
         let value = format!("{}.{}", self.client, self.writes).into_bytes();
-        let seen = self.seen[place].clone();
+        let seen = self.seen[index].clone();
         let action = match self.rng.below(24) {
             0..=6 => Action::Get,
             7 => Action::Strlen,
@@ -104,10 +104,10 @@ impl<'k> Workload<'k> {
         Asked::new(key.as_bytes(), action)
     }
 
-    fn number(&mut self, place: usize, key: &str) -> Asked {
+    fn number(&mut self, index: usize, key: &str) -> Asked {
         self.writes += 1;
         let value = (self.client * 1_000_000_000 + self.writes * 1000).to_string().into_bytes();
-        let seen = self.seen[place].clone();
+        let seen = self.seen[index].clone();
         let action = match self.rng.below(24) {
             0..=5 => Action::Get,
             6..=11 => Action::Increment { by: 1 },
@@ -169,16 +169,16 @@ mod tests {
         let mut workload = Workload::new(&keys, Rng::new(7), 3);
         let (mut kinds, mut names) = (BTreeSet::new(), BTreeSet::new());
         for _ in 0..5 * OPERATIONS_MAX {
-            let (place, Request::Key(asked)) = workload.next() else { panic!("a group") };
+            let (index, Request::Key(asked)) = workload.next() else { panic!("a group") };
             let words = asked.words();
             let value = words.get(2).cloned().unwrap_or_default();
             kinds.insert(words.first().cloned());
             names.insert(words.get(1).cloned());
-            workload.saw(place, &value);
+            workload.on_read(index, &value);
         }
         assert_eq!(kinds.len(), 9, "{kinds:?}");
         assert!((5..=7).contains(&names.len()), "{names:?}");
-        keys.doubt(0);
+        keys.on_unknown_outcome(0);
     }
 
     #[test]

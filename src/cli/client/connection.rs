@@ -11,10 +11,10 @@ use std::{
 use base::proto::append_header;
 
 use super::{
-    access::Access,
+    options::ConnectOptions,
     stream::Stream,
     target::Target,
-    timeout::{in_words, is_timeout, no_answer},
+    timeout::{describe, is_timeout, timeout_error},
     value::Value,
 };
 use crate::cli::output::warn;
@@ -22,7 +22,7 @@ use crate::cli::output::warn;
 /// How long a server may take to accept a connection and to answer the login, unless `--timeout` says otherwise.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The beginnings of the errors with which a server rejects a new connection.
-const TURNED_AWAY: [&str; 3] =
+const REJECTIONS: [&str; 3] =
     ["DENIED ", "ERR max number of clients reached", "ERR this node speaks TLS only"];
 
 pub(crate) struct Connection {
@@ -36,42 +36,43 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in. `patience` is the timeout of each later read and write, unless `access` has a timeout. It
-    /// is also the login timeout for a server that is [needed](Access::needed).
+    /// Connects and logs in. `timeout` applies to each later read and write, unless `options` has its own. It also
+    /// applies to the login for a server that is [required](ConnectOptions::required).
     pub(crate) fn open(
         target: &Target,
-        access: &Access,
+        options: &ConnectOptions,
         resp3: bool,
-        patience: Duration,
+        timeout: Duration,
     ) -> io::Result<Self> {
-        let first = access.timeout().unwrap_or_else(|| patience.min(CONNECT_TIMEOUT));
+        let first = options.timeout().unwrap_or_else(|| timeout.min(CONNECT_TIMEOUT));
         let socket = target.dial(first)?;
-        let mut connection = match Self::log_in(socket, target, (access, resp3), first) {
+        let mut connection = match Self::log_in(socket, target, options, resp3, first) {
             Err(error)
-                if is_timeout(&error) && access.is_needed() && access.timeout().is_none() =>
+                if is_timeout(&error) && options.is_required() && options.timeout().is_none() =>
             {
-                let seconds = patience.as_secs();
+                let seconds = timeout.as_secs();
                 warn(format_args!(
                     "{target}: {error}; it may be busy, so waiting for up to {seconds} s"
                 ));
-                Self::log_in(target.dial(first)?, target, (access, resp3), patience)?
+                Self::log_in(target.dial(first)?, target, options, resp3, timeout)?
             }
             connection => connection?,
         };
-        connection.wait_at_most(access.timeout().unwrap_or(patience))?;
+        connection.set_timeout(options.timeout().unwrap_or(timeout))?;
         Ok(connection)
     }
 
     fn log_in(
         socket: TcpStream,
         target: &Target,
-        (access, resp3): (&Access, bool),
+        options: &ConnectOptions,
+        resp3: bool,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let mut connection = Self::shake_hands(socket, target, access, timeout)?;
-        connection.introduce(access, resp3).map_err(|error| match error.kind() {
+        let mut connection = Self::handshake(socket, target, options, timeout)?;
+        connection.authenticate(options, resp3).map_err(|error| match error.kind() {
             io::ErrorKind::ConnectionReset | io::ErrorKind::UnexpectedEof
-                if access.tls().is_none() =>
+                if options.tls().is_none() =>
             {
                 let text = "the server closed the connection without an answer; if it speaks only TLS, use --tls";
                 io::Error::new(error.kind(), text)
@@ -82,21 +83,25 @@ impl Connection {
     }
 
     /// Like `open` with RESP3, but fails if the server refuses the password or requires one.
-    pub(crate) fn enter(target: &Target, access: &Access, patience: Duration) -> io::Result<Self> {
-        let mut connection = Self::open(target, access, true, patience)?;
+    pub(crate) fn connect(
+        target: &Target,
+        options: &ConnectOptions,
+        timeout: Duration,
+    ) -> io::Result<Self> {
+        let mut connection = Self::open(target, options, true, timeout)?;
         connection.refusal.take().map_or(Ok(connection), |refusal| Err(io::Error::other(refusal)))
     }
 
-    fn shake_hands(
+    fn handshake(
         socket: TcpStream,
         target: &Target,
-        access: &Access,
+        options: &ConnectOptions,
         timeout: Duration,
     ) -> io::Result<Self> {
-        let stream = Stream::new(socket, &target.host, access.tls())?;
+        let stream = Stream::new(socket, &target.host, options.tls())?;
         let reader = BufReader::new(stream);
         let mut connection = Self { reader, timeout, server: None, refusal: None };
-        connection.wait_at_most(timeout)?;
+        connection.set_timeout(timeout)?;
         // An empty write performs the TLS handshake.
         connection.send(&[]).map_err(|error| match error.kind() {
             io::ErrorKind::TimedOut => {
@@ -112,24 +117,24 @@ impl Connection {
     }
 
     /// Sets the timeout of each later read and write.
-    pub(crate) fn wait_at_most(&mut self, timeout: Duration) -> io::Result<()> {
+    pub(crate) fn set_timeout(&mut self, timeout: Duration) -> io::Result<()> {
         self.timeout = timeout;
         let socket = self.reader.get_mut().socket();
         socket.set_read_timeout(Some(timeout))?;
         socket.set_write_timeout(Some(timeout))
     }
 
-    fn introduce(&mut self, access: &Access, resp3: bool) -> io::Result<()> {
-        if let Some(words) = access.login() {
-            let answer = self.first(&words)?;
-            self.refusal = answer.error().map(|error| {
+    fn authenticate(&mut self, options: &ConnectOptions, resp3: bool) -> io::Result<()> {
+        if let Some(words) = options.auth_request() {
+            let reply = self.call_first(&words)?;
+            self.refusal = reply.error().map(|error| {
                 // An "unknown command" error quotes the arguments, which include the password.
                 let is_unknown = error.starts_with("ERR unknown command");
                 let error = if is_unknown { "the server has no command AUTH" } else { error };
                 format!("the password was refused: {error}")
             });
         }
-        let hello = self.greet(resp3)?;
+        let hello = self.hello(resp3)?;
         if self.refusal.is_none() && hello.error().is_some_and(|error| error.starts_with("NOAUTH"))
         {
             self.refusal = Some(
@@ -142,10 +147,10 @@ impl Connection {
     }
 
     /// Negotiates the protocol version with HELLO, and returns the reply.
-    pub(crate) fn greet(&mut self, resp3: bool) -> io::Result<Value> {
+    pub(crate) fn hello(&mut self, resp3: bool) -> io::Result<Value> {
         let version: &[u8] = if resp3 { b"3" } else { b"2" };
         // Old servers answer HELLO with an error, and then speak RESP2.
-        let hello = self.first(&[b"HELLO", version])?;
+        let hello = self.call_first(&[b"HELLO", version])?;
         let server = hello.field("server").and_then(Value::text);
         self.server = server.map(|name| String::from_utf8_lossy(name).into_owned());
         Ok(hello)
@@ -157,33 +162,32 @@ impl Connection {
     }
 
     /// Sends one of the opening requests, AUTH or HELLO. Fails if the reply rejects the connection.
-    fn first<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
-        let answer = self.ask(words)?;
-        let why =
-            answer.error().filter(|why| TURNED_AWAY.iter().any(|start| why.starts_with(start)));
+    fn call_first<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
+        let reply = self.call(words)?;
+        let why = reply.error().filter(|why| REJECTIONS.iter().any(|start| why.starts_with(start)));
         why.map_or(Ok(()), |why| Err(io::Error::other(why.to_owned())))?;
-        Ok(answer)
+        Ok(reply)
     }
 
     /// Sends a request and waits for the answer.
     ///
     /// # Errors
     /// If the connection fails. Then the request may have taken effect.
-    pub(crate) fn ask<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
+    pub(crate) fn call<W: AsRef<[u8]>>(&mut self, words: &[W]) -> io::Result<Value> {
         let mut request = Vec::new();
         append_request(words, &mut request);
         // A server may refuse a request with an error and close before all of it is sent.
         let sent = self.send(&request);
         if sent.as_ref().is_err_and(is_timeout) {
-            return Err(no_answer(self.timeout));
+            return Err(timeout_error(self.timeout));
         }
-        let answer = self.answer();
-        if answer.is_ok() { answer } else { sent.and(answer) }
+        let reply = self.read_reply();
+        if reply.is_ok() { reply } else { sent.and(reply) }
     }
 
     /// Asks a node whether databases 1 and 2 are strong. `None` if the user may not run INFO.
     pub(crate) fn all_databases_strong(&mut self) -> io::Result<Option<bool>> {
-        let info = self.ask(&["INFO", "strong"])?;
+        let info = self.call(&["INFO", "strong"])?;
         Ok(info.text().map(|_| info.info_field("strong_databases") == Some("all")))
     }
 
@@ -191,11 +195,11 @@ impl Connection {
     pub(crate) fn send(&mut self, requests: &[u8]) -> io::Result<()> {
         let stream = self.reader.get_mut();
         let sent = stream.write_all(requests).and_then(|()| stream.flush());
-        sent.map_err(|error| in_words(error, self.timeout))
+        sent.map_err(|error| describe(error, self.timeout))
     }
 
     /// Reads the next reply. Skips push messages, except the confirmations of SUBSCRIBE and related commands.
-    pub(crate) fn answer(&mut self) -> io::Result<Value> {
+    pub(crate) fn read_reply(&mut self) -> io::Result<Value> {
         let is_confirmation =
             |kind: &Value| kind.text().is_some_and(|kind| kind.ends_with(b"subscribe"));
         loop {
@@ -207,23 +211,23 @@ impl Connection {
     }
 
     /// Reads the next reply in RESP2, which may be a string of any size.
-    pub(crate) fn answer_of_any_size(&mut self) -> io::Result<Value> {
-        Value::read_any_size(&mut self.reader).map_err(|error| in_words(error, self.timeout))
+    pub(crate) fn read_reply_of_any_size(&mut self) -> io::Result<Value> {
+        Value::read_any_size(&mut self.reader).map_err(|error| describe(error, self.timeout))
     }
 
     /// Reads the next reply or push message.
     pub(crate) fn next(&mut self) -> io::Result<Value> {
-        Value::read(&mut self.reader).map_err(|error| in_words(error, self.timeout))
+        Value::read(&mut self.reader).map_err(|error| describe(error, self.timeout))
     }
 
-    /// Waits until the server starts sending. After each timeout, `goes_on` decides whether to keep waiting.
-    pub(crate) fn wait_while(&mut self, goes_on: impl Fn() -> bool) -> io::Result<()> {
+    /// Waits until the server starts sending. After each timeout, `keep_waiting` decides whether to keep waiting.
+    pub(crate) fn wait_while(&mut self, keep_waiting: impl Fn() -> bool) -> io::Result<()> {
         loop {
             match self.reader.fill_buf() {
                 Ok(_) => return Ok(()),
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) if is_timeout(&error) && goes_on() => {}
-                Err(error) => return Err(in_words(error, self.timeout)),
+                Err(error) if is_timeout(&error) && keep_waiting() => {}
+                Err(error) => return Err(describe(error, self.timeout)),
             }
         }
     }
@@ -252,34 +256,37 @@ mod tests {
         let port = listener.local_addr().expect("it is bound").port();
         let server = thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a client");
-            let mut asked = Vec::new();
-            let answers: [&[u8]; 3] = [
+            let mut received = Vec::new();
+            let replies: [&[u8]; 3] = [
                 b"-ERR no password is set\r\n",
                 b"%1\r\n$6\r\nserver\r\n$7\r\nquorate\r\n",
                 b">1\r\n+news\r\n+PONG\r\n",
             ];
             let sizes = [b"*3\r\n$4\r\nAUTH\r\n$1\r\nu\r\n$1\r\np\r\n".len(), 22, 14];
-            for (answer, size) in answers.into_iter().zip(sizes) {
+            for (reply, size) in replies.into_iter().zip(sizes) {
                 let mut request = vec![0; size];
                 stream.read_exact(&mut request).expect("a request");
-                asked.extend(request);
-                stream.write_all(answer).expect("it reads");
+                received.extend(request);
+                stream.write_all(reply).expect("it reads");
             }
-            String::from_utf8(asked).expect("requests are text here")
+            String::from_utf8(received).expect("requests are text here")
         });
         let target = Target::parse(&format!("127.0.0.1:{port}")).expect("an address");
-        let access = Access::with(Some("u".to_owned()), "p".to_owned());
-        let patience = Duration::from_secs(20);
+        let options = ConnectOptions::with_password(Some("u".to_owned()), "p".to_owned());
+        let timeout = Duration::from_secs(20);
         let mut connection =
-            Connection::open(&target, &access, true, patience).expect("it answers");
+            Connection::open(&target, &options, true, timeout).expect("it answers");
         assert_eq!(connection.server.as_deref(), Some("quorate"));
         assert_eq!(
             connection.refusal.as_deref(),
             Some("the password was refused: ERR no password is set")
         );
-        assert_eq!(connection.ask(&["PING"]).expect("an answer"), Value::Simple("PONG".to_owned()));
-        let asked = server.join().expect("it ends");
-        assert!(asked.ends_with("$5\r\nHELLO\r\n$1\r\n3\r\n*1\r\n$4\r\nPING\r\n"), "{asked}");
-        connection.ask(&["PING"]).expect_err("it has gone");
+        assert_eq!(
+            connection.call(&["PING"]).expect("an answer"),
+            Value::Simple("PONG".to_owned())
+        );
+        let received = server.join().expect("it ends");
+        assert!(received.ends_with("$5\r\nHELLO\r\n$1\r\n3\r\n*1\r\n$4\r\nPING\r\n"), "{received}");
+        connection.call(&["PING"]).expect_err("it has gone");
     }
 }

@@ -8,7 +8,7 @@ use std::{
 use clap::Args;
 use os::config::Password;
 
-use super::{Access, TimeoutFlag, TlsFlags};
+use super::{ConnectOptions, TimeoutFlag, TlsFlags};
 use crate::cli::{failure::Failure, output::warn};
 
 /// The environment variable for the password, which keeps it out of process listings.
@@ -21,7 +21,7 @@ pub(crate) struct Login {
     #[arg(short = 'a', long, visible_alias = "pass", allow_hyphen_values = true)]
     password: Option<String>,
 
-    /// Log in with the password in this file, which others can't see in the list of processes
+    /// Log in with the password in this file, which keeps it out of the process list
     #[arg(long, value_name = "FILE", conflicts_with = "password")]
     password_file: Option<PathBuf>,
 
@@ -33,7 +33,7 @@ pub(crate) struct Login {
     #[arg(long)]
     user: Option<String>,
 
-    /// Don't warn about a password in the arguments
+    /// Don't warn about a password on the command line
     #[arg(long)]
     no_auth_warning: bool,
 
@@ -47,7 +47,7 @@ pub(crate) struct Login {
 impl Login {
     /// Returns the credentials and connection settings. Takes the password from a flag, a file or the environment, or
     /// prompts for it.
-    pub(crate) fn access(&self) -> Result<Access, Failure> {
+    pub(crate) fn options(&self) -> Result<ConnectOptions, Failure> {
         let password = if let Some(password) = &self.password {
             if !self.no_auth_warning {
                 warn(format_args!(
@@ -57,35 +57,40 @@ impl Login {
             }
             Some(password.clone())
         } else if let Some(file) = &self.password_file {
-            Some(read(file)?)
+            Some(read_password(file)?)
         } else if self.askpass {
-            Some(ask()?)
+            Some(prompt_password()?)
         } else {
             let password = env::var(PASSWORD_VARIABLE).ok();
             // Prompt if --user has no password: otherwise the default user would be used silently.
-            if password.is_none() && self.user.is_some() { Some(ask()?) } else { password }
+            if password.is_none() && self.user.is_some() {
+                Some(prompt_password()?)
+            } else {
+                password
+            }
         };
-        let access = password.map(|password| Access::with(self.user.clone(), password));
-        Ok(access.unwrap_or_default().with_tls(self.tls.clone()).with_timeout(self.wait.timeout))
+        let options =
+            password.map(|password| ConnectOptions::with_password(self.user.clone(), password));
+        Ok(options.unwrap_or_default().with_tls(self.tls.clone()).with_timeout(self.wait.timeout))
     }
 
     /// Returns the credentials and connection settings for a server outside the cluster. It gets only `password`, and
     /// uses TLS only if its URL asks for that.
-    pub(crate) fn elsewhere(&self, password: Option<String>) -> Access {
-        let access = password.map(|password| Access::with(None, password));
-        access
+    pub(crate) fn for_other_server(&self, password: Option<String>) -> ConnectOptions {
+        let options = password.map(|password| ConnectOptions::with_password(None, password));
+        options
             .unwrap_or_default()
             .with_tls_in_urls(self.tls.clone())
             .with_timeout(self.wait.timeout)
     }
 }
 
-pub(crate) fn read(file: &Path) -> Result<String, Failure> {
+pub(crate) fn read_password(file: &Path) -> Result<String, Failure> {
     let password = Password::read(file).map_err(Failure::refused)?;
     Ok(String::from_utf8_lossy(password.as_bytes()).into_owned())
 }
 
-fn ask() -> Result<String, Failure> {
+fn prompt_password() -> Result<String, Failure> {
     rpassword::prompt_password("Password: ").map_err(|error| {
         Failure::Refused(format!(
             "can't ask for the password ({error}); use --password-file or the variable {PASSWORD_VARIABLE}"

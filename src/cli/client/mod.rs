@@ -1,10 +1,10 @@
 //! A RESP client, for the commands that talk to nodes.
 
-mod access;
 mod connection;
 mod json;
 mod level;
 pub(crate) mod login;
+mod options;
 mod stream;
 mod target;
 mod targets;
@@ -12,11 +12,11 @@ mod timeout;
 mod tls;
 mod value;
 
-pub(super) use access::Access;
 pub(super) use connection::{Connection, append_request};
 pub(super) use json::to_json;
 pub(super) use level::Level;
 pub(super) use login::Login;
+pub(super) use options::ConnectOptions;
 pub(super) use stream::Stream;
 pub(super) use target::Target;
 pub(super) use targets::Targets;

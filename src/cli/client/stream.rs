@@ -4,7 +4,7 @@ use std::io::{self, Read, Write};
 
 use rustls::{ClientConnection, StreamOwned};
 
-use super::tls::{Tls, explained};
+use super::tls::{Tls, describe_io_error};
 
 pub(crate) enum Stream<S: Read + Write> {
     Plain(S),
@@ -30,7 +30,7 @@ impl<S: Read + Write> Read for Stream<S> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.read(buffer),
-            Self::Tls(stream) => stream.read(buffer).map_err(explained),
+            Self::Tls(stream) => stream.read(buffer).map_err(describe_io_error),
         }
     }
 }
@@ -39,14 +39,14 @@ impl<S: Read + Write> Write for Stream<S> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
             Self::Plain(socket) => socket.write(bytes),
-            Self::Tls(stream) => stream.write(bytes).map_err(explained),
+            Self::Tls(stream) => stream.write(bytes).map_err(describe_io_error),
         }
     }
 
     fn flush(&mut self) -> io::Result<()> {
         match self {
             Self::Plain(socket) => socket.flush(),
-            Self::Tls(stream) => stream.flush().map_err(explained),
+            Self::Tls(stream) => stream.flush().map_err(describe_io_error),
         }
     }
 }

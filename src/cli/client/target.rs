@@ -10,7 +10,7 @@ use std::{
 
 use base::address::{Address, without_password};
 
-use super::timeout::{in_words, no_answer};
+use super::timeout::{describe, timeout_error};
 use crate::cli::failure::Failure;
 
 /// The port of an address without one.
@@ -63,16 +63,16 @@ impl Target {
         Failure::Remote(format!("can't talk to {self}: {error}{hint}"))
     }
 
-    /// Connects to the first address of the host that accepts. `patience` is the timeout for each address.
-    pub(crate) fn dial(&self, patience: Duration) -> io::Result<TcpStream> {
+    /// Connects to the first address of the host that accepts. `timeout` applies to each address.
+    pub(crate) fn dial(&self, timeout: Duration) -> io::Result<TcpStream> {
         let mut last = io::Error::new(io::ErrorKind::NotFound, "the host has no address");
-        for address in self.look_up(patience)? {
-            match TcpStream::connect_timeout(&address, patience) {
+        for address in self.resolve(timeout)? {
+            match TcpStream::connect_timeout(&address, timeout) {
                 Ok(stream) => {
                     stream.set_nodelay(true)?;
                     return Ok(stream);
                 }
-                Err(error) => last = in_words(error, patience),
+                Err(error) => last = describe(error, timeout),
             }
         }
         Err(last)
@@ -80,14 +80,14 @@ impl Target {
 
     /// Resolves the host name. That happens on a separate thread, because a program can't set a timeout for the
     /// system's resolver.
-    fn look_up(&self, patience: Duration) -> io::Result<Vec<SocketAddr>> {
+    fn resolve(&self, timeout: Duration) -> io::Result<Vec<SocketAddr>> {
         if let Ok(ip) = self.host.parse() {
             return Ok(vec![SocketAddr::new(ip, self.port)]);
         }
         let (name, (sender, found)) = ((self.host.clone(), self.port), mpsc::channel());
         thread::Builder::new().spawn(move || sender.send(name.to_socket_addrs()))?;
-        let found = found.recv_timeout(patience).map_err(|_| {
-            io::Error::other(format!("the name server gave {}", no_answer(patience)))
+        let found = found.recv_timeout(timeout).map_err(|_| {
+            io::Error::other(format!("the name server gave {}", timeout_error(timeout)))
         })?;
         Ok(found?.collect())
     }

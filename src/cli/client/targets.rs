@@ -7,7 +7,7 @@ use std::{fmt, io, slice, time::Duration};
 
 use base::address::split_list;
 
-use super::{access::Access, connection::Connection, target::Target};
+use super::{connection::Connection, options::ConnectOptions, target::Target};
 use crate::cli::{failure::Failure, output::warn};
 
 /// A non-empty list of server addresses.
@@ -44,8 +44,8 @@ impl Targets {
         self.iter().find_map(|target| target.database)
     }
 
-    /// Drops the passwords of the URLs, which would override that of an [`Access`].
-    pub(crate) fn forget_logins(&mut self) {
+    /// Drops the passwords of the URLs, which would override the one in [`ConnectOptions`].
+    pub(crate) fn clear_credentials(&mut self) {
         self.0.iter_mut().for_each(|target| target.login = None);
     }
 
@@ -54,27 +54,28 @@ impl Targets {
         self.0.sort_by_key(|target| target.host == failed.host && target.port == failed.port);
     }
 
-    /// Connects and logs in to one of the nodes. `patience` is the timeout unless `--timeout` gives one.
-    pub(crate) fn enter(
+    /// Connects and logs in to one of the nodes. `timeout` applies unless `--timeout` is given.
+    pub(crate) fn connect_any(
         &self,
-        access: &Access,
-        patience: Duration,
+        options: &ConnectOptions,
+        timeout: Duration,
     ) -> Result<(Target, Connection), Failure> {
-        self.choose(access, |target, access| Connection::enter(target, access, patience))
+        self.choose(options, |target, options| Connection::connect(target, options, timeout))
     }
 
     /// Uses `open` to connect to the first node that can reach a majority, or else to the first node that answers.
     pub(crate) fn choose(
         &self,
-        access: &Access,
-        open: impl Fn(&Target, &Access) -> io::Result<Connection>,
+        options: &ConnectOptions,
+        open: impl Fn(&Target, &ConnectOptions) -> io::Result<Connection>,
     ) -> Result<(Target, Connection), Failure> {
         let (mut chosen, mut failures) = (None, Vec::new());
         for (at, target) in self.iter().enumerate() {
-            let has_rival = chosen.is_some() || at + 1 < self.0.len();
-            let access = access.to(target)?.needed(access.is_needed() && !has_rival);
-            let opened = open(target, &access).and_then(|mut connection| {
-                Ok((!has_rival || serves(&mut connection)?, connection))
+            let has_alternative = chosen.is_some() || at + 1 < self.0.len();
+            let options =
+                options.for_target(target)?.required(options.is_required() && !has_alternative);
+            let opened = open(target, &options).and_then(|mut connection| {
+                Ok((!has_alternative || can_serve(&mut connection)?, connection))
             });
             match opened {
                 Ok((true, connection)) => {
@@ -93,11 +94,11 @@ impl Targets {
 
 /// Returns false if the node refuses the login, is loading its data or can't reach a majority. Returns true if the user
 /// may not run INFO.
-fn serves(connection: &mut Connection) -> io::Result<bool> {
+fn can_serve(connection: &mut Connection) -> io::Result<bool> {
     if connection.refusal.is_some() {
         return Ok(false);
     }
-    let info = connection.ask(&["INFO"])?;
+    let info = connection.call(&["INFO"])?;
     let text = info.lossy_text();
     let is_loading = info.error().is_some_and(|error| error.starts_with("LOADING"));
     Ok(!is_loading && !text.lines().any(|line| matches!(line, "majority_reached:0" | "loading:1")))
@@ -128,8 +129,8 @@ mod tests {
         let mut targets = Targets::parse("redis://:a,b@db1:1/2, db2,3").expect("valid");
         assert_eq!(targets.to_string(), "db1:1,db2:9000,localhost:3");
         assert_eq!(targets.database(), Some(2));
-        let access = Access::default().to_all(&targets).expect("it needs no files");
-        assert_eq!(access.login(), Some(vec!["AUTH", "a,b"]));
+        let options = ConnectOptions::default().for_targets(&targets).expect("it needs no files");
+        assert_eq!(options.auth_request(), Some(vec!["AUTH", "a,b"]));
         targets.demote(&targets.0[0].clone());
         assert_eq!(targets.to_string(), "db2:9000,localhost:3,db1:1");
         let error = Targets::parse("redis://db1/1,redis://db2/2").expect_err("which one?");

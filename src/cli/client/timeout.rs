@@ -14,7 +14,7 @@ const TIMEOUT_MIN: Duration = Duration::from_millis(1);
 
 #[derive(Debug, Args)]
 pub(crate) struct TimeoutFlag {
-    /// Give up on a node that is silent for this long, like 2, 0.5, 500ms or 1m; 0 is no limit [default: see below]
+    /// Give up on a node that is silent for this long, like 2, 0.5, 500ms or 1m; 0 means no limit [default: see below]
     #[arg(short, long, value_name = "SECONDS", value_parser = parse, help_heading = None)]
     pub(crate) timeout: Option<Duration>,
 }
@@ -38,7 +38,7 @@ fn parse(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Returns the error for a server that did not reply within `waited`.
-pub(super) fn no_answer(waited: Duration) -> io::Error {
+pub(super) fn timeout_error(waited: Duration) -> io::Error {
     let text = format!("no answer within {} s", waited.as_millis() as f64 / 1000.0);
     io::Error::new(io::ErrorKind::TimedOut, text)
 }
@@ -49,9 +49,9 @@ pub(super) fn is_timeout(error: &io::Error) -> bool {
 }
 
 /// Makes a socket error readable: a timeout states its duration, and other errors lose their OS error number.
-pub(super) fn in_words(error: io::Error, timeout: Duration) -> io::Error {
+pub(super) fn describe(error: io::Error, timeout: Duration) -> io::Error {
     if is_timeout(&error) {
-        return no_answer(timeout);
+        return timeout_error(timeout);
     }
     match error.to_string().split_once(" (os error ") {
         Some((words, _)) => io::Error::new(error.kind(), words),

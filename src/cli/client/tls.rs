@@ -74,15 +74,15 @@ impl Tls {
         let mut authorities = Authorities::default();
         let builder = match &flags.cacert {
             _ if flags.insecure => {
-                let trusting = Arc::new(TrustsAll { provider: Arc::clone(&provider) });
-                builder.dangerous().with_custom_certificate_verifier(trusting)
+                let verifier = Arc::new(NoVerification { provider: Arc::clone(&provider) });
+                builder.dangerous().with_custom_certificate_verifier(verifier)
             }
             Some(file) => {
                 let roots;
                 (authorities, roots) = Authorities::read(file).map_err(Failure::refused)?;
                 builder.with_root_certificates(roots)
             }
-            None => builder.with_root_certificates(of_system()?),
+            None => builder.with_root_certificates(system_roots()?),
         };
         let config = match (&flags.cert, &flags.key) {
             (Some(cert), Some(key)) => {
@@ -106,14 +106,14 @@ impl Tls {
         // The zone of an IPv6 address is local to this machine, and not part of the server's name.
         let host = self.name.as_deref().unwrap_or(host).split('%').next().unwrap_or_default();
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            io::Error::other(format!("no certificate can be for the name {host:?}; use --sni"))
+            io::Error::other(format!("{host:?} is not a valid name for a certificate; use --sni"))
         })?;
         ClientConnection::new(Arc::clone(&self.config), name).map_err(io::Error::other)
     }
 }
 
 /// Returns the certificate authorities that this system trusts.
-fn of_system() -> Result<RootCertStore, Failure> {
+fn system_roots() -> Result<RootCertStore, Failure> {
     let mut store = RootCertStore::empty();
     let found = rustls_native_certs::load_native_certs();
     // Skip unusable certificates: system stores have some that are not authorities, or that can't be parsed.
@@ -128,17 +128,17 @@ fn of_system() -> Result<RootCertStore, Failure> {
 }
 
 /// Gives a TLS error a readable message. Other errors are returned unchanged.
-pub(super) fn explained(error: io::Error) -> io::Error {
+pub(super) fn describe_io_error(error: io::Error) -> io::Error {
     let cause = error.get_ref().and_then(|cause| cause.downcast_ref());
-    match cause.map(in_words) {
+    match cause.map(describe) {
         Some(text) => io::Error::new(error.kind(), text),
         None => error,
     }
 }
 
-fn in_words(error: &Error) -> String {
+fn describe(error: &Error) -> String {
     let text = match error {
-        Error::InvalidCertificate(error) => return of_certificate(error),
+        Error::InvalidCertificate(error) => return describe_certificate_error(error),
         Error::InvalidMessage(_) => {
             "the server does not speak TLS at this port; leave out --tls, or use redis:// without the \
              second s"
@@ -148,20 +148,19 @@ fn in_words(error: &Error) -> String {
                 "the server asks for a certificate; give one with --cert and --key"
             }
             AlertDescription::HandshakeFailure => {
-                "the server has no TLS at this port, and then --tls must be left out; or it has no cipher \
-                 in common with this program"
+                "the server has no TLS on this port, so leave out --tls; or it has no cipher in common with this client"
             }
-            AlertDescription::CertificateExpired => "the certificate of --cert has expired",
+            AlertDescription::CertificateExpired => "the --cert certificate has expired",
             AlertDescription::BadCertificate
             | AlertDescription::CertificateUnknown
             | AlertDescription::UnsupportedCertificate => {
-                "the server refuses the certificate of --cert; its log says why"
+                "the server refuses the --cert certificate; its log says why"
             }
             AlertDescription::DecryptError | AlertDescription::UnknownCA => {
-                "the server does not trust the certificate of --cert: another authority has signed it"
+                "the server does not trust the --cert certificate: a different CA signed it"
             }
             AlertDescription::ProtocolVersion => {
-                "the server speaks only versions of TLS before 1.2, which are not safe"
+                "the server supports only TLS versions before 1.2, which are insecure"
             }
             alert => return format!("the server ended the TLS handshake: {alert:?}"),
         },
@@ -170,10 +169,10 @@ fn in_words(error: &Error) -> String {
     text.to_owned()
 }
 
-fn of_certificate(error: &CertificateError) -> String {
+fn describe_certificate_error(error: &CertificateError) -> String {
     let text = match error {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "the authority that signed the server's certificate is not known here; give its certificate \
+            "the CA that signed the server's certificate is not trusted; give its certificate \
              with --cacert FILE (`quorate ca` prints that of a cluster)"
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
@@ -202,11 +201,11 @@ fn of_certificate(error: &CertificateError) -> String {
 
 /// A verifier that accepts every certificate, but still requires proof that the server has its private key.
 #[derive(Debug)]
-struct TrustsAll {
+struct NoVerification {
     provider: Arc<CryptoProvider>,
 }
 
-impl ServerCertVerifier for TrustsAll {
+impl ServerCertVerifier for NoVerification {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

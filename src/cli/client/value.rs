@@ -95,7 +95,7 @@ impl Value {
 
 fn read(stream: &mut impl BufRead, depth: usize) -> io::Result<Value> {
     let line = read_line(stream)?;
-    let (kind, rest) = line.split_first().ok_or_else(|| broken("an empty line"))?;
+    let (kind, rest) = line.split_first().ok_or_else(|| protocol_error("an empty line"))?;
     Ok(match kind {
         b'+' => Value::Simple(text(rest)),
         b'-' => Value::Error(text(rest)),
@@ -106,7 +106,7 @@ fn read(stream: &mut impl BufRead, depth: usize) -> io::Result<Value> {
         b'#' => Value::Boolean(match rest {
             b"t" => true,
             b"f" => false,
-            _ => return Err(broken("an invalid boolean")),
+            _ => return Err(protocol_error("an invalid boolean")),
         }),
         b'$' => match read_bulk(stream, rest, BULK_SIZE_MAX)? {
             Some(bytes) => Value::Bulk(bytes),
@@ -122,7 +122,7 @@ fn read(stream: &mut impl BufRead, depth: usize) -> io::Result<Value> {
             None => Value::Null,
         },
         b'*' | b'~' | b'>' | b'%' | b'|' => return read_aggregate(stream, *kind, rest, depth),
-        _ => return Err(broken("not RESP; does this server speak the Redis protocol?")),
+        _ => return Err(protocol_error("not RESP; does this server speak the Redis protocol?")),
     })
 }
 
@@ -132,14 +132,14 @@ fn read_aggregate(
     count: &[u8],
     depth: usize,
 ) -> io::Result<Value> {
-    let depth = depth.checked_sub(1).ok_or_else(|| broken("nested too deeply"))?;
+    let depth = depth.checked_sub(1).ok_or_else(|| protocol_error("nested too deeply"))?;
     let count = number(count)?;
     // The null list of RESP2.
     if count == -1 {
         return Ok(Value::Null);
     }
     let count = u64::try_from(count).ok().filter(|count| *count <= ELEMENTS_MAX);
-    let count = count.ok_or_else(|| broken("a list of an invalid length"))?;
+    let count = count.ok_or_else(|| protocol_error("a list of an invalid length"))?;
     if matches!(kind, b'%' | b'|') {
         let mut pairs = Vec::new();
         for _ in 0..count {
@@ -165,14 +165,14 @@ fn read_bulk(stream: &mut impl BufRead, size: &[u8], size_max: u64) -> io::Resul
         return Ok(None);
     }
     let size = u64::try_from(size).ok().filter(|size| *size <= size_max);
-    let size = size.ok_or_else(|| broken("a string of an invalid length"))?;
+    let size = size.ok_or_else(|| protocol_error("a string of an invalid length"))?;
     let mut bytes = Vec::new();
     stream.take(size + 2).read_to_end(&mut bytes)?;
     if bytes.len() as u64 != size + 2 {
         return Err(closed());
     }
     if !bytes.ends_with(b"\r\n") {
-        return Err(broken("a string of another length than announced"));
+        return Err(protocol_error("a string that does not have its announced length"));
     }
     bytes.truncate(bytes.len() - 2);
     Ok(Some(bytes))
@@ -185,19 +185,23 @@ fn read_line(stream: &mut impl BufRead) -> io::Result<Vec<u8>> {
         line.truncate(line.len() - 2);
         return Ok(line);
     }
-    Err(if line.len() as u64 == LINE_SIZE_MAX { broken("too long a line") } else { closed() })
+    Err(if line.len() as u64 == LINE_SIZE_MAX {
+        protocol_error("a line that is too long")
+    } else {
+        closed()
+    })
 }
 
 fn number(digits: &[u8]) -> io::Result<i64> {
     let parsed = str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
-    parsed.ok_or_else(|| broken("an invalid number"))
+    parsed.ok_or_else(|| protocol_error("an invalid number"))
 }
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn broken(what: &str) -> io::Error {
+fn protocol_error(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("the reply is {what}"))
 }
 

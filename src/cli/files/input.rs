@@ -11,12 +11,12 @@ use std::{
 
 use crate::cli::{
     failure::Failure,
-    output::{plain, size},
+    output::{escape_controls, size},
     progress::Progress,
 };
 
 /// The file name that stands for standard input or output.
-pub(crate) const STANDARD: &str = "-";
+pub(crate) const STDIO: &str = "-";
 /// Number of leading bytes that identify the type of a file.
 const START_SIZE: u64 = 8;
 /// Number of bytes copied between two progress updates.
@@ -43,13 +43,17 @@ impl InputFile {
         kind: &str,
         advice: &str,
     ) -> Result<Self, Failure> {
-        let standard = path == Path::new(STANDARD);
-        let name = if standard { "standard input".to_owned() } else { plain(path.display()) };
-        let cant = |error| Failure::Refused(format!("can't open {name}: {error}"));
-        let file = if standard { None } else { Some(File::open(path).map_err(cant)?) };
-        let sort = file.as_ref().map(File::metadata).transpose()?.map(|about| about.file_type());
-        if sort.map_or_else(|| io::stdin().is_terminal(), |sort| !sort.is_file() && !sort.is_fifo())
-        {
+        let is_stdin = path == Path::new(STDIO);
+        let name =
+            if is_stdin { "standard input".to_owned() } else { escape_controls(path.display()) };
+        let open_failed = |error| Failure::Refused(format!("can't open {name}: {error}"));
+        let file = if is_stdin { None } else { Some(File::open(path).map_err(open_failed)?) };
+        let file_type =
+            file.as_ref().map(File::metadata).transpose()?.map(|metadata| metadata.file_type());
+        if file_type.map_or_else(
+            || io::stdin().is_terminal(),
+            |file_type| !file_type.is_file() && !file_type.is_fifo(),
+        ) {
             return Err(Failure::Refused(format!(
                 "{name} is no {kind}: it is not a file; {advice}"
             )));
@@ -59,11 +63,13 @@ impl InputFile {
             None => Box::new(io::stdin()),
         };
         let mut start = Vec::new();
-        bytes.by_ref().take(START_SIZE).read_to_end(&mut start).map_err(cant)?;
+        bytes.by_ref().take(START_SIZE).read_to_end(&mut start).map_err(open_failed)?;
         if !magics.iter().any(|magic| start.starts_with(magic)) {
             return Err(Failure::Refused(format!("{name} is no {kind}; {advice}")));
         }
-        let (file, path) = match file.filter(|_| sort.is_some_and(|sort| sort.is_file())) {
+        let (file, path) = match file
+            .filter(|_| file_type.is_some_and(|file_type| file_type.is_file()))
+        {
             Some(file) => (file, Some(path.to_owned())),
             None => {
                 let failed = |e| Failure::disk("keep the input in", env::temp_dir().display(), &e);

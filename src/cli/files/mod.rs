@@ -4,5 +4,5 @@ mod input;
 mod output;
 pub(crate) mod paths;
 
-pub(crate) use input::{InputFile, STANDARD};
+pub(crate) use input::{InputFile, STDIO};
 pub(crate) use output::OutputFile;

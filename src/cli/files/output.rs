@@ -18,10 +18,10 @@ use os::PRIVATE_FILE_MODE;
 use rustix::fs::{AtFlags, CWD, linkat};
 use tempfile::TempPath;
 
-use super::input::STANDARD;
+use super::input::STDIO;
 use crate::cli::{
     failure::Failure,
-    output::{plain, warn},
+    output::{escape_controls, warn},
 };
 
 pub(crate) struct OutputFile {
@@ -33,12 +33,12 @@ pub(crate) struct OutputFile {
     /// The directory for temporary files.
     pub(crate) folder: PathBuf,
     /// The file's temporary name, on systems that can't create an unnamed file.
-    hidden: Option<TempPath>,
+    temporary_name: Option<TempPath>,
 }
 
 impl OutputFile {
     pub(crate) fn create(path: &Path) -> Result<Self, Failure> {
-        if path == Path::new(STANDARD) {
+        if path == Path::new(STDIO) {
             if io::stdout().is_terminal() {
                 let text = "standard output is a terminal; redirect it, or name a file";
                 return Err(Failure::Refused(text.to_owned()));
@@ -50,15 +50,21 @@ impl OutputFile {
                 warn(format_args!("can't make the output readable for its owner only: {error}"));
             }
             let name = "standard output".to_owned();
-            return Ok(Self { file, path: None, name, folder: env::temp_dir(), hidden: None });
+            return Ok(Self {
+                file,
+                path: None,
+                name,
+                folder: env::temp_dir(),
+                temporary_name: None,
+            });
         }
-        let name = plain(path.display());
+        let name = escape_controls(path.display());
         if path.symlink_metadata().is_ok() {
             return Err(Failure::Refused(format!("{name} exists; choose another name")));
         }
         let folder = path.parent().filter(|parent| !parent.as_os_str().is_empty());
         let folder = folder.unwrap_or_else(|| Path::new(".")).to_owned();
-        let (file, hidden) = if let Some(file) = unnamed(&folder) {
+        let (file, temporary_name) = if let Some(file) = create_unnamed(&folder) {
             (file, None)
         } else {
             let mut builder = tempfile::Builder::new();
@@ -66,10 +72,10 @@ impl OutputFile {
                 .prefix(".quorate-backup-")
                 .permissions(Permissions::from_mode(PRIVATE_FILE_MODE));
             let made = builder.tempfile_in(&folder).map_err(|error| refusal(&name, &error))?;
-            let (file, hidden) = made.into_parts();
-            (file, Some(hidden))
+            let (file, temporary_name) = made.into_parts();
+            (file, Some(temporary_name))
         };
-        Ok(Self { file, path: Some(path.to_owned()), name, folder, hidden })
+        Ok(Self { file, path: Some(path.to_owned()), name, folder, temporary_name })
     }
 
     pub(crate) fn failure(&self, error: &io::Error) -> Failure {
@@ -85,9 +91,9 @@ impl OutputFile {
             self.file.sync_all().map_err(|error| self.failure(&error))?;
         }
         let Some(path) = &self.path else { return Ok(()) };
-        let named = match self.hidden.take() {
-            Some(hidden) => hidden.persist_noclobber(path).map_err(io::Error::from),
-            None => linkat(CWD, handle(&self.file), CWD, path, AtFlags::SYMLINK_FOLLOW)
+        let named = match self.temporary_name.take() {
+            Some(temporary_name) => temporary_name.persist_noclobber(path).map_err(io::Error::from),
+            None => linkat(CWD, proc_path(&self.file), CWD, path, AtFlags::SYMLINK_FOLLOW)
                 .map_err(io::Error::from),
         };
         named.map_err(|error| refusal(&self.name, &error))?;
@@ -99,20 +105,20 @@ fn refusal(name: &str, error: &io::Error) -> Failure {
     Failure::Refused(format!("can't write {name}: {error}"))
 }
 
-fn handle(file: &File) -> PathBuf {
+fn proc_path(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
 
 /// Creates an unnamed file (`O_TMPFILE`), which leaves nothing behind if the process is killed.
 #[cfg(target_os = "linux")]
-fn unnamed(folder: &Path) -> Option<File> {
+fn create_unnamed(folder: &Path) -> Option<File> {
     use rustix::fs::{OFlags, open};
     let file =
         open(folder, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, PRIVATE_FILE_MODE.into());
-    file.ok().map(File::from).filter(|file| handle(file).exists())
+    file.ok().map(File::from).filter(|file| proc_path(file).exists())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn unnamed(_folder: &Path) -> Option<File> {
+fn create_unnamed(_folder: &Path) -> Option<File> {
     None
 }

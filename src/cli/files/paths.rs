@@ -62,13 +62,13 @@ fn mistake(name: &str) -> Option<&'static str> {
     let begins_variable = |c: char| c.is_ascii_alphabetic() || matches!(c, '{' | '(' | '_');
     let is_quote = |c: char| matches!(c, '"' | '\'' | '\u{2018}'..='\u{201f}');
     if name.split('$').skip(1).any(|rest| rest.starts_with(begins_variable)) {
-        Some("variables in a path are not expanded; write the whole path")
+        Some("variables in a path are not expanded; write the full path")
     } else if name.contains(char::is_control) {
         Some("it has a control character, such as the CR of a Windows line end")
     } else if name.trim() != name {
         Some("a name in it begins or ends with a space")
     } else if name.starts_with(is_quote) || name.ends_with('"') {
-        Some("quotes would be a part of the name; leave them out")
+        Some("the quotes would become part of the name; leave them out")
     } else {
         None
     }

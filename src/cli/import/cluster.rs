@@ -8,7 +8,7 @@ use base::slot::SLOTS;
 
 use super::scan::Server;
 use crate::cli::{
-    client::{Access, Target, Value},
+    client::{ConnectOptions, Target, Value},
     failure::Failure,
 };
 
@@ -18,12 +18,12 @@ const FIELDS_BEFORE_SLOTS: usize = 8;
 pub(super) struct Cluster {
     pub(super) primaries: Vec<Target>,
     /// The slots that each primary reported before the import.
-    claims: Vec<Claim>,
+    owned: Vec<OwnedSlots>,
 }
 
 /// What a node reports about its own slots.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Claim {
+struct OwnedSlots {
     /// The first and the last slot of each range.
     ranges: Vec<(u32, u32)>,
     is_moving: bool,
@@ -33,13 +33,14 @@ impl Cluster {
     /// Finds the primaries of the cluster that `server` belongs to. Returns `None` if the user may not run CLUSTER
     /// SLOTS or CLUSTER NODES.
     pub(super) fn find(
-        (source, server): (&Target, &mut Server),
-        access: &Access,
+        source: &Target,
+        server: &mut Server,
+        options: &ConnectOptions,
     ) -> Result<Option<Self>, Failure> {
         let (Some(slots), Some(_)) = (server.cluster("SLOTS")?, server.cluster("NODES")?) else {
             return Ok(None);
         };
-        let mut cluster = Self { primaries: Vec::new(), claims: Vec::new() };
+        let mut cluster = Self { primaries: Vec::new(), owned: Vec::new() };
         for (host, port) in primaries(&slots).ok_or_else(|| server.unexpected(&slots))? {
             let host = if host.is_empty() { &source.host } else { host };
             let primary = Target::parse_with(host, Some(port))?;
@@ -47,64 +48,70 @@ impl Cluster {
                 cluster.primaries.push(primary);
             }
         }
-        cluster.claims = cluster.ask_all(access)?;
+        cluster.owned = cluster.fetch_slots(options)?;
         Ok(Some(cluster))
     }
 
     /// Returns why the import may miss keys, as far as that is known before it starts.
-    pub(super) fn why_unsettled(&self) -> Option<String> {
-        why_unsettled(&self.claims)
+    pub(super) fn why_unstable(&self) -> Option<String> {
+        why_unstable(&self.owned)
     }
 
     /// Returns why the finished import may have missed keys, if the slots of a primary have changed since it started.
-    pub(super) fn why_incomplete(&self, access: &Access) -> Result<Option<String>, Failure> {
+    pub(super) fn why_incomplete(
+        &self,
+        options: &ConnectOptions,
+    ) -> Result<Option<String>, Failure> {
         let why = "is a Redis Cluster that moved slots or changed a primary during the import, so keys may be \
                    missing; import it again";
-        Ok((self.ask_all(access)? != self.claims).then(|| why.to_owned()))
+        Ok((self.fetch_slots(options)? != self.owned).then(|| why.to_owned()))
     }
 
-    fn ask_all(&self, access: &Access) -> Result<Vec<Claim>, Failure> {
-        let ask = |primary| {
-            let mut server = Server::connect(primary, access)?;
+    fn fetch_slots(&self, options: &ConnectOptions) -> Result<Vec<OwnedSlots>, Failure> {
+        let fetch = |primary| {
+            let mut server = Server::connect(primary, options)?;
             let nodes = server.cluster("NODES")?.unwrap_or(Value::Null);
-            let claim = nodes.text().and_then(|text| Claim::read(str::from_utf8(text).ok()?));
-            claim.ok_or_else(|| server.unexpected(&nodes))
+            let own_slots =
+                nodes.text().and_then(|text| OwnedSlots::read(str::from_utf8(text).ok()?));
+            own_slots.ok_or_else(|| server.unexpected(&nodes))
         };
-        self.primaries.iter().map(ask).collect()
+        self.primaries.iter().map(fetch).collect()
     }
 }
 
-impl Claim {
+impl OwnedSlots {
     /// Parses the node's own line in the reply to CLUSTER NODES. A slot that is being migrated is in brackets.
     fn read(nodes: &str) -> Option<Self> {
         let is_own =
             |line: &&str| line.split(' ').nth(2).is_some_and(|flags| flags.contains("myself"));
-        let mut claim = Self::default();
+        let mut own_slots = Self::default();
         for slots in nodes.lines().find(is_own)?.split_whitespace().skip(FIELDS_BEFORE_SLOTS) {
             if slots.starts_with('[') {
-                claim.is_moving = true;
+                own_slots.is_moving = true;
             } else {
                 let (first, last) = slots.split_once('-').unwrap_or((slots, slots));
                 let range = first.parse().ok().zip(last.parse().ok());
-                claim.ranges.push(range.filter(|(first, last)| first <= last && *last < SLOTS)?);
+                own_slots
+                    .ranges
+                    .push(range.filter(|(first, last)| first <= last && *last < SLOTS)?);
             }
         }
-        Some(claim)
+        Some(own_slots)
     }
 }
 
-fn why_unsettled(claims: &[Claim]) -> Option<String> {
+fn why_unstable(owned: &[OwnedSlots]) -> Option<String> {
     let mut owners = vec![0_usize; SLOTS as usize];
-    for (first, last) in claims.iter().flat_map(|claim| &claim.ranges) {
+    for (first, last) in owned.iter().flat_map(|own_slots| &own_slots.ranges) {
         (*first..=*last).for_each(|slot| owners[slot as usize] += 1);
     }
     let state = match owners.iter().filter(|count| **count != 1).count() {
-        0 if claims.iter().any(|claim| claim.is_moving) => "is moving slots".to_owned(),
+        0 if owned.iter().any(|own_slots| own_slots.is_moving) => "is moving slots".to_owned(),
         0 => return None,
         odd => format!("has no primary, or several, for {odd} of its slots"),
     };
     Some(format!(
-        "is a Redis Cluster that {state}, so keys may be missed; wait until `redis-cli --cluster check` is content"
+        "is a Redis Cluster that {state}, so keys may be missed; wait until `redis-cli --cluster check` passes"
     ))
 }
 
@@ -125,8 +132,8 @@ fn primaries(slots: &Value) -> Option<Vec<(&str, u16)>> {
 mod tests {
     use super::*;
 
-    fn claim(slots: &str) -> Option<Claim> {
-        Claim::read(&format!(
+    fn own_slots(slots: &str) -> Option<OwnedSlots> {
+        OwnedSlots::read(&format!(
             "a 10.0.0.1:1@2 master - 0 0 1 connected 7\nb :3@4 myself,master - 0 0 2 connected {slots}\n"
         ))
     }
@@ -139,10 +146,10 @@ mod tests {
             (["0-101", "100-16383"], Some("for 2 of its slots")),
             (["0-99 [99->-a]", "100-16383"], Some("is moving slots")),
         ] {
-            let told = why_unsettled(&slots.map(|slots| claim(slots).unwrap()));
-            assert_eq!(told.is_some(), why.is_some(), "{slots:?}");
-            assert!(told.unwrap_or_default().contains(why.unwrap_or_default()), "{slots:?}");
+            let report = why_unstable(&slots.map(|slots| own_slots(slots).unwrap()));
+            assert_eq!(report.is_some(), why.is_some(), "{slots:?}");
+            assert!(report.unwrap_or_default().contains(why.unwrap_or_default()), "{slots:?}");
         }
-        assert_eq!(["16384", "5-4", "x"].map(claim), [None, None, None]);
+        assert_eq!(["16384", "5-4", "x"].map(own_slots), [None, None, None]);
     }
 }

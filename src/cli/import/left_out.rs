@@ -13,7 +13,7 @@ use serde_json::{Value as Json, json};
 use crate::cli::{
     failure::Failure,
     files::OutputFile,
-    output::{keys, shown_key},
+    output::{display_key, keys},
 };
 
 /// Maximum number of example keys for each reason.
@@ -23,14 +23,14 @@ const EXAMPLES_MAX: usize = 3;
 const REASONS_MAX: usize = 64;
 
 pub(super) struct LeftOut {
-    reasons: BTreeMap<String, Tally>,
+    reasons: BTreeMap<String, ReasonCount>,
     list: Option<(BufWriter<File>, OutputFile)>,
     /// Number of Lua function libraries that were left out.
     pub(super) libraries: u64,
 }
 
 #[derive(Default)]
-struct Tally {
+struct ReasonCount {
     count: u64,
     examples: Vec<String>,
 }
@@ -47,7 +47,7 @@ impl LeftOut {
     pub(super) fn add(&mut self, reason: &str, db: u64, key: &[u8]) -> Result<(), Failure> {
         let examples = &mut self.count(reason, 1).examples;
         if examples.len() < EXAMPLES_MAX {
-            examples.push(shown_key(key));
+            examples.push(display_key(key));
         }
         let Some((list, output)) = &mut self.list else { return Ok(()) };
         writeln!(list, "{db}\t{reason}\t{}", key.escape_ascii()).map_err(|e| output.failure(&e))
@@ -57,11 +57,11 @@ impl LeftOut {
         self.count(reason, count);
     }
 
-    fn count(&mut self, reason: &str, count: u64) -> &mut Tally {
+    fn count(&mut self, reason: &str, count: u64) -> &mut ReasonCount {
         let fits = self.reasons.len() < REASONS_MAX || self.reasons.contains_key(reason);
-        let tally = self.reasons.entry(if fits { reason } else { "other" }.to_owned()).or_default();
-        tally.count = tally.count.saturating_add(count);
-        tally
+        let entry = self.reasons.entry(if fits { reason } else { "other" }.to_owned()).or_default();
+        entry.count = entry.count.saturating_add(count);
+        entry
     }
 
     /// Flushes the list of keys, if one was requested, and gives the file its final name.
@@ -72,14 +72,15 @@ impl LeftOut {
     }
 
     pub(super) fn json(&self) -> Json {
-        let told = |tally: &Tally| json!({ "keys": tally.count, "examples": tally.examples });
-        self.reasons.iter().map(|(reason, tally)| (reason, told(tally))).collect()
+        let report =
+            |entry: &ReasonCount| json!({ "keys": entry.count, "examples": entry.examples });
+        self.reasons.iter().map(|(reason, entry)| (reason, report(entry))).collect()
     }
 }
 
 impl fmt::Display for LeftOut {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (reason, Tally { count, examples }) in &self.reasons {
+        for (reason, ReasonCount { count, examples }) in &self.reasons {
             write!(f, "left out    {reason}: {}", keys(*count))?;
             if !examples.is_empty() {
                 let more = if *count > examples.len() as u64 { ", ..." } else { "" };

@@ -24,16 +24,16 @@ use data::{
 use serde_json::json;
 
 use super::{
-    client::{Access, Login, Target, Targets, login},
+    client::{ConnectOptions, Login, Target, Targets, login},
     failure::Failure,
     files::InputFile,
     loader::{Content, Destination, Loader, ResumeFlags},
-    output::{duration, keys, now_ms, plain, say, warn},
+    output::{duration, escape_controls, keys, now_ms, print, warn},
     progress::Progress,
 };
 use cluster::Cluster;
 use left_out::LeftOut;
-use scan::{Found, Server};
+use scan::{ScanResult, Server};
 use source_state::SourceState;
 
 /// Number of bytes that are read from a file at a time.
@@ -45,10 +45,10 @@ Examples:
   quorate import dump.rdb --to localhost:9000       import databases 0 and 3 to 15 of the file
   quorate import redis://db1:6379 --db 0,5=5,1=3    from a server: databases 0 and 5, and 1 into 3
   quorate import redis://db1:6379 --replace-all     after a rehearsal: delete what is here first
-  redis-cli -h db1 --rdb - | quorate import -       a snapshot of a server
+  redis-cli -h db1 --rdb - | quorate import -       import a snapshot of a server
 
 Strings, hashes, lists, sets, sorted sets and streams are imported with their expiry times, and replace
-keys of the same name. What does not exist here is left out and listed. Databases 0 and 3 to 15 are
+keys of the same name. Unsupported keys are left out and listed. Databases 0 and 3 to 15 are
 strong here, and keep their numbers unless --db or the URL chooses. 1 and 2 have weaker consistency
 levels and only strings unless the nodes run with --strong-databases all. A file is checked to its end
 before the first key is written.
@@ -61,9 +61,9 @@ Any node of a Redis Cluster stands for all its primaries.
 A source that is known to lack writes is refused: the base file of an append-only folder, a replica
 that is not in sync with its primary, or a Redis Cluster that is moving slots.
 
-The flags for login are for the cluster. The source has its password in the URL or in
---source-password-file. It uses TLS, with the flags for that, if its URL begins with rediss://.
---timeout is for both; the default is 60 seconds, and 5 to connect.";
+The login flags apply to the cluster. Give the source's password in its URL or with
+--source-password-file. The source uses TLS, with the TLS flags, if its URL begins with rediss://.
+--timeout applies to both; the default is 60 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -72,12 +72,12 @@ pub(crate) struct Import {
     /// Import this RDB file (- is standard input), or the server at this redis:// or rediss:// URL
     source: PathBuf,
 
-    /// Write to the cluster of these running nodes; one that answers is enough
+    /// Write to a running cluster through one of these nodes
     #[arg(long, value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     to: String,
 
-    /// Import these databases of Redis, each into database TO (0 to 15), that of --to, or 0
-    /// [default: that of the URL, or all that are strong here]
+    /// Import these Redis databases, each into database TO (0 to 15), or else that of --to, or else 0
+    /// [default: the database in the source URL, or all that are strong here]
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     db: Vec<(u64, Option<Destination>)>,
 
@@ -121,7 +121,7 @@ pub(crate) struct Import {
 }
 
 /// The state of an import in progress.
-struct Run {
+struct ImportState {
     begun: Instant,
     to: Targets,
     databases: BTreeMap<u64, Destination>,
@@ -143,7 +143,7 @@ struct Run {
 }
 
 /// What an RDB file contains besides its keys; see [`rdb::Reader`].
-struct FileFacts {
+struct FileInfo {
     verified: bool,
     libraries: u64,
     is_aof_base: bool,
@@ -157,15 +157,17 @@ impl Import {
         let url = self.source.to_str().filter(|text| text.contains(':') && !self.source.exists());
         let server = url.map(Target::parse).transpose()?;
         let to = Targets::parse(&self.to)?;
-        let of_source = server.as_ref().and_then(|server| server.database);
-        let of_to = Destination::of_url(&to)?;
-        let databases = self.databases(of_source, of_to)?;
+        let source_database = server.as_ref().and_then(|server| server.database);
+        let target_database = Destination::from_url(&to)?;
+        let databases = self.databases(source_database, target_database)?;
         let left_out = LeftOut::new(self.left_out.as_deref())?;
-        let run = Run {
+        let run = ImportState {
             begun: Instant::now(),
             to,
             databases,
-            has_default_databases: self.db.is_empty() && of_source.is_none() && of_to.is_none(),
+            has_default_databases: self.db.is_empty()
+                && source_database.is_none()
+                && target_database.is_none(),
             all_are_strong: self.dry_run.then_some(false),
             loader: None,
             kept: 0,
@@ -180,16 +182,16 @@ impl Import {
         }
     }
 
-    /// Returns the destination of each source database that is to be imported. `of_source` and `of_to` are the
-    /// databases in the URLs of the source and of `--to`.
+    /// Returns the destination of each source database that is to be imported. `source_database` and `target_database`
+    /// are the databases in the URLs of the source and of `--to`.
     fn databases(
         &self,
-        of_source: Option<u16>,
-        of_to: Option<Destination>,
+        source_database: Option<u16>,
+        target_database: Option<Destination>,
     ) -> Result<BTreeMap<u64, Destination>, Failure> {
         let mut databases = BTreeMap::new();
         for (from, to) in &self.db {
-            let to = Destination::either(*to, of_to)?.unwrap_or(Destination::STRONG);
+            let to = Destination::either(*to, target_database)?.unwrap_or(Destination::STRONG);
             if databases.values().any(|taken| to.may_be(*taken))
                 || databases.insert(*from, to).is_some()
             {
@@ -199,7 +201,7 @@ impl Import {
             }
         }
         if databases.is_empty() {
-            match (of_source, of_to) {
+            match (source_database, target_database) {
                 (None, None) => {
                     databases.extend(same_numbers().filter(|(_, to)| to.is_strong().is_some()))
                 }
@@ -211,10 +213,10 @@ impl Import {
     }
 
     /// Connects to the destination cluster, and asks whether its databases 1 and 2 are strong.
-    fn connect<'r>(&self, run: &'r mut Run) -> Result<&'r mut Loader, Failure> {
-        let mut loader = Loader::connect(&run.to, &self.login.access()?.to_all(&run.to)?, 0)?;
-        let asked = loader.pipeline.is_strong(Destination::Numbered(1));
-        run.all_are_strong = asked.map_err(|error| loader.pipeline.node.unreachable(&error))?;
+    fn connect<'r>(&self, run: &'r mut ImportState) -> Result<&'r mut Loader, Failure> {
+        let mut loader = Loader::connect(&run.to, &self.login.options()?.for_targets(&run.to)?, 0)?;
+        let is_strong = loader.pipeline.is_strong(Destination::Numbered(1));
+        run.all_are_strong = is_strong.map_err(|error| loader.pipeline.node.unreachable(&error))?;
         if run.has_default_databases && run.all_are_strong == Some(true) {
             run.databases.extend(same_numbers());
         }
@@ -222,7 +224,7 @@ impl Import {
     }
 
     /// Refuses a source that lacks writes, for the reason `why`. With `--allow-stale` it only warns.
-    fn judge_stale(&self, why: &str) -> Result<(), String> {
+    fn refuse_if_stale(&self, why: &str) -> Result<(), String> {
         if !self.allow_stale {
             return Err(format!("{why}. To import it as it is, add --allow-stale"));
         }
@@ -230,7 +232,7 @@ impl Import {
         Ok(())
     }
 
-    fn import_file(&self, path: &Path, mut run: Run) -> Result<(), Failure> {
+    fn import_file(&self, path: &Path, mut run: ImportState) -> Result<(), Failure> {
         let advice = format!(
             "import takes a file that Redis or Valkey saved, or a redis:// URL. For append-only files, {}",
             append_only::ADVICE
@@ -243,7 +245,7 @@ impl Import {
             if self.dry_run { run.take(key) } else { Ok(()) }
         });
         drop(progress);
-        let FileFacts { verified, libraries, is_aof_base, checksum } =
+        let FileInfo { verified, libraries, is_aof_base, checksum } =
             checked.map_err(|failure| failure.and("nothing was imported"))?;
         run.left_out.libraries = libraries;
         if is_aof_base || input.path.as_deref().is_some_and(append_only::is_base) {
@@ -252,12 +254,12 @@ impl Import {
                 input.name,
                 append_only::ADVICE
             );
-            self.judge_stale(&why).map_err(Failure::Refused)?;
+            self.refuse_if_stale(&why).map_err(Failure::Refused)?;
         } else if let Some(newer) = input.path.as_deref().and_then(append_only::newer_than) {
             warn(format_args!(
                 "{} may lack writes: the append-only file {} is newer; for those, {}",
                 input.name,
-                plain(newer.display()),
+                escape_controls(newer.display()),
                 append_only::ADVICE
             ));
         }
@@ -272,38 +274,39 @@ impl Import {
             self.connect(&mut run)?.total = total;
             let mode = if self.replace_all { " replace-all" } else { "" };
             let job = format!("{checksum} {:?}{mode}", run.databases);
-            run.loader
-                .iter_mut()
-                .try_for_each(|loader| loader.resumable(&self.resume, &input, &job))?;
+            if let Some(loader) = &mut run.loader {
+                loader.enable_resume(&self.resume, &input, &job)?;
+            }
             run.prepare(self.replace_all)?;
             read = read_file(&input, |key, _| run.take(key)).map(drop);
         }
         run.finish(&input.name, read, self.json)
     }
 
-    fn import_server(&self, source: &Target, mut run: Run) -> Result<(), Failure> {
+    fn import_server(&self, source: &Target, mut run: ImportState) -> Result<(), Failure> {
         if self.resume.resume || self.resume.resume_file.is_some() {
-            let text = "only the import of a file can be resumed; that of a server starts over";
+            let text =
+                "only an import from a file can be resumed; an import from a server starts over";
             return Err(Failure::Refused(text.to_owned()));
         }
-        let mut access = self.login.elsewhere(None);
+        let mut options = self.login.for_other_server(None);
         if let Some(file) = &self.source_password_file {
-            access.log_in_as(self.source_user.clone(), login::read(file)?);
+            options.set_credentials(self.source_user.clone(), login::read_password(file)?);
         }
-        let access = access.to(source)?;
-        let mut first = Server::connect(source, &access)?;
+        let options = options.for_target(source)?;
+        let mut first = Server::connect(source, &options)?;
         let state = first.state()?;
         let cluster =
-            if state.is_in_cluster() { self.cluster((source, &mut first), &access)? } else { None };
+            if state.is_in_cluster() { self.cluster(source, &mut first, &options)? } else { None };
         let (targets, states) = match &cluster {
             Some(Cluster { primaries, .. }) => {
-                let state = |primary| Server::connect(primary, &access)?.state();
+                let state = |primary| Server::connect(primary, &options)?.state();
                 (&primaries[..], primaries.iter().map(state).collect::<Result<_, _>>()?)
             }
             None => (slice::from_ref(source), vec![state]),
         };
         for (target, state) in targets.iter().zip(&states) {
-            self.judge_server(target, state.why_stale())?;
+            self.refuse_stale_server(target, state.why_stale())?;
             state.warnings().for_each(|text| warn(format_args!("{target} {text}")));
         }
         run.left_out.libraries =
@@ -319,9 +322,9 @@ impl Import {
         // Connect to each primary only when its turn comes, because the server may close an idle connection.
         let mut only = cluster.is_none().then_some(first);
         let read = targets.iter().zip(&states).try_for_each(|(target, before)| {
-            let mut server = only.take().map_or_else(|| Server::connect(target, &access), Ok)?;
+            let mut server = only.take().map_or_else(|| Server::connect(target, &options), Ok)?;
             let seen = run.scan(&mut server, total)?;
-            self.judge_server(target, server.state()?.why_incomplete(before, seen))
+            self.refuse_stale_server(target, server.state()?.why_incomplete(before, seen))
         });
         let read = read.and_then(|()| {
             if run.seen > 0 && run.seen == run.denied {
@@ -330,7 +333,7 @@ impl Import {
                 )));
             }
             let Some(cluster) = &cluster else { return Ok(()) };
-            self.judge_server(source, cluster.why_incomplete(&access)?)
+            self.refuse_stale_server(source, cluster.why_incomplete(&options)?)
         });
         let names = Vec::from_iter(targets.iter().map(Target::to_string));
         run.finish(&names.join(","), read, self.json)
@@ -340,15 +343,16 @@ impl Import {
     /// nodes.
     fn cluster(
         &self,
-        (source, server): (&Target, &mut Server),
-        access: &Access,
+        source: &Target,
+        server: &mut Server,
+        options: &ConnectOptions,
     ) -> Result<Option<Cluster>, Failure> {
         if self.one_node {
             return Ok(None);
         }
-        let cluster = Cluster::find((source, server), access)?;
+        let cluster = Cluster::find(source, server, options)?;
         match &cluster {
-            Some(cluster) => self.judge_server(source, cluster.why_unsettled())?,
+            Some(cluster) => self.refuse_stale_server(source, cluster.why_unstable())?,
             None => warn(format_args!(
                 "{source} has only a part of a Redis Cluster, and does not name the other nodes; import each \
                  primary, or give the user +cluster|slots +cluster|nodes"
@@ -357,14 +361,18 @@ impl Import {
         Ok(cluster)
     }
 
-    fn judge_server(&self, server: &Target, why_stale: Option<String>) -> Result<(), Failure> {
+    fn refuse_stale_server(
+        &self,
+        server: &Target,
+        why_stale: Option<String>,
+    ) -> Result<(), Failure> {
         why_stale.map_or(Ok(()), |why| {
-            self.judge_stale(&format!("{server} {why}")).map_err(Failure::Remote)
+            self.refuse_if_stale(&format!("{server} {why}")).map_err(Failure::Remote)
         })
     }
 }
 
-impl Run {
+impl ImportState {
     /// Records the source databases that are not imported as left out. Returns the approximate number of keys in those
     /// that are imported.
     fn plan(&mut self, server: &mut Server, states: &[SourceState]) -> Result<u64, Failure> {
@@ -384,10 +392,12 @@ impl Run {
             } else if denied.contains(&db) {
                 self.left_out.add_unnamed(&format!("no permission for database {db}"), count);
             } else {
-                self.left_out.add_unnamed(&unchosen(db), count);
+                self.left_out.add_unnamed(&not_selected(db), count);
             }
         }
-        self.loader.iter_mut().for_each(|loader| loader.total = total);
+        if let Some(loader) = &mut self.loader {
+            loader.total = total;
+        }
         Ok(total)
     }
 
@@ -403,7 +413,7 @@ impl Run {
         }
         let consequence = "Keys that the source lacks stay, also those that it has deleted since an earlier import; \
                            to delete all keys of these databases first, import with --replace-all";
-        self.kept = loader.warn_of_keys(databases, consequence)?;
+        self.kept = loader.warn_if_not_empty(databases, consequence)?;
         Ok(())
     }
 
@@ -439,9 +449,9 @@ impl Run {
                     progress.show(self.seen, total, || keys(self.seen));
                 }
                 match found {
-                    Found::Denied(name) => self.deny(db, name),
-                    Found::Key(key) => self.take(key),
-                    Found::Other(name, kind) => {
+                    ScanResult::Denied(name) => self.deny(db, name),
+                    ScanResult::Key(key) => self.take(key),
+                    ScanResult::Other(name, kind) => {
                         self.leave_out(&format!("type {}", kind.escape_debug()), db, name)
                     }
                 }
@@ -452,7 +462,7 @@ impl Run {
 
     fn take(&mut self, key: Key<'_>) -> Result<(), Failure> {
         let reason = match (self.databases.get(&key.db), &key.content) {
-            (None, _) => unchosen(key.db),
+            (None, _) => not_selected(key.db),
             _ if key.expires_at_ms.is_some_and(|end| end <= now_ms()) => "expired".to_owned(),
             (_, Err(Unfit::Empty)) => "empty".to_owned(),
             (_, Err(Unfit::ExpiringFields)) => "hash with expiring fields".to_owned(),
@@ -488,7 +498,9 @@ impl Run {
     }
 
     fn leave_out(&mut self, reason: &str, db: u64, name: &[u8]) -> Result<(), Failure> {
-        self.loader.iter_mut().for_each(Loader::pass);
+        if let Some(loader) = &mut self.loader {
+            loader.advance();
+        }
         self.left_out.add(reason, db, name)
     }
 
@@ -513,24 +525,24 @@ impl Run {
         let outcome = outcome.and_then(|()| self.left_out.publish());
         let (to, took) = (self.loader.map(|_| self.to.to_string()), self.begun.elapsed());
         if json {
-            let told = json!({
+            let report = json!({
                 "source": source, "to": to, "complete": outcome.is_ok(), "importable": self.taken,
                 "written": written, "written_before": before, "refused": refused, "existing": self.kept,
                 "left_out": self.left_out.json(), "function_libraries": self.left_out.libraries,
                 "seconds": took.as_secs_f64(),
             });
-            say(format_args!("{told}\n"));
+            print(format_args!("{report}\n"));
             return outcome;
         }
         let result = match to {
             Some(to) => format!("imported    {} into {to} in {}", keys(written), duration(took)),
             None => format!("importable  {}; nothing was written", keys(self.taken)),
         };
-        say(format_args!("source      {source}\n{result}\n"));
+        print(format_args!("source      {source}\n{result}\n"));
         if before > 0 {
-            say(format_args!("resumed     after {}\n", keys(before)));
+            print(format_args!("resumed     after {}\n", keys(before)));
         }
-        say(format_args!("{}", self.left_out));
+        print(format_args!("{}", self.left_out));
         outcome
     }
 }
@@ -539,7 +551,7 @@ impl Run {
 fn read_file(
     input: &InputFile,
     mut visit: impl FnMut(Key<'_>, u64) -> Result<(), Failure>,
-) -> Result<FileFacts, Failure> {
+) -> Result<FileInfo, Failure> {
     let failed = |error| input.failure(&error);
     let bytes = BufReader::with_capacity(READ_SIZE, input.rewound()?);
     let mut reader = rdb::Reader::new(bytes).map_err(failed)?;
@@ -550,7 +562,7 @@ fn read_file(
             None => {
                 let checksum = reader.checksum();
                 let rdb::Reader { verified, libraries, is_aof_base, .. } = reader;
-                return Ok(FileFacts { verified, libraries, is_aof_base, checksum });
+                return Ok(FileInfo { verified, libraries, is_aof_base, checksum });
             }
         }
     }
@@ -561,7 +573,7 @@ fn same_numbers() -> impl Iterator<Item = (u64, Destination)> {
     StrongDb::all().map(|db| (db.number().into(), Destination::Numbered(db.number())))
 }
 
-fn unchosen(db: u64) -> String {
+fn not_selected(db: u64) -> String {
     format!("database {db} not in --db")
 }
 
@@ -570,5 +582,7 @@ fn mapping(text: &str) -> Result<(u64, Option<Destination>), &'static str> {
         Some((from, to)) => from.parse().ok().zip(Destination::parse(to).map(Some)),
         None => text.parse().ok().map(|from| (from, None)),
     };
-    pair.ok_or("it must be a database of Redis, and perhaps = and one from 0 to 15, like 5=5")
+    pair.ok_or(
+        "it must be a Redis database, optionally with = and a destination from 0 to 15, like 5=5",
+    )
 }

@@ -11,9 +11,9 @@ use data::rdb::{self, BadPayload, Decoded, Key, Unfit};
 
 use super::source_state::SourceState;
 use crate::cli::{
-    client::{Access, BUSY_TIMEOUT, Connection, Target, Value, append_request},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Value, append_request},
     failure::Failure,
-    output::{now_ms, plain, shown_key},
+    output::{display_key, escape_controls, now_ms},
 };
 
 /// The COUNT argument of SCAN.
@@ -30,7 +30,7 @@ const DUMPS_MAX: usize = 32;
 const LOADING_LINES: [&str; 2] = ["loading:1", "async_loading:1"];
 const LOADING: &str = "it is still loading its data; import it when it has finished";
 
-pub(super) enum Found<'a> {
+pub(super) enum ScanResult<'a> {
     /// The name of a key that the user may not read.
     Denied(&'a [u8]),
     Key(Key<'a>),
@@ -40,19 +40,19 @@ pub(super) enum Found<'a> {
 
 /// The keys from one SCAN reply that are still to be fetched.
 #[derive(Default)]
-struct Wanted<'a> {
+struct KeysToFetch<'a> {
     /// The name and the size of each string.
     strings: Vec<(&'a [u8], usize)>,
     collections: Vec<&'a [u8]>,
 }
 
-type Visit<'a> = dyn FnMut(Found<'_>) -> Result<(), Failure> + 'a;
+type Visit<'a> = dyn FnMut(ScanResult<'_>) -> Result<(), Failure> + 'a;
 
 pub(super) struct Server {
     name: String,
     connection: Connection,
     /// Whether the server has PEXPIRETIME, which came with Redis 7.0.
-    has_deadlines: bool,
+    has_pexpiretime: bool,
     /// Whether the user may run TYPE and STRLEN.
     has_types: bool,
     /// Whether the user may run DUMP.
@@ -61,14 +61,14 @@ pub(super) struct Server {
 }
 
 impl Server {
-    pub(super) fn connect(target: &Target, access: &Access) -> Result<Self, Failure> {
-        let connection = Connection::open(target, access, false, BUSY_TIMEOUT);
+    pub(super) fn connect(target: &Target, options: &ConnectOptions) -> Result<Self, Failure> {
+        let connection = Connection::open(target, options, false, BUSY_TIMEOUT);
         let connection = connection.map_err(|error| target.unreachable(&error))?;
         let name = target.to_string();
         let mut server = Self {
             name,
             connection,
-            has_deadlines: false,
+            has_pexpiretime: false,
             has_types: false,
             has_dumps: false,
             db: 0,
@@ -79,23 +79,23 @@ impl Server {
                 "the password is missing or wrong; give it in the URL or with --source-password-file",
             ));
         }
-        server.has_deadlines = server.runs("PEXPIRETIME")?;
-        server.has_types = server.runs("TYPE")? && server.runs("STRLEN")?;
-        server.has_dumps = server.runs("DUMP")?;
+        server.has_pexpiretime = server.may_run("PEXPIRETIME")?;
+        server.has_types = server.may_run("TYPE")? && server.may_run("STRLEN")?;
+        server.has_dumps = server.may_run("DUMP")?;
         Ok(server)
     }
 
     /// Returns whether the server has this single-key command and the user may run it, even if only on some keys.
-    fn runs(&mut self, command: &str) -> Result<bool, Failure> {
+    fn may_run(&mut self, command: &str) -> Result<bool, Failure> {
         self.send(&[command], &[b""])?;
-        let reply = self.answer()?;
+        let reply = self.read_reply()?;
         Ok(is_key_denied(&reply) || reply.error().is_none_or(|why| why.starts_with("MOVED")))
     }
 
     pub(super) fn state(&mut self) -> Result<SourceState, Failure> {
-        let hello = self.connection.greet(false).map_err(|error| self.failure(error))?;
-        let says = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
-        let reply = self.connection.ask(&["INFO"]).map_err(|error| self.failure(error))?;
+        let hello = self.connection.hello(false).map_err(|error| self.failure(error))?;
+        let reports = |name, word: &[u8]| hello.field(name).and_then(Value::text) == Some(word);
+        let reply = self.connection.call(&["INFO"]).map_err(|error| self.failure(error))?;
         let info = reply.text().filter(|_| reply.error().is_none());
         let info = info.map(|info| String::from_utf8_lossy(info).into_owned());
         if info.iter().flat_map(|info| info.lines()).any(|line| LOADING_LINES.contains(&line)) {
@@ -104,9 +104,9 @@ impl Server {
         Ok(SourceState {
             libraries: self.libraries(info.as_deref())?,
             info,
-            is_replica: says("role", b"replica"),
-            is_cluster: says("mode", b"cluster"),
-            says_quorate: says("server", b"quorate"),
+            is_replica: reports("role", b"replica"),
+            is_cluster: reports("mode", b"cluster"),
+            reports_quorate: reports("server", b"quorate"),
         })
     }
 
@@ -118,7 +118,11 @@ impl Server {
             return Ok(Some(count));
         }
         Ok(
-            match self.connection.ask(&["FUNCTION", "LIST"]).map_err(|error| self.failure(error))? {
+            match self
+                .connection
+                .call(&["FUNCTION", "LIST"])
+                .map_err(|error| self.failure(error))?
+            {
                 Value::Array(libraries) => Some(libraries.len() as u64),
                 Value::Error(why) if why.starts_with("NOPERM") => None,
                 // Functions came with Redis 7.0.
@@ -130,12 +134,13 @@ impl Server {
     /// Whether a database has this key.
     pub(super) fn has(&mut self, db: u64, key: &str) -> Result<bool, Failure> {
         self.must_select(db)?;
-        Ok(self.ask(&[b"GET", key.as_bytes()])? != Value::Null)
+        Ok(self.call(&[b"GET", key.as_bytes()])? != Value::Null)
     }
 
     /// Returns the reply to a subcommand of CLUSTER, or `None` if the user may not run it.
     pub(super) fn cluster(&mut self, word: &str) -> Result<Option<Value>, Failure> {
-        let reply = self.connection.ask(&["CLUSTER", word]).map_err(|error| self.failure(error))?;
+        let reply =
+            self.connection.call(&["CLUSTER", word]).map_err(|error| self.failure(error))?;
         Ok(reply.error().is_none().then_some(reply))
     }
 
@@ -144,7 +149,7 @@ impl Server {
         if db != self.db {
             let reply = self
                 .connection
-                .ask(&["SELECT", &db.to_string()])
+                .call(&["SELECT", &db.to_string()])
                 .map_err(|error| self.failure(error))?;
             self.db = if reply.error().is_none() { db } else { self.db };
         }
@@ -154,7 +159,7 @@ impl Server {
     fn must_select(&mut self, db: u64) -> Result<(), Failure> {
         // A server with only one database may refuse SELECT.
         if db != self.db {
-            self.ask(&[b"SELECT", db.to_string().as_bytes()])?;
+            self.call(&[b"SELECT", db.to_string().as_bytes()])?;
             self.db = db;
         }
         Ok(())
@@ -164,9 +169,9 @@ impl Server {
         self.must_select(db)?;
         let mut cursor = b"0".to_vec();
         loop {
-            let reply = self.ask(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
+            let reply = self.call(&[b"SCAN", &cursor, b"COUNT", SCAN_COUNT])?;
             let (next, names) = page(&reply).ok_or_else(|| self.unexpected(&reply))?;
-            let Wanted { strings, mut collections } = self.sort(&names, visit)?;
+            let KeysToFetch { strings, mut collections } = self.classify(&names, visit)?;
             let (mut batch, mut bytes) = (Vec::new(), 0);
             for (name, size) in strings {
                 batch.push(name);
@@ -188,21 +193,21 @@ impl Server {
     }
 
     /// Returns the keys that can be fetched, split by type, and passes the others to `visit`.
-    fn sort<'a>(
+    fn classify<'a>(
         &mut self,
         names: &[&'a [u8]],
         visit: &mut Visit<'_>,
-    ) -> Result<Wanted<'a>, Failure> {
-        let mut wanted = Wanted::default();
+    ) -> Result<KeysToFetch<'a>, Failure> {
+        let mut wanted = KeysToFetch::default();
         if !self.has_types {
             wanted.strings.extend(names.iter().map(|name| (*name, GUESSED_SIZE)));
             return Ok(wanted);
         }
         self.send(&["TYPE", "STRLEN"], names)?;
         for name in names.iter().copied() {
-            let (kind, size) = (self.answer()?, self.answer()?);
+            let (kind, size) = (self.read_reply()?, self.read_reply()?);
             if is_key_denied(&kind) || is_key_denied(&size) {
-                visit(Found::Denied(name))?;
+                visit(ScanResult::Denied(name))?;
                 continue;
             }
             let Value::Simple(kind) = &kind else { return Err(self.unexpected(&kind)) };
@@ -212,12 +217,12 @@ impl Server {
                     wanted.strings.push((name, *size as usize));
                 }
                 ("string", Value::Integer(_)) => visit(self.key(name, None, Err(Unfit::TooLarge)))?,
-                ("string", other) if is_retyped(other) => wanted.strings.push((name, 0)),
+                ("string", other) if is_wrong_type(other) => wanted.strings.push((name, 0)),
                 ("string", other) => return Err(self.unexpected(other)),
                 (kind, _) if self.has_dumps && COLLECTIONS.contains(&kind) => {
                     wanted.collections.push(name)
                 }
-                (kind, _) => visit(Found::Other(name, kind))?,
+                (kind, _) => visit(ScanResult::Other(name, kind))?,
             }
         }
         Ok(wanted)
@@ -232,15 +237,15 @@ impl Server {
         visit: &mut Visit<'_>,
     ) -> Result<Vec<&'a [u8]>, Failure> {
         let (expiry, since_ms) =
-            if self.has_deadlines { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
+            if self.has_pexpiretime { ("PEXPIRETIME", 0) } else { ("PTTL", now_ms()) };
         self.send(&[command, expiry], names)?;
         let mut others = Vec::new();
         for name in names.iter().copied() {
             let value =
-                self.connection.answer_of_any_size().map_err(|error| self.failure(error))?;
-            let expiry = self.answer()?;
+                self.connection.read_reply_of_any_size().map_err(|error| self.failure(error))?;
+            let expiry = self.read_reply()?;
             if is_key_denied(&value) || is_key_denied(&expiry) {
-                visit(Found::Denied(name))?;
+                visit(ScanResult::Denied(name))?;
                 continue;
             }
             let end = match expiry {
@@ -257,17 +262,25 @@ impl Server {
                     visit(self.key(name, end, Ok(rdb::Value::String(value))))?;
                 }
                 Value::Bulk(_) => visit(self.key(name, end, Err(Unfit::TooLarge)))?,
-                other if !is_retyped(&other) => return Err(self.unexpected(&other)),
+                other if !is_wrong_type(&other) => return Err(self.unexpected(&other)),
                 _ if self.has_dumps => others.push(name),
-                _ => visit(Found::Other(name, if self.has_types { "changed" } else { "unknown" }))?,
+                _ => visit(ScanResult::Other(
+                    name,
+                    if self.has_types { "changed" } else { "unknown" },
+                ))?,
             }
         }
         Ok(others)
     }
 
-    fn key<'a>(&self, name: &'a [u8], expires_at_ms: Option<u64>, content: Decoded) -> Found<'a> {
+    fn key<'a>(
+        &self,
+        name: &'a [u8],
+        expires_at_ms: Option<u64>,
+        content: Decoded,
+    ) -> ScanResult<'a> {
         let content = if name.len() <= KEY_SIZE_MAX { content } else { Err(Unfit::TooLarge) };
-        Found::Key(Key { db: self.db, name, expires_at_ms, content })
+        ScanResult::Key(Key { db: self.db, name, expires_at_ms, content })
     }
 
     /// Decodes a DUMP payload. Takes it by value, so that its memory is freed before the value is written.
@@ -275,10 +288,8 @@ impl Server {
         match rdb::load(&payload, u64::MAX) {
             Err(BadPayload::UnknownType(_)) => Ok(Err(Unfit::Type("in an unknown encoding"))),
             Ok(content) if !content.as_ref().is_ok_and(rdb::Value::has_duplicates) => Ok(content),
-            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => {
-                Err(self
-                    .failure(format_args!("its DUMP of the key {} is malformed", shown_key(name))))
-            }
+            Ok(_) | Err(BadPayload::Checksum | BadPayload::Malformed) => Err(self
+                .failure(format_args!("its DUMP of the key {} is malformed", display_key(name)))),
         }
     }
 
@@ -293,12 +304,12 @@ impl Server {
         self.connection.send(&requests).map_err(|error| self.failure(error))
     }
 
-    fn answer(&mut self) -> Result<Value, Failure> {
-        self.connection.answer().map_err(|error| self.failure(error))
+    fn read_reply(&mut self) -> Result<Value, Failure> {
+        self.connection.read_reply().map_err(|error| self.failure(error))
     }
 
-    fn ask(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
-        let reply = self.connection.ask(words).map_err(|error| self.failure(error))?;
+    fn call(&mut self, words: &[&[u8]]) -> Result<Value, Failure> {
+        let reply = self.connection.call(words).map_err(|error| self.failure(error))?;
         if reply.error().is_some() { Err(self.unexpected(&reply)) } else { Ok(reply) }
     }
 
@@ -306,10 +317,10 @@ impl Server {
         match reply.error() {
             Some(why) if why.starts_with("LOADING") => self.failure(LOADING),
             Some(why) if why.starts_with("NOPERM") => self.failure(format_args!(
-                "{why}; the user needs +@read, or +scan +get +pttl, and for other databases than 0 +select"
+                "{why}; the user needs +@read, or +scan +get +pttl, and +select for databases other than 0"
             )),
             Some(why) if why.starts_with("ASK ") || why.starts_with("MOVED ") => self.failure(format_args!(
-                "{why}; it is no primary of that slot, or the slot is moving"
+                "{why}; it is not the primary of that slot, or the slot is moving"
             )),
             Some(why) => self.failure(why),
             None => self.failure("it does not answer as Redis does"),
@@ -317,7 +328,7 @@ impl Server {
     }
 
     fn failure(&self, why: impl Display) -> Failure {
-        Failure::Remote(format!("can't read from {}: {}", self.name, plain(why)))
+        Failure::Remote(format!("can't read from {}: {}", self.name, escape_controls(why)))
     }
 }
 
@@ -329,7 +340,7 @@ fn is_key_denied(reply: &Value) -> bool {
 
 /// Returns whether the reply is a WRONGTYPE error. A client may replace a string with another type between two of our
 /// requests. If TYPE is not allowed, this error is also how all other types are detected.
-fn is_retyped(reply: &Value) -> bool {
+fn is_wrong_type(reply: &Value) -> bool {
     reply.error().is_some_and(|error| error.starts_with("WRONGTYPE"))
 }
 

@@ -13,7 +13,7 @@ pub(super) struct SourceState {
     /// Whether HELLO reports the role replica. The next two fields also come from HELLO.
     pub(super) is_replica: bool,
     pub(super) is_cluster: bool,
-    pub(super) says_quorate: bool,
+    pub(super) reports_quorate: bool,
     /// Number of function libraries on the server. `None` if the user may not ask.
     pub(super) libraries: Option<u64>,
 }
@@ -38,7 +38,7 @@ impl SourceState {
         let state = if self.field("master_link_status")? == "up" {
             let silent =
                 seconds("master_last_io_seconds_ago").filter(|s| *s > SILENCE_SECONDS_MAX)?;
-            format!("has heard nothing from its primary for {silent} seconds")
+            format!("has received nothing from its primary for {silent} seconds")
         } else if self.field("master_sync_in_progress") == Some("1") {
             "is still copying the data of its primary".to_owned()
         } else if let Some(down) = seconds("master_link_down_since_seconds") {
@@ -79,7 +79,7 @@ impl SourceState {
     /// Returns whether the server is a quorate node. INFO is checked too, because a node can be configured to call
     /// itself Redis in HELLO.
     pub(super) fn is_quorate(&self) -> bool {
-        self.says_quorate || self.field("quorate_version").is_some()
+        self.reports_quorate || self.field("quorate_version").is_some()
     }
 
     /// Returns warnings for the user that don't stop the import.
@@ -88,7 +88,7 @@ impl SourceState {
             (self.info.is_none(), "refuses INFO, so the keys of other databases are not counted"),
             (
                 self.info.is_none() && self.is_replica,
-                "is a replica, and may be stale: only INFO tells whether it is in sync",
+                "is a replica, and may be stale: only INFO shows whether it is in sync",
             ),
             (
                 self.libraries.is_none(),
@@ -108,7 +108,7 @@ mod tests {
             info: Some(fields.replace(' ', "\r\n")),
             is_replica: false,
             is_cluster: false,
-            says_quorate: false,
+            reports_quorate: false,
             libraries: Some(0),
         }
     }
@@ -121,8 +121,11 @@ mod tests {
             ("down master_link_down_since_seconds:7", "7 seconds ago"),
             ("down master_link_down_since_seconds:-1", "has not synced"),
         ] {
-            let told = state(&format!("master_link_status:{fields}")).why_stale();
-            assert!(told.as_ref().is_some_and(|told| told.contains(why)), "{fields}: {told:?}");
+            let report = state(&format!("master_link_status:{fields}")).why_stale();
+            assert!(
+                report.as_ref().is_some_and(|report| report.contains(why)),
+                "{fields}: {report:?}"
+            );
         }
         assert_eq!(state("master_link_status:up master_last_io_seconds_ago:9").why_stale(), None);
         assert_eq!(state("role:master").why_stale(), None);

@@ -39,7 +39,7 @@ pub(super) fn fill<E>(key: &[u8], value: &Value, send: &mut Send<'_, E>) -> Resu
 }
 
 /// Returns the command whose reply equals [`Value::count`].
-pub(super) const fn counter(value: &Value) -> &'static [u8] {
+pub(super) const fn length_command(value: &Value) -> &'static [u8] {
     match value {
         Value::Hash(_) => b"HLEN",
         Value::List(_) => b"LLEN",

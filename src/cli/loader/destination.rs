@@ -28,7 +28,7 @@ impl Destination {
 
     /// Returns the database in the URLs of `--to`. Database 0 counts as not specified, because most Redis URLs end in
     /// `/0`.
-    pub(crate) fn of_url(to: &Targets) -> Result<Option<Self>, Failure> {
+    pub(crate) fn from_url(to: &Targets) -> Result<Option<Self>, Failure> {
         let parse = |number: u16| {
             Self::parse(&number.to_string()).ok_or_else(|| {
                 Failure::Refused(format!(
@@ -41,16 +41,16 @@ impl Destination {
 
     /// Returns the database given by a flag, or else the one in the URLs. Fails if both are given and differ.
     pub(crate) fn either(
-        of_flag: Option<Self>,
-        of_url: Option<Self>,
+        from_flag: Option<Self>,
+        from_url: Option<Self>,
     ) -> Result<Option<Self>, Failure> {
-        match of_flag.zip(of_url) {
+        match from_flag.zip(from_url) {
             Some((flag, url)) if flag != url => Err(Failure::Refused(format!(
                 "--to names database {}, but keys are to go into database {}; leave out one of the two",
                 url.number(),
                 flag.number()
             ))),
-            Some(_) | None => Ok(of_flag.or(of_url)),
+            Some(_) | None => Ok(from_flag.or(from_url)),
         }
     }
 

@@ -21,10 +21,10 @@ use os::PRIVATE_FILE_MODE;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::{
-    client::{Access, Targets, Value},
+    client::{ConnectOptions, Targets, Value},
     failure::Failure,
     files::InputFile,
-    output::{count, keys, plain, warn},
+    output::{count, escape_controls, keys, warn},
     progress::Progress,
 };
 pub(crate) use destination::Destination;
@@ -51,9 +51,9 @@ pub(super) struct Loader {
     to: Targets,
     pub(super) pipeline: Pipeline,
     /// The error that stopped the pipeline.
-    broken: Option<io::Error>,
+    connection_error: Option<io::Error>,
     /// The path of the resume file, and the text that precedes the position in it.
-    note: Option<(PathBuf, String)>,
+    resume_file: Option<(PathBuf, String)>,
     saved: Option<Instant>,
     progress: Option<Progress>,
     position: u64,
@@ -69,12 +69,16 @@ pub(super) struct Loader {
 
 impl Loader {
     /// Connects to the cluster. `total` is the approximate number of keys in the input.
-    pub(super) fn connect(to: &Targets, access: &Access, total: u64) -> Result<Self, Failure> {
+    pub(super) fn connect(
+        to: &Targets,
+        options: &ConnectOptions,
+        total: u64,
+    ) -> Result<Self, Failure> {
         Ok(Self {
-            pipeline: Pipeline::connect(to, access)?,
+            pipeline: Pipeline::connect(to, options)?,
             to: to.clone(),
-            broken: None,
-            note: None,
+            connection_error: None,
+            resume_file: None,
             saved: None,
             progress: None,
             position: 0,
@@ -87,7 +91,7 @@ impl Loader {
 
     /// Enables the resume file, and with `--resume` reads the position from it. `job` identifies the run, and must
     /// differ between runs that write different keys.
-    pub(super) fn resumable(
+    pub(super) fn enable_resume(
         &mut self,
         flags: &ResumeFlags,
         input: &InputFile,
@@ -99,8 +103,9 @@ impl Loader {
             return if flags.resume { Err(Failure::Refused(text.to_owned())) } else { Ok(()) };
         };
         let head = format!("{MAGIC}{:016x} ", xxh3_64(format!("{job} {}", self.to).as_bytes()));
-        let refuse = |why: &str| Failure::Refused(format!("{}: {why}", plain(path.display())));
-        let text = read_note(&path).map_err(|error| refuse(&error.to_string()))?;
+        let refuse =
+            |why: &str| Failure::Refused(format!("{}: {why}", escape_controls(path.display())));
+        let text = read_resume_file(&path).map_err(|error| refuse(&error.to_string()))?;
         if !text.is_empty() && !text.starts_with(MAGIC) {
             return Err(refuse("it is no resume file; choose another with --resume-file"));
         }
@@ -110,7 +115,7 @@ impl Loader {
                 refuse("it is of another file, --to or --db; to start over, leave out --resume")
             })?;
         }
-        self.note = Some((path, head));
+        self.resume_file = Some((path, head));
         Ok(())
     }
 
@@ -120,14 +125,14 @@ impl Loader {
     }
 
     /// Warns if these databases already have keys, and returns how many. `consequence` is appended to the warning.
-    pub(super) fn warn_of_keys(
+    pub(super) fn warn_if_not_empty(
         &mut self,
         databases: impl IntoIterator<Item = Destination>,
         consequence: &str,
     ) -> Result<u64, Failure> {
         let (mut total, mut parts) = (0_u64, Vec::new());
         for db in databases {
-            match self.ask_in(db, &["DBSIZE"])? {
+            match self.call_in(db, &["DBSIZE"])? {
                 Value::Integer(size @ 1..) => {
                     total = total.saturating_add(size as u64);
                     parts.push(format!("{} in database {}", keys(size as u64), db.number()));
@@ -146,21 +151,21 @@ impl Loader {
 
     /// Runs a request in a database, and fails if the reply is an error.
     pub(super) fn run_in(&mut self, db: Destination, request: &[&str]) -> Result<(), Failure> {
-        let Value::Error(error) = self.ask_in(db, request)? else { return Ok(()) };
+        let Value::Error(error) = self.call_in(db, request)? else { return Ok(()) };
         let (node, command) = (&self.pipeline.node, request.first().unwrap_or(&""));
         Err(Failure::Remote(format!(
             "{node} refused {command} in database {}: {}",
             db.number(),
-            plain(error)
+            escape_controls(error)
         )))
     }
 
-    fn ask_in(&mut self, db: Destination, request: &[&str]) -> Result<Value, Failure> {
-        self.pipeline.ask_in(db, request).map_err(|error| self.pipeline.node.unreachable(&error))
+    fn call_in(&mut self, db: Destination, request: &[&str]) -> Result<Value, Failure> {
+        self.pipeline.call_in(db, request).map_err(|error| self.pipeline.node.unreachable(&error))
     }
 
     /// Advances the position by one key and updates the progress. Call it directly for a key that is left out.
-    pub(super) fn pass(&mut self) {
+    pub(super) fn advance(&mut self) {
         self.position += 1;
         let Self { position, total, resumed_at, .. } = *self;
         if position > resumed_at {
@@ -178,7 +183,7 @@ impl Loader {
         content: Content<'_>,
         expires_at_ms: Option<u64>,
     ) -> Result<(), Failure> {
-        self.pass();
+        self.advance();
         if self.position <= self.resumed_at {
             self.written_before += 1;
             if expires_at_ms.is_none() {
@@ -188,7 +193,7 @@ impl Loader {
         }
         self.check_sample()?;
         if let Err(error) = self.pipeline.set(self.position, db, key, content, expires_at_ms) {
-            return Err(self.pipeline.node.unreachable(self.broken.insert(error)));
+            return Err(self.pipeline.node.unreachable(self.connection_error.insert(error)));
         }
         let due = self.saved.is_none_or(|saved| saved.elapsed() >= SAVE_INTERVAL);
         if due && self.pipeline.acknowledged > 0 {
@@ -201,17 +206,19 @@ impl Loader {
     /// reading the input.
     pub(super) fn finish(&mut self, read: Result<(), Failure>) -> Result<(), Failure> {
         let read = read.and_then(|()| self.check_sample());
-        let broken = self.broken.take().or_else(|| self.pipeline.finish().err());
+        let connection_error =
+            self.connection_error.take().or_else(|| self.pipeline.finish().err());
         self.progress = None;
         let refused = self.pipeline.refused;
-        if read.is_ok() && broken.is_none() && refused == 0 {
+        if read.is_ok() && connection_error.is_none() && refused == 0 {
             // Usually the file does not exist. One that can't be removed only affects a run with --resume.
-            let _ = self.note.as_ref().map(|(path, _)| fs::remove_file(path));
+            let _ = self.resume_file.as_ref().map(|(path, _)| fs::remove_file(path));
             return Ok(());
         }
         self.save();
-        let how = if self.note.is_some() { ", with --resume to go on from there" } else { "" };
-        if let Some(error) = broken {
+        let how =
+            if self.resume_file.is_some() { ", with --resume to continue from there" } else { "" };
+        if let Some(error) = connection_error {
             let (to, unanswered) = (&self.pipeline.node, self.pipeline.unanswered());
             return Err(Failure::Remote(format!(
                 "{to}: {error}; {unanswered} more records may or may not be written. Run the same \
@@ -243,27 +250,27 @@ impl Loader {
     /// earlier.
     fn save(&mut self) {
         self.saved = Some(Instant::now());
-        let Some((path, head)) = &self.note else { return };
+        let Some((path, head)) = &self.resume_file else { return };
         let position = self.pipeline.acknowledged.max(self.resumed_at);
-        if let Err(error) = write_note(path, &format!("{head}{position}\n")) {
-            let path = plain(path.display());
+        if let Err(error) = write_resume_file(path, &format!("{head}{position}\n")) {
+            let path = escape_controls(path.display());
             self.progress = None;
             warn(format_args!(
                 "can't write {path}: {error}; to be able to resume, use --resume-file"
             ));
-            self.note = None;
+            self.resume_file = None;
         }
     }
 }
 
-fn write_note(path: &Path, text: &str) -> io::Result<()> {
+fn write_resume_file(path: &Path, text: &str) -> io::Result<()> {
     let mut options = File::options();
     options.write(true).create(true).truncate(true).mode(PRIVATE_FILE_MODE);
     options.open(path)?.write_all(text.as_bytes())
 }
 
 /// Returns the contents of the resume file, or an empty string if it does not exist.
-fn read_note(path: &Path) -> io::Result<String> {
+fn read_resume_file(path: &Path) -> io::Result<String> {
     let mut bytes = Vec::new();
     match path.metadata() {
         Err(error) if error.kind() == ErrorKind::NotFound => {}

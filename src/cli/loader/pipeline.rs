@@ -16,9 +16,9 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::{chunks, destination::Destination};
 use crate::cli::{
-    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value, append_request},
     failure::Failure,
-    output::{KEY_SHOWN_MAX, plain, shown_key},
+    output::{KEY_DISPLAY_MAX, display_key, escape_controls},
 };
 
 /// Maximum number of unanswered requests.
@@ -46,14 +46,14 @@ pub(crate) enum Content<'a> {
 }
 
 /// Why a large collection was not written.
-enum Unwritten {
-    Broken(io::Error),
+enum WriteError {
+    Connection(io::Error),
     Refused(String),
 }
 
-impl From<io::Error> for Unwritten {
+impl From<io::Error> for WriteError {
     fn from(error: io::Error) -> Self {
-        Self::Broken(error)
+        Self::Connection(error)
     }
 }
 
@@ -62,7 +62,7 @@ pub(crate) struct Pipeline {
     pub(crate) node: Target,
     connection: Connection,
     out: Vec<u8>,
-    waiting: VecDeque<Asked>,
+    waiting: VecDeque<PendingKey>,
     db: Destination,
     unavailable_in_a_row: usize,
     /// Whether the cluster has refused a RENAME across slots, which means that it has shards.
@@ -77,15 +77,15 @@ pub(crate) struct Pipeline {
     pub(crate) refusals: Vec<String>,
 }
 
-struct Asked {
+struct PendingKey {
     position: u64,
     /// The start of the key, long enough for an error message.
     key: Vec<u8>,
 }
 
 impl Pipeline {
-    pub(crate) fn connect(targets: &Targets, access: &Access) -> Result<Self, Failure> {
-        let (node, connection) = targets.enter(&access.needed(true), BUSY_TIMEOUT)?;
+    pub(crate) fn connect(targets: &Targets, options: &ConnectOptions) -> Result<Self, Failure> {
+        let (node, connection) = targets.connect_any(&options.required(true), BUSY_TIMEOUT)?;
         Ok(Self {
             node,
             connection,
@@ -111,18 +111,21 @@ impl Pipeline {
         expires_at_ms: Option<u64>,
     ) -> io::Result<()> {
         self.select(db)?;
-        let asked = Asked { position, key: key.get(..=KEY_SHOWN_MAX).unwrap_or(key).to_vec() };
-        let end = expires_at_ms.map(|end| end.to_string());
-        match (content, end.as_ref().map(String::as_bytes)) {
-            (Content::String(value), Some(end)) => {
-                self.ask(&[b"SET", key, value, b"PXAT", end], asked)
+        let pending =
+            PendingKey { position, key: key.get(..=KEY_DISPLAY_MAX).unwrap_or(key).to_vec() };
+        let expires_at = expires_at_ms.map(|expires_at| expires_at.to_string());
+        match (content, expires_at.as_ref().map(String::as_bytes)) {
+            (Content::String(value), Some(expires_at)) => {
+                self.queue(&[b"SET", key, value, b"PXAT", expires_at], pending)
             }
-            (Content::String(value), None) => self.ask(&[b"SET", key, value], asked),
-            (Content::Collection(value), end) if value.size() <= RESTORED_SIZE_MAX => {
-                let (end, payload) = (end.unwrap_or(b"0"), rdb::dump(value));
-                self.ask(&[b"RESTORE", key, end, &payload, b"REPLACE", b"ABSTTL"], asked)
+            (Content::String(value), None) => self.queue(&[b"SET", key, value], pending),
+            (Content::Collection(value), expires_at) if value.size() <= RESTORED_SIZE_MAX => {
+                let (expires_at, payload) = (expires_at.unwrap_or(b"0"), rdb::dump(value));
+                self.queue(&[b"RESTORE", key, expires_at, &payload, b"REPLACE", b"ABSTTL"], pending)
             }
-            (Content::Collection(value), end) => self.set_large((key, end), value, asked),
+            (Content::Collection(value), expires_at) => {
+                self.set_large(key, expires_at, value, pending)
+            }
         }
     }
 
@@ -140,7 +143,7 @@ impl Pipeline {
     pub(crate) fn finish(&mut self) -> io::Result<()> {
         self.send()?;
         while !self.waiting.is_empty() {
-            self.read_reply()?;
+            self.receive_reply()?;
         }
         Ok(())
     }
@@ -154,21 +157,21 @@ impl Pipeline {
     pub(crate) fn lacks(&mut self, db: Destination, key: &[u8]) -> io::Result<bool> {
         self.select(db)?;
         self.finish()?;
-        Ok(self.connection.ask(&[b"EXISTS", key])? == Value::Integer(0))
+        Ok(self.connection.call(&[b"EXISTS", key])? == Value::Integer(0))
     }
 
     /// Sends one request to a database, and waits for the reply. If SELECT is refused, that error is the reply.
-    pub(crate) fn ask_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
+    pub(crate) fn call_in(&mut self, db: Destination, request: &[&str]) -> io::Result<Value> {
         self.finish()?;
         match self.try_select(db)? {
             Some(error) => Ok(Value::Error(error)),
-            None => self.connection.ask(request),
+            None => self.connection.call(request),
         }
     }
 
     fn select(&mut self, db: Destination) -> io::Result<()> {
         self.try_select(db)?.map_or(Ok(()), |error| {
-            Err(io::Error::other(format!("SELECT {}: {}", db.number(), plain(error))))
+            Err(io::Error::other(format!("SELECT {}: {}", db.number(), escape_controls(error))))
         })
     }
 
@@ -177,7 +180,7 @@ impl Pipeline {
     fn try_select(&mut self, db: Destination) -> io::Result<Option<String>> {
         if db != self.db {
             self.finish()?;
-            if let Value::Error(error) = self.connection.ask(&["SELECT", &db.number()])? {
+            if let Value::Error(error) = self.connection.call(&["SELECT", &db.number()])? {
                 return Ok(Some(error));
             }
             self.db = db;
@@ -187,33 +190,34 @@ impl Pipeline {
 
     fn set_large(
         &mut self,
-        (key, end): (&[u8], Option<&[u8]>),
+        key: &[u8],
+        expires_at: Option<&[u8]>,
         value: &rdb::Value,
-        asked: Asked,
+        pending: PendingKey,
     ) -> io::Result<()> {
         self.finish()?;
         let name = if self.has_shards { name_in_slot_of(key) } else { incomplete_name(key) };
-        match self.fill(&name, value).and_then(|()| self.rename(&name, key, end)) {
-            Ok(()) => self.on_reply(&asked, None),
-            Err(Unwritten::Broken(error)) => {
+        match self.fill(&name, value).and_then(|()| self.rename(&name, key, expires_at)) {
+            Ok(()) => self.on_reply(&pending, None),
+            Err(WriteError::Connection(error)) => {
                 self.out.clear();
-                self.waiting.push_back(asked);
+                self.waiting.push_back(pending);
                 Err(error)
             }
-            Err(Unwritten::Refused(error)) => {
+            Err(WriteError::Refused(error)) => {
                 // If DEL is refused too, the next run replaces the temporary key.
-                self.connection.ask(&[b"DEL", &name[..]])?;
+                self.connection.call(&[b"DEL", &name[..]])?;
                 if error.starts_with("CROSSSLOT") && !std::mem::replace(&mut self.has_shards, true)
                 {
-                    return self.set_large((key, end), value, asked);
+                    return self.set_large(key, expires_at, value, pending);
                 }
-                self.on_reply(&asked, Some(error))
+                self.on_reply(&pending, Some(error))
             }
         }
     }
 
-    fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), Unwritten> {
-        self.call(&[b"DEL", name])?;
+    fn fill(&mut self, name: &[u8], value: &rdb::Value) -> Result<(), WriteError> {
+        self.call_checked(&[b"DEL", name])?;
         let mut count = 0;
         chunks::fill(name, value, &mut |args| {
             append_request(args, &mut self.out);
@@ -226,22 +230,31 @@ impl Pipeline {
         })?;
         self.exchange(count)?;
         // Eviction or a flush may have taken the first pieces.
-        if self.call(&[chunks::counter(value), name])? != Value::Integer(value.count() as i64) {
-            return Err(Unwritten::Refused(
+        if self.call_checked(&[chunks::length_command(value), name])?
+            != Value::Integer(value.count() as i64)
+        {
+            return Err(WriteError::Refused(
                 "it was evicted or changed while it was written".to_owned(),
             ));
         }
         Ok(())
     }
 
-    fn rename(&mut self, name: &[u8], key: &[u8], end: Option<&[u8]>) -> Result<(), Unwritten> {
-        if let Some(end) = end {
-            self.call(&[b"PEXPIREAT", name, end])?;
+    fn rename(
+        &mut self,
+        name: &[u8],
+        key: &[u8],
+        expires_at: Option<&[u8]>,
+    ) -> Result<(), WriteError> {
+        if let Some(expires_at) = expires_at {
+            self.call_checked(&[b"PEXPIREAT", name, expires_at])?;
         }
-        match self.call(&[b"RENAME", name, key]) {
+        match self.call_checked(&[b"RENAME", name, key]) {
             // The temporary key has already expired, so the key itself must not exist either.
-            Err(Unwritten::Refused(error)) if end.is_some() && error == "ERR no such key" => {
-                self.call(&[b"DEL", key])
+            Err(WriteError::Refused(error))
+                if expires_at.is_some() && error == "ERR no such key" =>
+            {
+                self.call_checked(&[b"DEL", key])
             }
             renamed => renamed,
         }
@@ -249,22 +262,22 @@ impl Pipeline {
     }
 
     /// Sends the `count` buffered requests, and reads all their replies. Returns the first error.
-    fn exchange(&mut self, count: usize) -> Result<(), Unwritten> {
+    fn exchange(&mut self, count: usize) -> Result<(), WriteError> {
         self.send()?;
         let mut first = Ok(());
         for _ in 0..count {
-            first = first.and(accepted(self.connection.answer()?).map(drop));
+            first = first.and(accepted(self.connection.read_reply()?).map(drop));
         }
         first
     }
 
-    fn call(&mut self, args: &[&[u8]]) -> Result<Value, Unwritten> {
-        accepted(self.connection.ask(args)?)
+    fn call_checked(&mut self, args: &[&[u8]]) -> Result<Value, WriteError> {
+        accepted(self.connection.call(args)?)
     }
 
-    fn ask(&mut self, args: &[&[u8]], asked: Asked) -> io::Result<()> {
+    fn queue(&mut self, args: &[&[u8]], pending: PendingKey) -> io::Result<()> {
         append_request(args, &mut self.out);
-        self.waiting.push_back(asked);
+        self.waiting.push_back(pending);
         if self.out.len() >= SEND_SIZE {
             self.send()?;
         }
@@ -272,7 +285,7 @@ impl Pipeline {
             self.send()?;
             // Leave half of the window in flight, so that the node always has something to do.
             while self.waiting.len() > WINDOW / 2 {
-                self.read_reply()?;
+                self.receive_reply()?;
             }
         }
         Ok(())
@@ -286,26 +299,26 @@ impl Pipeline {
         Ok(())
     }
 
-    fn read_reply(&mut self) -> io::Result<()> {
-        let reply = self.connection.answer()?;
+    fn receive_reply(&mut self) -> io::Result<()> {
+        let reply = self.connection.read_reply()?;
         let error = match &reply {
             Value::Simple(_) => None,
             Value::Error(error) => Some(error.escape_debug().to_string()),
             other => Some(format!("unexpected reply {other:?}")),
         };
-        let asked = self.waiting.pop_front();
-        let asked = asked.ok_or_else(|| io::Error::other("a reply without a request"))?;
-        self.on_reply(&asked, error)
+        let pending = self.waiting.pop_front();
+        let pending = pending.ok_or_else(|| io::Error::other("a reply without a request"))?;
+        self.on_reply(&pending, error)
     }
 
-    fn on_reply(&mut self, asked: &Asked, error: Option<String>) -> io::Result<()> {
+    fn on_reply(&mut self, pending: &PendingKey, error: Option<String>) -> io::Result<()> {
         if let Some(error) = error {
-            return self.refuse(&asked.key, error);
+            return self.refuse(&pending.key, error);
         }
         self.written += 1;
         self.unavailable_in_a_row = 0;
         if self.refused == 0 {
-            self.acknowledged = asked.position;
+            self.acknowledged = pending.position;
         }
         Ok(())
     }
@@ -313,7 +326,7 @@ impl Pipeline {
     fn refuse(&mut self, key: &[u8], error: String) -> io::Result<()> {
         self.refused += 1;
         if self.refusals.len() < REFUSALS_MAX {
-            let (db, key) = (self.db.number(), shown_key(key));
+            let (db, key) = (self.db.number(), display_key(key));
             self.refusals.push(format!("database {db}, key {key}: {error}"));
         }
         self.unavailable_in_a_row +=
@@ -322,9 +335,9 @@ impl Pipeline {
     }
 }
 
-fn accepted(reply: Value) -> Result<Value, Unwritten> {
+fn accepted(reply: Value) -> Result<Value, WriteError> {
     match reply {
-        Value::Error(error) => Err(Unwritten::Refused(error.escape_debug().to_string())),
+        Value::Error(error) => Err(WriteError::Refused(error.escape_debug().to_string())),
         reply => Ok(reply),
     }
 }

@@ -15,12 +15,12 @@ use crate::cli::{failure::Failure, loader::Destination};
 type Visit<'a> = dyn FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure> + 'a;
 
 /// The keys being assembled. Each of the two tables holds at most one key.
-pub(super) struct ImageValues {
+pub(super) struct KeyAssembler {
     large: Tables,
     small: Tables,
 }
 
-impl ImageValues {
+impl KeyAssembler {
     pub(super) fn new() -> Self {
         Self { large: Tables::new(1, 0), small: Tables::new(1, 0) }
     }

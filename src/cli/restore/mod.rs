@@ -23,19 +23,19 @@ use serde_json::json;
 
 use super::{
     backup::{BackupFile, Contents, DbFlag, ShardPart},
-    client::{Access, Login, Targets},
+    client::{ConnectOptions, Login, Targets},
     failure::Failure,
     loader::{Content, Destination, Loader, ResumeFlags},
-    output::{keys, now_ms, plain, say, warn},
+    output::{escape_controls, keys, now_ms, print, warn},
     progress::Progress,
 };
-use collections::ImageValues;
+use collections::KeyAssembler;
 
 /// The name of the restored checkpoint until it is complete. A node removes such a file when it starts.
 const UNFINISHED: &str = "checkpoint.tmp";
 
 /// Entries that file systems and storage appliances keep in the root of an empty volume, besides hidden ones.
-const OF_VOLUMES: [&str; 5] =
+const VOLUME_ENTRIES: [&str; 5] =
     ["lost+found", "#recycle", "@eaDir", "$RECYCLE.BIN", "System Volume Information"];
 
 const EXAMPLES: &str = "\
@@ -45,20 +45,20 @@ Examples:
   quorate restore monday.backup --to localhost:9000    write the keys to a running cluster
   quorate restore monday.backup --to localhost:9000 --db 0,2
   quorate restore monday.backup --to localhost:9000 --only-db 3        restore database 3 and no other
-  quorate restore monday.backup --to localhost:9000 --only-db 0=5      look at the old database 0 in 5
-  quorate restore monday.backup --to localhost:9000 --resume    go on after an interruption
+  quorate restore monday.backup --to localhost:9000 --only-db 0=5      restore database 0 into 5
+  quorate restore monday.backup --to localhost:9000 --resume    continue after an interruption
   gpg -d monday.gpg | quorate restore - --data ./new-9000       read it from standard input
 
 The whole backup is checked before anything is written.
 
-With --data, one restored directory is enough for a new cluster: it serves once all nodes have met. If
+With --data, one restored directory is enough for a new cluster: it serves once all nodes have connected. If
 several nodes start from backups, the strong databases are those of the newest backup, and in
 databases 1 and 2 the newest version of each key wins. All nodes need the same --peers, and no --join.
 A restored node refuses nodes that still have their old data; to restore into a cluster that has data,
 use --to.
 
 With --to, each key of the backup goes to the database of its number, and overwrites the key of the
-same name. Deleted and expired keys are left out. If the URL names another database than 0, the keys
+same name. Deleted and expired keys are left out. If the URL names a database other than 0, the keys
 go there; a backup with keys in several databases then needs --only-db.
 The default --timeout is 60 seconds, and 5 to connect.";
 
@@ -73,7 +73,7 @@ pub(crate) struct Restore {
     #[arg(conflicts_with_all = ["resume", "resume_file"])]
     data: Option<PathBuf>,
 
-    /// Write to the cluster of these running nodes; one that answers is enough
+    /// Write to a running cluster through one of these nodes
     #[arg(long, value_name = "HOST:PORT,...")]
     to: Option<String>,
 
@@ -88,7 +88,7 @@ pub(crate) struct Restore {
     )]
     db: Vec<DbFlag>,
 
-    /// Restore only these single databases, each into database TO, that of the URL, or its own; needs --to
+    /// Restore only these databases, each into database TO, or else the URL's, or else the same one; needs --to
     #[arg(long, value_name = "FROM[=TO],...", value_delimiter = ',', value_parser = mapping)]
     #[arg(requires = "to", conflicts_with_all = ["data", "db"])]
     only_db: Vec<(Destination, Option<Destination>)>,
@@ -133,7 +133,8 @@ impl Restore {
     }
 
     fn fill_directory(&self, data: &Path) -> Result<(), Failure> {
-        let (begun, backup, shown) = (Instant::now(), self.check()?, plain(data.display()));
+        let (begun, backup, shown) =
+            (Instant::now(), self.check()?, escape_controls(data.display()));
         let failed =
             |error| NodeError::Data { path: data.to_owned(), error: OpenError::Disk(error) };
         let mut directory = Directory::own(data).map_err(failed)?;
@@ -141,7 +142,7 @@ impl Restore {
         {
             return Err(Failure::Refused(format!(
                 "{shown} is not empty, it has {}; choose a new directory",
-                plain(name)
+                escape_controls(name)
             )));
         }
         let mut checkpoint = CheckpointWriter::begin(&mut directory, Owner::NOBODY, Seq(1))?;
@@ -152,20 +153,20 @@ impl Restore {
         drop(progress);
         let (records, tombstones) = (backup.contents.records(), backup.contents.tombstones);
         if self.json {
-            let told = json!({
+            let report = json!({
                 "directory": data.to_string_lossy(), "records": records, "tombstones": tombstones,
                 "bytes": saved.bytes, "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
-            say(format_args!("{told}\n"));
+            print(format_args!("{report}\n"));
         } else {
-            say(format_args!(
+            print(format_args!(
                 "{shown}: {records} records, {tombstones} of them tombstones\n\
                  Now start one node of a new cluster with --data {shown}, and the others without data.\n\
-                 Give all the same --peers, which lists the nodes that you have now, and no --join.\n"
+                 Give all nodes the same --peers, which lists the nodes that you have now, and no --join.\n"
             ));
             if backup.contents.are_all_strong() {
-                say(format_args!(
+                print(format_args!(
                     "Give all --strong-databases auto or --strong-databases all, because the numbers 1 and 2 name \
                      strong databases in this backup.\n"
                 ));
@@ -178,13 +179,13 @@ impl Restore {
     fn routes(
         &self,
         contents: &Contents,
-        of_url: Option<Destination>,
+        url_database: Option<Destination>,
     ) -> Result<Vec<Route>, Failure> {
         let all = unchanged_routes(contents, &DbFlag::wanted(&self.db));
         let filled = Vec::from_iter(all.iter().copied().filter(|route| route.keys > 0));
         let names = Vec::from_iter(filled.iter().map(|route| route.from.number())).join(", ");
         if self.only_db.is_empty() {
-            return match of_url {
+            return match url_database {
                 None => Ok(all),
                 Some(to) if filled.len() > 1 => Err(Failure::Refused(format!(
                     "--to names database {}, but the backup has keys in the databases {names}; choose one with \
@@ -210,7 +211,7 @@ impl Restore {
                     from.number()
                 ))
             })?;
-            let to = Destination::either(*to, of_url)?.unwrap_or(*from);
+            let to = Destination::either(*to, url_database)?.unwrap_or(*from);
             if routes.iter().any(|other| other.from == route.from || other.to.may_be(to)) {
                 return Err(Failure::refused(
                     "--only-db names a database twice, or puts two into one; restore them one after the other",
@@ -224,19 +225,19 @@ impl Restore {
     fn connect(
         &self,
         to: &Targets,
-        access: &Access,
+        options: &ConnectOptions,
         backup: &BackupFile,
         routes: &[Route],
     ) -> Result<Loader, Failure> {
-        let mut loader = Loader::connect(to, access, routes.iter().map(|route| route.keys).sum())?;
+        let mut loader = Loader::connect(to, options, routes.iter().map(|route| route.keys).sum())?;
         let mut job = format!("{} {:?}", backup.contents.digest, DbFlag::wanted(&self.db));
         if !self.only_db.is_empty() || routes.iter().any(|route| route.from != route.to) {
             job += &format!(" {routes:?}");
         }
-        loader.resumable(&self.resume, &backup.input, &job)?;
+        loader.enable_resume(&self.resume, &backup.input, &job)?;
         if !loader.is_resumed() {
             let filled = routes.iter().filter(|route| route.keys > 0).map(|route| route.to);
-            loader.warn_of_keys(
+            loader.warn_if_not_empty(
                 filled,
                 "Keys that the backup lacks stay, and the others are overwritten",
             )?;
@@ -245,12 +246,14 @@ impl Restore {
     }
 
     fn fill_cluster(&self, to: &Targets) -> Result<(), Failure> {
-        let (access, of_url) = (self.login.access()?.to_all(to)?, Destination::of_url(to)?);
+        let (options, url_database) =
+            (self.login.options()?.for_targets(to)?, Destination::from_url(to)?);
         let (begun, backup) = (Instant::now(), self.check()?);
         let contents = &backup.contents;
-        let routes =
-            self.routes(contents, of_url).map_err(|failure| failure.and("nothing was restored"))?;
-        let mut loader = self.connect(to, &access, &backup, &routes)?;
+        let routes = self
+            .routes(contents, url_database)
+            .map_err(|failure| failure.and("nothing was restored"))?;
+        let mut loader = self.connect(to, &options, &backup, &routes)?;
         let (wall_ms, mut deleted, mut expired) = (now_ms(), 0_u64, 0_u64);
         let mut set = |from: Destination, record: Record<'_>, collection: Option<&Value>| {
             let Record { db, key, version, expires_at_ms, value, .. } = record;
@@ -264,7 +267,7 @@ impl Restore {
                 expired += 1;
             }
             if value.is_some() {
-                loader.pass();
+                loader.advance();
             }
             Ok(())
         };
@@ -272,20 +275,20 @@ impl Restore {
         let outcome = loader.finish(read);
         let (written, before) = (loader.pipeline.written, loader.written_before);
         if self.json {
-            let told = json!({
+            let report = json!({
                 "to": to.to_string(), "complete": outcome.is_ok(), "written": written,
                 "written_before": before, "refused": loader.pipeline.refused, "deleted": deleted,
                 "expired": expired, "seconds": begun.elapsed().as_secs_f64(),
                 "shard": backup.part().map(ShardPart::json),
             });
-            say(format_args!("{told}\n"));
+            print(format_args!("{report}\n"));
             return outcome;
         }
-        say(format_args!(
+        print(format_args!(
             "{to}: {written} records written; left out {deleted} deleted and {expired} expired keys\n"
         ));
         if before > 0 {
-            say(format_args!("resumed after {}\n", keys(before)));
+            print(format_args!("resumed after {}\n", keys(before)));
         }
         outcome
     }
@@ -309,8 +312,9 @@ fn unchanged_routes(contents: &Contents, wanted: &[Db]) -> Vec<Route> {
 
 fn mapping(text: &str) -> Result<(Destination, Option<Destination>), &'static str> {
     let parse = |word| {
-        Destination::parse(word)
-            .ok_or("it must be a database from 0 to 15, and perhaps = and another, like 0=5")
+        Destination::parse(word).ok_or(
+            "it must be a database from 0 to 15, optionally with = and a destination, like 0=5",
+        )
     };
     match text.split_once('=') {
         Some((from, to)) => Ok((parse(from)?, Some(parse(to)?))),
@@ -323,7 +327,7 @@ fn walk_keys(
     backup: &BackupFile,
     visit: &mut impl FnMut(Destination, Record<'_>, Option<&Value>) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let (by_name, mut image) = (backup.contents.are_all_strong(), ImageValues::new());
+    let (by_name, mut snapshot) = (backup.contents.are_all_strong(), KeyAssembler::new());
     let mut reader = BackupReader::default();
     let mut take = |entry: Entry<'_>| match entry {
         // Users are stored as records too.
@@ -334,7 +338,7 @@ fn walk_keys(
         Entry::Record(record) => visit(Destination::Numbered(record.db.number()), record, None),
         Entry::Strong(part) => match reader.take(part) {
             Ok(Piece::Keys(keys)) => {
-                keys.changes().try_for_each(|change| image.take(change, visit))
+                keys.changes().try_for_each(|change| snapshot.take(change, visit))
             }
             Ok(_) => Ok(()),
             Err(error) => Err(Failure::Refused(format!("{}: {error}", backup.input.name))),
@@ -342,10 +346,10 @@ fn walk_keys(
         _ => Ok(()),
     };
     backup.walk(&mut take, &mut |_| {})?;
-    image.end_large(visit)
+    snapshot.end_large(visit)
 }
 
 /// Returns whether an entry with this name makes a directory count as not empty.
 fn is_content(name: &str) -> bool {
-    name != UNFINISHED && !name.starts_with('.') && !OF_VOLUMES.contains(&name)
+    name != UNFINISHED && !name.starts_with('.') && !VOLUME_ENTRIES.contains(&name)
 }

@@ -19,10 +19,10 @@ use os::{
 use tracing::info_span;
 
 use crate::cli::{
-    admin::shards::Watch,
-    client::{Access, Target},
+    admin::shards::ShardsClient,
+    client::{ConnectOptions, Target},
     failure::Failure,
-    output::say,
+    output::print,
     settings::flags::sentinel::DEFAULT_NAME,
 };
 
@@ -49,12 +49,12 @@ pub(crate) struct Demo {
     #[arg(long, default_value_t = 9000, value_parser = clap::value_parser!(u16).range(1..=65533))]
     port: u16,
 
-    /// Answer as Redis Sentinel does on this port and the next ones; if one is taken, the system picks another
+    /// Act as Redis Sentinels on this port and the next ones; if one is taken, the system picks another
     #[arg(long, value_name = "PORT", default_value_t = 26379)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     sentinel_port: u16,
 
-    /// Answer cluster clients on this port and the next ones; if one is taken, the system picks another
+    /// Serve cluster clients on this port and the next ones; if one is taken, the system picks another
     #[arg(long, value_name = "PORT", default_value_t = 19000)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=65533))]
     cluster_port: u16,
@@ -112,7 +112,7 @@ impl Demo {
             reactor.catch_signals(None)?;
             reactors.push((name, reactor));
         }
-        let text = self.what_to_try([&sentinels, &clusters]);
+        let text = self.welcome_text(&sentinels, &clusters);
         let stop_all = StopAll(reactors.iter().map(|(_, reactor)| reactor.stopper()).collect());
         let (first, shards, (sender, failed)) = (self.port, self.shards, mpsc::channel());
         // This thread is not joined, because a signal may stop the nodes before it is done.
@@ -120,8 +120,8 @@ impl Demo {
             let mut stop_all = stop_all;
             match add_shards(first, shards) {
                 Ok(()) => {
-                    say(format_args!("{text}"));
-                    stop_all.spare();
+                    print(format_args!("{text}"));
+                    stop_all.disarm();
                 }
                 Err(failure) => drop(sender.send(failure)),
             }
@@ -150,10 +150,10 @@ impl Demo {
         Ok(bound)
     }
 
-    /// Returns the welcome text with commands to try. `further` holds the sentinel ports and the cluster ports.
-    fn what_to_try(&self, further: [&[u16]; 2]) -> String {
-        let [sentinels, clusters] =
-            further.map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
+    /// Returns the welcome text with commands to try.
+    fn welcome_text(&self, sentinels: &[u16], clusters: &[u16]) -> String {
+        let [sentinels, clusters] = [sentinels, clusters]
+            .map(|ports| format!("{}, {} and {}", ports[0], ports[1], ports[2]));
         let (shards, first, last) = (self.shards, self.port, self.port + (NODES * self.shards - 1));
         let second = first + 1;
         let data = match &self.data {
@@ -197,9 +197,9 @@ impl Demo {
 fn add_shards(first: u16, shards: u16) -> Result<(), Failure> {
     let name = |shard: u16| format!("localhost:{}", first + shard * NODES);
     let attempt = || {
-        let mut watch = Watch::begin(Target::parse(&name(0))?, Access::default())?;
-        (1..shards).try_for_each(|shard| watch.add(&name(shard), true))?;
-        watch.finish(true)
+        let mut client = ShardsClient::new(Target::parse(&name(0))?, ConnectOptions::default())?;
+        (1..shards).try_for_each(|shard| client.add(&name(shard), true))?;
+        client.finish(true)
     };
     let mut outcome = if shards > 1 { attempt() } else { Ok(()) };
     for _ in 1..ATTEMPTS {
@@ -218,7 +218,7 @@ fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
         let mut stop_all = StopAll(stoppers.clone());
         let node = move || {
             let _names_the_node_in_logs = info_span!("node", %name).entered();
-            reactor.run().inspect(|()| stop_all.spare())
+            reactor.run().inspect(|()| stop_all.disarm())
         };
         threads.push(thread::Builder::new().spawn(node)?);
     }
@@ -233,11 +233,11 @@ fn run_all(reactors: Vec<(String, Reactor)>) -> Result<(), Failure> {
     outcome
 }
 
-/// Stops all nodes when it is dropped, unless `spare` was called. This ends the demo when a node fails or panics.
+/// Stops all nodes when it is dropped, unless `disarm` was called. This ends the demo when a node fails or panics.
 struct StopAll(Vec<Stopper>);
 
 impl StopAll {
-    fn spare(&mut self) {
+    fn disarm(&mut self) {
         self.0.clear();
     }
 }

@@ -15,10 +15,10 @@ use os::{
     tls::{Tls, TlsFiles, TlsOptions},
 };
 
-use crate::cli::{failure::Failure, output::say};
+use crate::cli::{failure::Failure, output::print};
 
 /// How long a joining node waits for the cluster, which may be starting too.
-const PATIENCE: Duration = Duration::from_secs(60);
+const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 /// How long a node without data waits for its peers to report that their cluster is already running.
 const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ const PEERS_TIMEOUT: Duration = Duration::from_secs(1);
 ///
 /// Call this before the node listens, or founding members that start together would wait for each other.
 pub(super) fn listed_by_peers(
-    flagged: &Members,
+    from_flags: &Members,
     data: &Path,
     tls: Option<&TlsOptions>,
 ) -> Option<Members> {
@@ -37,15 +37,15 @@ pub(super) fn listed_by_peers(
     if names.is_ok_and(|names| names.iter().any(|name| name == "identity" || is_data(name))) {
         return None;
     }
-    let mut tls = tls.map(|tls| Tls::read(tls, flagged)).transpose().ok()?;
-    let (flagged, (sender, listed)) = (flagged.clone(), mpsc::channel());
+    let mut tls = tls.map(|tls| Tls::read(tls, from_flags)).transpose().ok()?;
+    let (from_flags, (sender, listed)) = (from_flags.clone(), mpsc::channel());
     let ask = move || {
-        let own = &flagged.own().address;
+        let own = &from_flags.own().address;
         let mut ask =
-            |peer| send_join_request(flagged.address(peer), own, false, tls.as_mut()).ok();
-        let members = flagged.peers().find_map(|peer| match ask(peer)? {
+            |peer| send_join_request(from_flags.address(peer), own, false, tls.as_mut()).ok();
+        let members = from_flags.peers().find_map(|peer| match ask(peer)? {
             JoinResponse::Map { map, .. }
-                if !map.is_first() && map.cluster != flagged.cluster_id() =>
+                if !map.is_first() && map.cluster != from_flags.cluster_id() =>
             {
                 Members::joining(map, own)
             }
@@ -63,9 +63,9 @@ fn is_data(file: &str) -> bool {
 }
 
 /// The flags that determine which member this node is.
-pub(super) struct Place<'a> {
+pub(super) struct MembershipOptions<'a> {
     /// This node and its `--peers`.
-    pub(super) flagged: Members,
+    pub(super) from_flags: Members,
     pub(super) join: &'a [MemberAddress],
     /// Whether `--advertise` is given, so that the node's address may differ from the stored one.
     pub(super) advertises: bool,
@@ -73,7 +73,7 @@ pub(super) struct Place<'a> {
     pub(super) tls: Option<&'a TlsOptions>,
 }
 
-impl Place<'_> {
+impl MembershipOptions<'_> {
     pub(super) fn members(&self) -> Result<Members, Failure> {
         let home = Directory::open_read_only(&self.data.path)
             .ok()
@@ -88,21 +88,21 @@ impl Place<'_> {
             }
             None if !self.join.is_empty() && !is_of_other_release() => self.join(),
             // Opening the directory later detects whether it belongs to another node or another release.
-            Some(_) | None => Ok(self.flagged.clone()),
+            Some(_) | None => Ok(self.from_flags.clone()),
         }
     }
 
     fn own(&self) -> &MemberAddress {
-        &self.flagged.own().address
+        &self.from_flags.own().address
     }
 
     /// Returns whether the flags describe the node that owns the directory, except perhaps for its own advertised
     /// address.
     fn has_moved(&self, home: &Home) -> bool {
         let peers = self
-            .flagged
+            .from_flags
             .peers()
-            .map(|peer| self.flagged.name(peer))
+            .map(|peer| self.from_flags.name(peer))
             .filter(|name| *name != home.name());
         self.advertises && peers.eq(home.members.iter().filter(|name| *name != home.name()))
     }
@@ -126,7 +126,7 @@ impl Place<'_> {
                  or, if the member has moved, add --advertise"
             )));
         }
-        if self.flagged.len() > 1 && self.flagged.names() != members.names() {
+        if self.from_flags.len() > 1 && self.from_flags.names() != members.names() {
             tracing::info!(
                 "--peers only forms a new cluster; the members are {}",
                 members.names().join(", ")
@@ -159,7 +159,7 @@ impl Place<'_> {
         Ok(self
             .tls
             .filter(|_| !self.join.is_empty())
-            .map(|tls| Tls::read(tls, &self.flagged))
+            .map(|tls| Tls::read(tls, &self.from_flags))
             .transpose()?)
     }
 
@@ -176,8 +176,8 @@ impl Place<'_> {
                  directory"
             )));
         }
-        let (mut tls, own, until) = (self.tls()?, self.own(), Instant::now() + PATIENCE);
-        let (mut said, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
+        let (mut tls, own, until) = (self.tls()?, self.own(), Instant::now() + JOIN_TIMEOUT);
+        let (mut logged, mut why) = (Vec::new(), "--join names only this node itself".to_owned());
         for member in self
             .join
             .iter()
@@ -190,8 +190,8 @@ impl Place<'_> {
                     match Members::joining(map, own) {
                         Some(members) => {
                             let id = members.me().0;
-                            say(format_args!(
-                                "joined     as member {id}; to watch the copy: quorate members {own}\n"
+                            print(format_args!(
+                                "joined     as member {id}; to watch it catch up: quorate members {own}\n"
                             ));
                             return Ok(members);
                         }
@@ -208,14 +208,14 @@ impl Place<'_> {
                         .is_some_and(|tls| matches!(tls.files, TlsFiles::Provided { .. })) =>
                 {
                     format!(
-                        "{member}: {error}; a new host is let in after: quorate members add {own}"
+                        "{member}: {error}; to admit a new host, first run: quorate members add {own}"
                     )
                 }
                 Err(error) => format!("{member}: {error}"),
             };
-            if !said.contains(&why) {
+            if !logged.contains(&why) {
                 tracing::info!("waiting to join: {why}");
-                said.push(why.clone());
+                logged.push(why.clone());
             }
             thread::sleep(PAUSE);
         }

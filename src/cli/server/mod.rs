@@ -18,17 +18,17 @@ use os::{
 use super::{
     failure::Failure,
     logs::Logs,
-    output::{say, size},
-    settings::{Flags, Loaded, Running},
+    output::{print, size},
+    settings::{Flags, LiveSettings, LoadedSettings},
 };
-use membership::{Place, listed_by_peers};
+use membership::{MembershipOptions, listed_by_peers};
 
 pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     // The reactor catches SIGHUP only after the recovery, which may take minutes.
     os::defer_sighup()?;
-    let loaded = Loaded::of(arguments)?;
+    let loaded = LoadedSettings::load(arguments)?;
     let (logs, _flushes_when_dropped) = Logs::start(&loaded.flags.logs)?;
-    let logs_elsewhere = loaded.flags.logs.is_for_programs();
+    let logs_elsewhere = loaded.flags.logs.bypasses_stderr();
     serve(arguments, loaded, logs).inspect_err(|failure| {
         if logs_elsewhere {
             tracing::error!("{failure}");
@@ -36,21 +36,26 @@ pub(super) fn run(arguments: &[OsString]) -> Result<(), Failure> {
     })
 }
 
-fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failure> {
-    loaded.warn_of_misspellings();
+fn serve(arguments: &[OsString], loaded: LoadedSettings, logs: Logs) -> Result<(), Failure> {
+    loaded.warn_of_mistakes();
     let Flags { node, network, .. } = &loaded.flags;
-    let (config, mut access) = network.settle(node)?;
+    let (config, mut access) = network.resolve(node)?;
     let initial_members = config.initial_members().filter(|_| node.join.is_empty());
     let listed = initial_members
         .and_then(|all| listed_by_peers(all, &node.data(node.port).path, access.tls.as_ref()));
     let mut listeners = Listeners::bind(config.port(), config.listen())?;
     let (port, http) = (listeners.port(), network.http(&config)?);
     loaded.flags.add_client_ports(&config, port, &mut access)?;
-    let (flagged, options, advertises) =
+    let (from_flags, options, advertises) =
         (config.into_members(port), node.data(port), network.advertise.is_some());
-    let place =
-        Place { flagged, join: &node.join, advertises, data: &options, tls: access.tls.as_ref() };
-    let members = listed.map_or_else(|| place.members(), Ok)?;
+    let membership = MembershipOptions {
+        from_flags,
+        join: &node.join,
+        advertises,
+        data: &options,
+        tls: access.tls.as_ref(),
+    };
+    let members = listed.map_or_else(|| membership.members(), Ok)?;
     let cluster = cluster_lines(&listeners, &members);
     let mut ports = String::new();
     if let Some(SentinelOptions { port, name, .. }) = &mut access.sentinel {
@@ -66,7 +71,7 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
     let pages =
         http.map(|address| format!("pages      http://{address}/ and /metrics, without a login\n"));
     let alone = members.len() == 1;
-    let (first, password) = (try_line(port, &access), access.password.clone());
+    let (first, password) = (connect_hint(port, &access), access.password.clone());
     let tls = access.tls.clone();
     let mut reactor = Reactor::new(
         listeners,
@@ -75,20 +80,20 @@ fn serve(arguments: &[OsString], loaded: Loaded, logs: Logs) -> Result<(), Failu
         node.timing(),
         access,
         &options,
-        &mut say_progress,
+        &mut print_progress,
     )?;
     reactor.start_seed_queries(&node.join, tls)?;
-    reactor.catch_signals(Some(Box::new(Running::new(arguments, loaded, password, logs))))?;
+    reactor.catch_signals(Some(Box::new(LiveSettings::new(arguments, loaded, password, logs))))?;
     let data = data_line(&options.path, options.fsync, reactor.recovered(), alone);
-    say(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
+    print(format_args!("{cluster}{data}{ports}{}{first}", pages.unwrap_or_default()));
     Ok(reactor.run()?)
 }
 
-fn say_progress(Recovering { progress, took }: Recovering) {
+fn print_progress(Recovering { progress, took }: Recovering) {
     let percent = progress.bytes * 100 / progress.bytes_total.max(1);
     let rate = progress.records as f64 / took.as_secs_f64().max(0.001);
     let records = progress.records;
-    say(format_args!("recovering {percent} %: {records} entries, {rate:.0} entries/s\n"));
+    print(format_args!("recovering {percent} %: {records} entries, {rate:.0} entries/s\n"));
 }
 
 /// Returns the third line of the startup output: the directory, what was recovered from it, and when a write is
@@ -114,7 +119,7 @@ fn data_line(path: &Path, fsync: Fsync, recovered: &Recovered, alone: bool) -> S
 }
 
 /// Returns the last line of the startup output: how to connect.
-fn try_line(port: u16, access: &AccessOptions) -> String {
+fn connect_hint(port: u16, access: &AccessOptions) -> String {
     let tls = access.tls.as_ref().filter(|tls| tls.refuses_plain());
     let Some(tls) = tls else {
         let first = if access.password.is_some() { "AUTH and the password, then " } else { "" };
@@ -176,7 +181,7 @@ mod tests {
         let data = data_line(Path::new("./d"), Fsync::Always, &recovered, false);
         assert!(data.contains("./d: recovered 3 entries, 99 B, in 12 ms; a write"), "{data}");
 
-        assert!(try_line(7, &AccessOptions::default()).contains("nc localhost 7 "));
+        assert!(connect_hint(7, &AccessOptions::default()).contains("nc localhost 7 "));
         let (files, client_auth) = (TlsFiles::Secret("s".into()), ClientAuth::Required);
         let tls = Some(TlsOptions {
             files,
@@ -185,7 +190,7 @@ mod tests {
             names: Vec::new(),
             shard_hosts: Vec::new(),
         });
-        let first = try_line(7, &AccessOptions { tls, ..AccessOptions::default() });
+        let first = connect_hint(7, &AccessOptions { tls, ..AccessOptions::default() });
         let shown = "--secret-file s > ca.pem && redis-cli -p 7 --tls --cacert ca.pem --cert FILE ";
         assert!(first.contains(shown), "{first}");
 

@@ -14,7 +14,7 @@ use tempfile::NamedTempFile;
 use toml_edit::{Document, DocumentMut, Item, Value};
 
 use super::{
-    redis_names::{self, Instead},
+    redis_names::{self, Alternative},
     setting::{CONFIG, Origin, Setting, is_for_one_start, is_switch, name_of},
 };
 use crate::cli::failure::Failure;
@@ -76,11 +76,11 @@ fn flag_of<'a>(name: &str, item: &Item, command: &'a Command) -> Result<&'a Arg,
         let likeness = |known: &str| strsim::jaro_winkler(known, &typed);
         let names = command.get_arguments().filter(|flag| !is_for_one_start(flag)).map(name_of);
         let nearest = names.max_by(|a, b| likeness(a).total_cmp(&likeness(b))).unwrap_or_default();
-        match redis_names::instead(name) {
-            Some(Instead::Setting(ours, more)) => {
+        match redis_names::alternative(name) {
+            Some(Alternative::Setting(ours, more)) => {
                 format!("there is no setting {name:?}; the nearest is {ours}{more}")
             }
-            Some(Instead::Nothing(why)) => format!("there is no setting {name:?}; {why}"),
+            Some(Alternative::Nothing(why)) => format!("there is no setting {name:?}; {why}"),
             None => format!("there is no setting {name:?}; the nearest is {nearest}"),
         }
     })
@@ -90,7 +90,7 @@ fn flag_of<'a>(name: &str, item: &Item, command: &'a Command) -> Result<&'a Arg,
 /// settings.
 fn advice_for_redis(key: &str, command: &Command) -> Option<String> {
     let is_ours = command.get_arguments().any(|flag| name_of(flag) == key);
-    Some(redis_names::instead(key).filter(|_| !is_ours)?.advice(str::to_owned))
+    Some(redis_names::alternative(key).filter(|_| !is_ours)?.advice(str::to_owned))
 }
 
 /// Converts a TOML value to the text that would follow its flag. The error describes the expected type.
@@ -106,9 +106,9 @@ fn value_of(flag: &Arg, item: &Item) -> Result<String, &'static str> {
     match item.as_array().filter(|_| is_list) {
         Some(list) => {
             let all: Option<Vec<String>> = list.iter().map(single).collect();
-            all.map(|all| all.join(",")).ok_or("a list of texts or whole numbers")
+            all.map(|all| all.join(",")).ok_or("a list of strings or integers")
         }
-        None => item.as_value().and_then(single).ok_or("a text or a whole number"),
+        None => item.as_value().and_then(single).ok_or("a string or an integer"),
     }
 }
 

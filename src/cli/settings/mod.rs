@@ -23,7 +23,7 @@ use clap::{
     parser::ValueSource,
 };
 
-pub(super) use reload::Running;
+pub(super) use reload::LiveSettings;
 pub(super) use show::Show;
 
 use super::{arguments::refuse_passwords, failure::Failure, files::paths};
@@ -35,7 +35,7 @@ const SWITCH_WORDS: [[&str; 5]; 2] =
 
 /// Converts a clap error in the flags of a node into a failure. Adds a hint for users who type the flags of
 /// redis-server.
-pub(super) fn refusal(error: clap::Error) -> Failure {
+pub(super) fn usage_error(error: clap::Error) -> Failure {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let (flag, value) = (context(ContextKind::InvalidArg), context(ContextKind::InvalidValue));
     if flag == "<PORT>" && (value.ends_with(".conf") || value.ends_with(".toml")) {
@@ -45,7 +45,7 @@ pub(super) fn refusal(error: clap::Error) -> Failure {
     let advice = match flag.trim_start_matches('-') {
         _ if error.kind() != ErrorKind::UnknownArgument => None,
         PORT | "p" => Some("the port is the first argument, as in: quorate 9000".to_owned()),
-        name => redis_names::instead(name).map(|it| it.advice(|ours| format!("--{ours}"))),
+        name => redis_names::alternative(name).map(|it| it.advice(|ours| format!("--{ours}"))),
     };
     match advice {
         Some(advice) => Failure::Refused(format!("there is no flag {flag}; {advice}")),
@@ -55,18 +55,18 @@ pub(super) fn refusal(error: clap::Error) -> Failure {
 
 /// All settings of a node. Each has been validated on its own.
 #[derive(Debug)]
-pub(super) struct Loaded {
+pub(super) struct LoadedSettings {
     pub(super) flags: Flags,
     all: Vec<Setting>,
 }
 
-impl Loaded {
+impl LoadedSettings {
     /// Loads the settings from the arguments, the environment and the file. `arguments` excludes the program name.
-    pub(super) fn of(arguments: &[OsString]) -> Result<Self, Failure> {
+    pub(super) fn load(arguments: &[OsString]) -> Result<Self, Failure> {
         Self::with_port(arguments, None)
     }
 
-    /// Like `of`, with a fallback `port` for when no setting names one.
+    /// Like `load`, with a fallback `port` for when no setting names one.
     fn with_port(arguments: &[OsString], port: Option<&str>) -> Result<Self, Failure> {
         let command = Flags::add_to(Command::new("quorate")).no_binary_name(true);
         // Ignore errors in this first pass: an argument that a flag requires may come from a variable or the file.
@@ -75,7 +75,7 @@ impl Loaded {
         let flags: Vec<&Arg> =
             command.get_arguments().filter(|flag| !is_for_one_start(flag)).collect();
         let set = flags.iter().filter_map(|flag| {
-            let setting = of_flag(flag, &given).or_else(|| of_variable(flag))?;
+            let setting = from_flag(flag, &given).or_else(|| from_variable(flag))?;
             Some(with_path_resolved(flag, setting))
         });
         let mut set: Vec<Setting> = set.collect::<Result<_, _>>()?;
@@ -105,37 +105,41 @@ impl Loaded {
                     "the {origin} is invalid: it must be yes or no"
                 )));
             }
-            words.extend(added.and_then(|setting| word(flag, setting)));
-            all.push(found.cloned().unwrap_or_else(|| by_default(flag)));
+            words.extend(added.and_then(|setting| to_argument(flag, setting)));
+            all.push(found.cloned().unwrap_or_else(|| default_setting(flag)));
         }
         words.extend_from_slice(arguments);
         refuse_passwords(&words)?;
         let matches = command.clone().try_get_matches_from(words);
         let flags = matches.and_then(|matches| Flags::from_arg_matches(&matches));
-        Ok(Self { flags: flags.map_err(|error| blame(error, &all))?, all })
+        Ok(Self { flags: flags.map_err(|error| error_with_origin(error, &all))?, all })
     }
 
     /// Warns of variables that look like misspelled settings. Other unknown variables are ignored, because other
     /// programs set some with the same prefix.
-    pub(super) fn warn_of_misspellings(&self) {
+    pub(super) fn warn_of_mistakes(&self) {
         let known: Vec<String> = self.all.iter().map(|setting| variable(&setting.name)).collect();
         let names = env::vars_os().filter_map(|(name, _)| name.into_string().ok());
         for name in names.filter(|name| !known.contains(name)) {
             // The subcommands read QUORATE_PASSWORD.
             let of_redis = name.strip_prefix("QUORATE_").filter(|rest| *rest != "PASSWORD");
-            if let Some(meant) = known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
+            if let Some(intended) =
+                known.iter().find(|known| strsim::osa_distance(known, &name) == 1)
             {
-                tracing::warn!("the variable {name:?} has no effect; did you mean {meant}?");
-            } else if let Some(instead) = of_redis.and_then(redis_names::instead) {
-                tracing::warn!("the variable {name:?} has no effect; {}", instead.advice(variable));
+                tracing::warn!("the variable {name:?} has no effect; did you mean {intended}?");
+            } else if let Some(alternative) = of_redis.and_then(redis_names::alternative) {
+                tracing::warn!(
+                    "the variable {name:?} has no effect; {}",
+                    alternative.advice(variable)
+                );
             }
         }
-        self.all.iter().for_each(Setting::warn_of_surprises);
+        self.all.iter().for_each(Setting::warn_of_suspicious_value);
     }
 }
 
 impl Setting {
-    fn warn_of_surprises(&self) {
+    fn warn_of_suspicious_value(&self) {
         let Self { name, value, origin } = self;
         let (variable, path) = (variable(name), Path::new(value));
         let is_empty = env::var_os(&variable).is_some_and(|text| is_blank(&text));
@@ -161,7 +165,7 @@ fn is_blank(text: &OsStr) -> bool {
     text.as_encoded_bytes().trim_ascii().is_empty()
 }
 
-fn of_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
+fn from_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
     let id = flag.get_id().as_str();
     let values =
         given.get_raw(id).filter(|_| given.value_source(id) == Some(ValueSource::CommandLine))?;
@@ -169,7 +173,7 @@ fn of_flag(flag: &Arg, given: &ArgMatches) -> Option<Setting> {
     Some(Setting { name: name_of(flag).to_owned(), value, origin: Origin::Flag })
 }
 
-fn of_variable(flag: &Arg) -> Option<Setting> {
+fn from_variable(flag: &Arg) -> Option<Setting> {
     let (name, variable) = (name_of(flag), variable(name_of(flag)));
     let mut value = env::var_os(&variable)?;
     let text = value.as_encoded_bytes().trim_ascii();
@@ -180,9 +184,9 @@ fn of_variable(flag: &Arg) -> Option<Setting> {
     let is_among =
         |words: &[&str]| words.iter().any(|word| text.eq_ignore_ascii_case(word.as_bytes()));
     if is_switch(flag)
-        && let Some([meant, ..]) = SWITCH_WORDS.iter().find(|words| is_among(*words))
+        && let Some([intended, ..]) = SWITCH_WORDS.iter().find(|words| is_among(*words))
     {
-        value = meant.into();
+        value = intended.into();
     }
     Some(Setting { name: name.to_owned(), value, origin: Origin::Variable(variable) })
 }
@@ -203,14 +207,14 @@ fn with_path_resolved(flag: &Arg, setting: Setting) -> Result<Setting, Failure> 
     Ok(Setting { value: path.into(), ..setting })
 }
 
-fn by_default(flag: &Arg) -> Setting {
+fn default_setting(flag: &Arg) -> Setting {
     let declared = flag.get_default_values().first().map(OsString::from);
     let value = if is_switch(flag) { "false".into() } else { declared.unwrap_or_default() };
     Setting { name: name_of(flag).to_owned(), value, origin: Origin::Default }
 }
 
 /// Returns the command-line argument for a setting, or `None` for a switch that is off.
-fn word(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
+fn to_argument(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
     if is_switch(flag) {
         return (value == "true").then(|| format!("--{name}").into());
     }
@@ -220,7 +224,7 @@ fn word(flag: &Arg, Setting { name, value, .. }: &Setting) -> Option<OsString> {
 }
 
 /// Converts a clap error into a failure that names the variable or the line of the file that caused it.
-fn blame(error: clap::Error, all: &[Setting]) -> Failure {
+fn error_with_origin(error: clap::Error, all: &[Setting]) -> Failure {
     let flag = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let name =
         flag.split(' ').next().unwrap_or_default().trim_matches(['-', '<', '>']).to_lowercase();
@@ -228,7 +232,7 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
     let Some(Setting { origin, value, .. }) =
         all.iter().find(|setting| is_value && setting.name == name)
     else {
-        return refusal(error);
+        return usage_error(error);
     };
     let choices = error.get(ContextKind::ValidValue).map(|all| format!("it must be one of {all}"));
     let why =
@@ -238,7 +242,7 @@ fn blame(error: clap::Error, all: &[Setting]) -> Failure {
         Origin::File { .. } => {
             Failure::Refused(format!("{origin}: {name} can't be {value:?}: {why}"))
         }
-        Origin::Flag | Origin::Default => refusal(error),
+        Origin::Flag | Origin::Default => usage_error(error),
     }
 }
 

@@ -4,7 +4,7 @@ use data::command::parameters::SETTINGS;
 
 /// What to use instead of a Redis setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Instead {
+pub(super) enum Alternative {
     /// The name of our equivalent setting, and a note on what differs, which may be empty.
     Setting(&'static str, &'static str),
     /// There is no equivalent, for this reason.
@@ -12,14 +12,16 @@ pub(super) enum Instead {
 }
 
 /// Returns what to use instead of the Redis setting `name`, which has no leading dashes.
-pub(super) fn instead(name: &str) -> Option<Instead> {
-    use Instead::{Nothing, Setting};
+pub(super) fn alternative(name: &str) -> Option<Alternative> {
+    use Alternative::{Nothing, Setting};
     let name = name.to_ascii_lowercase().replace('_', "-");
     if let Some(spec) = SETTINGS.iter().find(|spec| spec.name == name && !spec.flag.is_empty()) {
         return Some(Setting(spec.flag, ""));
     }
     Some(match name.as_str() {
-        "aclfile" | "user" => Nothing("users are made with ACL SETUSER, and stored with the data"),
+        "aclfile" | "user" => {
+            Nothing("users are created with ACL SETUSER, and stored with the data")
+        }
         "appendfsync" => Setting("fsync", ""),
         "appenddirname" | "appendfilename" | "dbfilename" | "dir" => Setting("data", ""),
         "appendonly" | "save" => {
@@ -39,15 +41,16 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
         "databases" => Setting("strong-databases", " to choose their levels: there are always 16"),
         "logfile" => Setting("log-file", ""),
         "loglevel" => Setting("log", ""),
-        "masterauth" | "primaryauth" | "tls-cluster" | "tls-replication" => {
-            Setting("secret-file", ", by which nodes know each other and encrypt their links")
-        }
+        "masterauth" | "primaryauth" | "tls-cluster" | "tls-replication" => Setting(
+            "secret-file",
+            ", with which nodes authenticate each other and encrypt their links",
+        ),
         "protected-mode" => Setting("trust-network", " to serve other machines without a password"),
         "replicaof" | "slaveof" => Setting("join", ", with a node of the running cluster"),
         "password" | "requirepass" => {
             Setting("password-file", ", with a file that holds the password")
         }
-        "sentinel" => Setting("sentinel-port", ": each node then is a sentinel too"),
+        "sentinel" => Setting("sentinel-port", ": each node is then also a sentinel"),
         "tls-auth-clients" => Setting("tls-clients", ""),
         "tls-ca-cert-file" => Setting("tls-ca", ""),
         "tls-cert-file" => Setting("tls-cert", ""),
@@ -58,7 +61,7 @@ pub(super) fn instead(name: &str) -> Option<Instead> {
     })
 }
 
-impl Instead {
+impl Alternative {
     /// Returns the advice for the user. `spell` formats the name of our setting as a flag, a variable or a key.
     pub(super) fn advice(self, spell: impl Fn(&str) -> String) -> String {
         match self {

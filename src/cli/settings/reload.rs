@@ -12,7 +12,7 @@ use os::{Configuration, config::Password};
 use tracing::{error, info, warn};
 
 use super::{
-    Loaded, file,
+    LoadedSettings, file,
     flags::parameters::{DEFAULTS, spec_of},
     setting::{Origin, Setting},
 };
@@ -21,20 +21,20 @@ use crate::cli::logs::Logs;
 const LOG: &str = "log";
 const PASSWORD_FILE: &str = "password-file";
 
-pub(crate) struct Running {
+pub(crate) struct LiveSettings {
     arguments: Vec<OsString>,
     /// The settings, with the values that were last applied or saved.
-    loaded: Loaded,
+    loaded: LoadedSettings,
     /// The node's settings as last loaded or saved, without later changes by CONFIG SET.
     saved: Settings,
     password: Option<Password>,
     logs: Logs,
 }
 
-impl Running {
+impl LiveSettings {
     pub(crate) fn new(
         arguments: &[OsString],
-        loaded: Loaded,
+        loaded: LoadedSettings,
         password: Option<Password>,
         logs: Logs,
     ) -> Self {
@@ -62,7 +62,7 @@ impl Running {
         true
     }
 
-    fn reload_password(&mut self, loaded: &Loaded, node: &mut Node) {
+    fn reload_password(&mut self, loaded: &LoadedSettings, node: &mut Node) {
         match loaded.flags.network.password() {
             Ok(Some(password)) => {
                 node.set_password(password.as_bytes());
@@ -72,12 +72,12 @@ impl Running {
                 self.password = Some(password);
             }
             Ok(None) => {}
-            Err(failure) => error!("the password stays as it was: {failure}"),
+            Err(failure) => error!("the password is unchanged: {failure}"),
         }
     }
 }
 
-impl Configuration for Running {
+impl Configuration for LiveSettings {
     fn apply(&mut self, node: &mut Node) {
         let mut settings =
             Settings { has_file: self.loaded.flags.node.config.is_some(), ..*node.settings() };
@@ -97,7 +97,7 @@ impl Configuration for Running {
 
     fn reload(&mut self, node: &mut Node) {
         self.logs.reopen();
-        let loaded = match Loaded::of(&self.arguments) {
+        let loaded = match LoadedSettings::load(&self.arguments) {
             Ok(loaded) => loaded,
             Err(failure) => return error!("the configuration stays as it was: {failure}"),
         };

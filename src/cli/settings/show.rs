@@ -7,10 +7,10 @@ use os::tls::Tls;
 use serde_json::{Map, Value, json};
 
 use super::{
-    Loaded,
+    LoadedSettings,
     setting::{Origin, Setting},
 };
-use crate::cli::{failure::Failure, output::say};
+use crate::cli::{failure::Failure, output::print};
 
 const EXAMPLES: &str = "\
 Examples:
@@ -39,11 +39,12 @@ impl Show {
     pub(crate) fn run(mut self) -> Result<(), Failure> {
         self.json |= self.flags.extract_if(.., |flag| flag == "--json").count() > 0;
         // Without arguments the defaults are only listed, so a missing port is not an error.
-        let mut loaded = Loaded::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
-        loaded.warn_of_misspellings();
+        let mut loaded =
+            LoadedSettings::with_port(&self.flags, self.flags.is_empty().then_some("0"))?;
+        loaded.warn_of_mistakes();
         loaded.flags.logs.check()?;
         let port = loaded.flags.node.port;
-        let (config, mut access) = loaded.flags.network.settle(&loaded.flags.node)?;
+        let (config, mut access) = loaded.flags.network.resolve(&loaded.flags.node)?;
         loaded.flags.add_client_ports(&config, port, &mut access)?;
         if let Some(tls) = &access.tls {
             Tls::read(tls, &config.into_members(port)).map_err(Failure::refused)?;
@@ -55,7 +56,7 @@ impl Show {
                 _ => {}
             }
         }
-        say(format_args!(
+        print(format_args!(
             "{}",
             if self.json { as_json(&loaded.all) } else { as_table(&loaded.all) }
         ));

@@ -4,8 +4,8 @@ use std::io::{self, Write as _};
 
 use base::proto::typed::lookalike;
 
-use super::{render::Look, session::Session};
-use crate::cli::{failure::Failure, output::print};
+use super::{render::Format, session::Session};
+use crate::cli::{failure::Failure, output::print_bytes};
 
 pub(super) fn connect(session: &mut Session) -> Result<(), Failure> {
     if let Some(refusal) = session.connect().map_err(Failure::Remote)? {
@@ -16,12 +16,16 @@ pub(super) fn connect(session: &mut Session) -> Result<(), Failure> {
 }
 
 /// Connects, runs one command and prints the reply. An error reply becomes a failure.
-pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), Failure> {
+pub(super) fn run_once(
+    session: &mut Session,
+    format: Format,
+    words: &[Vec<u8>],
+) -> Result<(), Failure> {
     connect(session)?;
-    let answer = session.ask(words).map_err(|lost| Failure::Remote(lost.to_string()))?;
-    let refused = answer.error().map(str::to_owned);
+    let reply = session.call(words).map_err(|error| Failure::Remote(error.to_string()))?;
+    let refused = reply.error().map(str::to_owned);
     // In JSON, the error is also in the output.
-    if (refused.is_none() || look == Look::Json) && !print(&look.render(&answer)) {
+    if (refused.is_none() || format == Format::Json) && !print_bytes(&format.render(&reply)) {
         return Ok(());
     }
     match refused {
@@ -30,16 +34,16 @@ pub(super) fn once(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Resu
             Some(found) => format!("{error}; {found}"),
             None => error,
         })),
-        None if session.is_listening() => listen(session, look),
+        None if session.is_listening() => listen(session, format),
         None => Ok(()),
     }
 }
 
 /// Prints incoming messages until the connection or stdout is closed.
-pub(super) fn listen(session: &mut Session, look: Look) -> Result<(), Failure> {
+pub(super) fn listen(session: &mut Session, format: Format) -> Result<(), Failure> {
     while let Some(next) = session.next() {
         let value = next.map_err(|error| Failure::Remote(error.to_string()))?;
-        if !print(&look.render(&value)) {
+        if !print_bytes(&format.render(&value)) {
             break;
         }
     }

@@ -7,7 +7,7 @@ use data::command::{
 };
 
 /// Commands that the shell handles itself, without sending them to the node.
-pub(super) const OWN: [&str; 5] = ["clear", "connect", "exit", "help", "quit"];
+pub(super) const BUILTINS: [&str; 5] = ["clear", "connect", "exit", "help", "quit"];
 
 /// The rules of ACL SETUSER that are plain words. The others begin with a symbol.
 const RULES: [&str; 10] = [
@@ -33,7 +33,7 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
     }
     let mut words = before.split_whitespace();
     let candidates = match words.next() {
-        None => TABLE.iter().map(|spec| spec.title()).chain(OWN).map(str::to_owned).collect(),
+        None => TABLE.iter().map(|spec| spec.title()).chain(BUILTINS).map(str::to_owned).collect(),
         Some(first) if first.eq_ignore_ascii_case("help") => {
             TABLE.iter().map(|spec| spec.title().to_owned()).collect()
         }
@@ -42,7 +42,7 @@ pub(super) fn complete(line: &str) -> (usize, Vec<String>) {
                 let names = spec.subcommands().iter().filter_map(|sub| sub.name.split_once('|'));
                 names.map(|(_, name)| name.to_ascii_uppercase()).collect()
             }
-            (Some(spec), second) => at_place(below(spec, second), words.count()),
+            (Some(spec), second) => keywords_at(subcommand_or_self(spec, second), words.count()),
             (None, _) => Vec::new(),
         },
     };
@@ -65,20 +65,20 @@ fn matching(candidates: Vec<String>, word: &str) -> Vec<String> {
 }
 
 /// Returns the subcommand named `word`, or else the command itself.
-fn below(spec: &'static Spec, word: Option<&str>) -> &'static Spec {
+fn subcommand_or_self(spec: &'static Spec, word: Option<&str>) -> &'static Spec {
     let called = |sub: &&Spec| word.is_some_and(|word| sub.is_called(word.as_bytes()));
     spec.subcommands().iter().find(called).unwrap_or(spec)
 }
 
 /// Returns the keywords that a command accepts at this argument position.
-fn at_place(spec: &Spec, place: usize) -> Vec<String> {
-    if spec.name == "acl|setuser" && place > 1 {
+fn keywords_at(spec: &Spec, position: usize) -> Vec<String> {
+    if spec.name == "acl|setuser" && position > 1 {
         let categories =
             CATEGORIES.iter().flat_map(|name| ["+@", "-@"].map(|sign| format!("{sign}{name}")));
         return RULES.map(str::to_owned).into_iter().chain(categories).collect();
     }
     let (fixed, optional) = parameters(spec);
-    match fixed.get(place) {
+    match fixed.get(position) {
         Some(parameter) if parameter.contains('|') || is_keyword(parameter) => {
             parameter.split('|').map(str::to_owned).collect()
         }
@@ -108,7 +108,7 @@ fn parameters(spec: &Spec) -> (Vec<&str>, &str) {
 pub(super) fn hint(line: &str) -> Option<String> {
     let mut words = line.split_whitespace();
     let spec = lookup(words.next()?.as_bytes())?;
-    let (fixed, optional) = parameters(below(spec, words.clone().next()));
+    let (fixed, optional) = parameters(subcommand_or_self(spec, words.clone().next()));
     let typed = words.count();
     let mut rest: Vec<&str> = fixed.iter().copied().skip(typed).collect();
     if typed <= fixed.len() && !optional.is_empty() {

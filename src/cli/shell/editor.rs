@@ -27,11 +27,11 @@ const HISTORY_FILE: &str = ".quorate_history";
 const HISTORY_SIZE_MAX: usize = 1000;
 
 pub(super) struct LineEditor {
-    editor: Editor<Assistant, FileHistory>,
+    editor: Editor<LineHelper, FileHistory>,
     history: Option<PathBuf>,
 }
 
-pub(super) enum Typed {
+pub(super) enum Input {
     /// Ctrl-D.
     End,
     /// Ctrl-C, which discards the line.
@@ -50,7 +50,7 @@ impl LineEditor {
             .history_ignore_space(true)
             .build();
         let mut editor = Editor::with_config(config)?;
-        editor.set_helper(Some(Assistant { colours }));
+        editor.set_helper(Some(LineHelper { colours }));
         let history = history_file();
         if let Some(path) = &history {
             // The file does not exist on first use.
@@ -59,7 +59,7 @@ impl LineEditor {
         Ok(Self { editor, history })
     }
 
-    pub(super) fn read(&mut self, prompt: &str) -> Result<Typed, ReadlineError> {
+    pub(super) fn read(&mut self, prompt: &str) -> Result<Input, ReadlineError> {
         match self.editor.readline(prompt) {
             Ok(text) => {
                 for line in text.lines() {
@@ -67,10 +67,10 @@ impl LineEditor {
                         self.editor.add_history_entry(line)?;
                     }
                 }
-                Ok(Typed::Lines(text))
+                Ok(Input::Lines(text))
             }
-            Err(ReadlineError::Eof) => Ok(Typed::End),
-            Err(ReadlineError::Interrupted) => Ok(Typed::Interrupted),
+            Err(ReadlineError::Eof) => Ok(Input::End),
+            Err(ReadlineError::Interrupted) => Ok(Input::Interrupted),
             Err(error) => Err(error),
         }
     }
@@ -98,7 +98,7 @@ fn history_file() -> Option<PathBuf> {
     }
 }
 
-struct Assistant {
+struct LineHelper {
     colours: bool,
 }
 
@@ -115,7 +115,7 @@ impl Hint for Usage {
     }
 }
 
-impl Completer for Assistant {
+impl Completer for LineHelper {
     type Candidate = String;
 
     fn complete(
@@ -128,7 +128,7 @@ impl Completer for Assistant {
     }
 }
 
-impl Hinter for Assistant {
+impl Hinter for LineHelper {
     type Hint = Usage;
 
     fn hint(&self, line: &str, pos: usize, _: &Context<'_>) -> Option<Usage> {
@@ -137,12 +137,12 @@ impl Hinter for Assistant {
     }
 }
 
-impl Highlighter for Assistant {
+impl Highlighter for LineHelper {
     fn highlight_hint<'h>(&self, hint: &'h str) -> std::borrow::Cow<'h, str> {
         if self.colours { format!("\x1b[2m{hint}\x1b[0m").into() } else { hint.into() }
     }
 }
 
-impl Validator for Assistant {}
+impl Validator for LineHelper {}
 
-impl Helper for Assistant {}
+impl Helper for LineHelper {}

@@ -28,11 +28,11 @@ use super::{
     arguments::is_address,
     client::{BULK_SIZE_MAX, Level, Login, Targets},
     failure::Failure,
-    output::{plain, print},
+    output::{escape_controls, print_bytes},
 };
-use command::{listen, once};
-use editor::{LineEditor, Typed};
-use render::Look;
+use command::{listen, run_once};
+use editor::{Input, LineEditor};
+use render::Format;
 use session::Session;
 
 const EXAMPLES: &str = "\
@@ -40,15 +40,15 @@ Examples:
   quorate cli                                 start a session: Tab completes, help lists commands
   quorate cli -p 9001 GET name                send one command
   quorate cli db1:9001 GET name               send it to another host
-  quorate cli db1,db2,db3 GET name            send it to the first of these nodes that serves
+  quorate cli db1,db2,db3 GET name            send it to the first available of these nodes
   quorate cli redis://:PASSWORD@db1:9001/2    connect by a URL with password and database
   quorate cli --level eventual SET name john  use the database of this level
   quorate cli --json MGET a b                 print JSON for programs
   cat photo.jpg | quorate cli -x SET photo    take the last argument from stdin
-  quorate cli < commands.txt                  send a file: a command a line, # begins a comment
+  quorate cli < commands.txt                  send a file: one command per line, # begins a comment
 
 At a terminal, replies are shown with their types; elsewhere each is a bare line. Errors go to stderr
-with their line of the file. A file is checked first, and sent only if all lines are valid.
+with their line number. A file is checked first, and sent only if all lines are valid.
 
 Without --timeout a node has 5 seconds to accept the connection, and a command may take 60 seconds, or as
 long as the node still answers a second connection. A command without an answer is never sent again.
@@ -56,9 +56,9 @@ long as the node still answers a second connection. A command without an answer 
 Exit code 0: all commands succeeded. 1: a command failed, or the node did not answer. 2: a line is
 invalid.
 
-With TLS: --cacert ca.pem, or a URL that begins with rediss://. `quorate ca` prints what is in ca.pem.
+With TLS: --cacert ca.pem, or a URL that begins with rediss://. `quorate ca` prints ca.pem.
 
-Variables: QUORATE_PASSWORD is the password. QUORATE_HISTORY is the file of the history (default:
+Variables: QUORATE_PASSWORD is the password. QUORATE_HISTORY is the history file (default:
 ~/.quorate_history; empty: none). NO_COLOR turns colours off.";
 
 #[derive(Debug, Args)]
@@ -94,11 +94,11 @@ pub(crate) struct Cli {
     #[arg(long, conflicts_with_all = ["raw", "no_raw"])]
     json: bool,
 
-    /// Print replies without their types, also at a terminal
+    /// Print replies without their types, even at a terminal
     #[arg(long)]
     raw: bool,
 
-    /// Print replies with their types, also to a file or a pipe
+    /// Print replies with their types, even to a file or a pipe
     #[arg(long, conflicts_with = "raw")]
     no_raw: bool,
 
@@ -110,14 +110,14 @@ pub(crate) struct Cli {
     #[arg(long, action = clap::ArgAction::Help)]
     help: Option<bool>,
 
-    /// Send this command; without one, commands are read from stdin, one a line
+    /// Send this command; without one, commands are read from stdin, one per line
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "COMMAND")]
     command: Vec<OsString>,
 }
 
 impl Cli {
     pub(crate) fn run(mut self) -> Result<(), Failure> {
-        let look = self.look();
+        let format = self.format();
         if self.host.is_none() && self.command.first().is_some_and(|word| is_address(word)) {
             self.host = Some(self.command.remove(0).to_string_lossy().into_owned());
         }
@@ -126,14 +126,14 @@ impl Cli {
         }
         let host = self.host.as_deref().unwrap_or("localhost");
         let targets = Targets::parse_with(&[host], self.port)?;
-        let access = self.login.access()?.to_all(&targets)?;
+        let options = self.login.options()?.for_targets(&targets)?;
         let database = match self.level {
             Some(Level::Strong) => b"0".to_vec(),
             // Select the level by name, because its number may refer to a strong database.
             Some(level) => level.name().into(),
             None => self.db.or_else(|| targets.database()).unwrap_or(0).to_string().into_bytes(),
         };
-        let mut session = Session::new(targets, access, database, !self.resp2);
+        let mut session = Session::new(targets, options, database, !self.resp2);
         if !self.command.is_empty() {
             let mut words: Vec<Vec<u8>> =
                 self.command.into_iter().map(OsString::into_vec).collect();
@@ -147,22 +147,22 @@ impl Cli {
                 }
                 words.push(last);
             }
-            return once(&mut session, look, &words);
+            return run_once(&mut session, format, &words);
         }
         if io::stdin().is_terminal() {
-            return converse(&mut session, look);
+            return run_interactive(&mut session, format);
         }
-        script::run(&mut session, look)
+        script::run(&mut session, format)
     }
 
-    fn look(&self) -> Look {
+    fn format(&self) -> Format {
         let terminal = io::stdout().is_terminal();
         if self.json {
-            Look::Json
+            Format::Json
         } else if self.no_raw || terminal && !self.raw {
-            Look::Typed { colours: terminal && colours() }
+            Format::Typed { colours: terminal && colours() }
         } else {
-            Look::Raw
+            Format::Raw
         }
     }
 }
@@ -182,7 +182,7 @@ fn refuse_flag(word: &str) -> Result<(), Failure> {
         _ if flag.starts_with('-') => "--help lists all",
         _ => return Ok(()),
     };
-    Err(Failure::Refused(format!("cli has no flag {}; {advice}", plain(flag))))
+    Err(Failure::Refused(format!("cli has no flag {}; {advice}", escape_controls(flag))))
 }
 
 /// Whether the user wants colours.
@@ -192,8 +192,8 @@ fn colours() -> bool {
 }
 
 /// Runs an interactive session at a terminal.
-fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
-    let colours = matches!(look, Look::Typed { colours: true });
+fn run_interactive(session: &mut Session, format: Format) -> Result<(), Failure> {
+    let colours = matches!(format, Format::Typed { colours: true });
     let failed = |error: rustyline::error::ReadlineError| {
         Failure::Refused(format!("can't read from the terminal: {error}"))
     };
@@ -203,36 +203,38 @@ fn converse(session: &mut Session, look: Look) -> Result<(), Failure> {
         let Some(words) = pending.pop_front() else {
             match session.connect() {
                 Ok(None) => {}
-                Ok(Some(refusal)) => complain(&refusal),
-                Err(error) => complain(&error),
+                Ok(Some(refusal)) => print_error(&refusal),
+                Err(error) => print_error(&error),
             }
-            session.learn_levels();
+            session.fetch_levels();
             match editor.read(&session.prompt()).map_err(failed)? {
-                Typed::End => return Ok(()),
-                Typed::Interrupted => {}
-                Typed::Lines(text) => match commands_of(&text) {
+                Input::End => return Ok(()),
+                Input::Interrupted => {}
+                Input::Lines(text) => match commands_of(&text) {
                     Ok(commands) => pending = commands,
-                    Err(error) => complain(&error),
+                    Err(error) => print_error(&error),
                 },
             }
             editor.save();
             continue;
         };
-        let outcome = match own(&words) {
-            Some(Own::Clear) => editor.clear().map_err(|error| failed(error).to_string()),
-            Some(Own::Exit) => return Ok(()),
-            Some(Own::Say(text)) => {
-                print(text.as_bytes());
+        let outcome = match builtin(&words) {
+            Some(Builtin::Clear) => editor.clear().map_err(|error| failed(error).to_string()),
+            Some(Builtin::Exit) => return Ok(()),
+            Some(Builtin::Print(text)) => {
+                print_bytes(text.as_bytes());
                 Ok(())
             }
-            Some(Own::TurnTo(target)) => session.turn_to(target).map_err(|error| error.to_string()),
-            None => answer(session, look, &words),
+            Some(Builtin::Connect(target)) => {
+                session.switch_to(target).map_err(|error| error.to_string())
+            }
+            None => run_command(session, format, &words),
         };
         if let Err(error) = outcome {
-            complain(&error);
+            print_error(&error);
             // On a new connection the remaining commands would run outside their transaction, or on the wrong server.
             if !pending.is_empty() {
-                complain(&format!(
+                print_error(&format!(
                     "error: the rest of the paste was not sent ({} more)",
                     pending.len()
                 ));
@@ -259,47 +261,47 @@ fn commands_of(text: &str) -> Result<VecDeque<Vec<Vec<u8>>>, String> {
     Ok(commands)
 }
 
-fn complain(error: &str) {
-    print(format!("{error}\n").as_bytes());
+fn print_error(error: &str) {
+    print_bytes(format!("{error}\n").as_bytes());
 }
 
 /// Sends a command and prints the reply. Fails if the connection fails.
-fn answer(session: &mut Session, look: Look, words: &[Vec<u8>]) -> Result<(), String> {
-    let answer = session.ask(words).map_err(|lost| lost.to_string())?;
-    print(&look.render(&answer));
+fn run_command(session: &mut Session, format: Format, words: &[Vec<u8>]) -> Result<(), String> {
+    let reply = session.call(words).map_err(|error| error.to_string())?;
+    print_bytes(&format.render(&reply));
     if session.is_listening() {
-        listen(session, look).map_err(|error| error.to_string())?;
+        listen(session, format).map_err(|error| error.to_string())?;
     }
     Ok(())
 }
 
 /// A command that the shell handles itself, without sending it to the node.
-enum Own {
+enum Builtin {
     Clear,
     Exit,
-    Say(String),
-    TurnTo(Targets),
+    Print(String),
+    Connect(Targets),
 }
 
-fn own(words: &[Vec<u8>]) -> Option<Own> {
+fn builtin(words: &[Vec<u8>]) -> Option<Builtin> {
     let words: Vec<String> =
         words.iter().map(|word| String::from_utf8_lossy(word).into_owned()).collect();
     let (name, arguments) = words.split_first()?;
     match (name.to_ascii_lowercase().as_str(), arguments) {
-        ("clear", []) => Some(Own::Clear),
-        ("exit" | "quit", []) => Some(Own::Exit),
+        ("clear", []) => Some(Builtin::Clear),
+        ("exit" | "quit", []) => Some(Builtin::Exit),
         ("connect", [address]) => Some(match Targets::parse(address) {
-            Ok(target) => Own::TurnTo(target),
-            Err(error) => Own::Say(format!("{error}\n")),
+            Ok(target) => Builtin::Connect(target),
+            Err(error) => Builtin::Print(format!("{error}\n")),
         }),
-        ("connect", _) => Some(Own::Say("usage: connect HOST:PORT\n".to_owned())),
+        ("connect", _) => Some(Builtin::Print("usage: connect HOST:PORT\n".to_owned())),
         ("help" | "?", []) => {
             let text = help::text(None).unwrap_or_default();
-            Some(Own::Say(format!(
+            Some(Builtin::Print(format!(
                 "{text}In this session also: help [command], connect HOST:PORT, clear, exit\n"
             )))
         }
-        ("help" | "?", [command]) => Some(Own::Say(
+        ("help" | "?", [command]) => Some(Builtin::Print(
             help::text(Some(command.as_bytes()))
                 .unwrap_or_else(|| format!("there is no command {command}; help lists all\n")),
         )),

@@ -9,7 +9,7 @@ const PLAIN: &str = "\x1b[0m";
 const RED: &str = "\x1b[31m";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Look {
+pub(super) enum Format {
     Json,
     /// One line for each value, without quotes and escapes.
     Raw,
@@ -19,14 +19,14 @@ pub(super) enum Look {
     },
 }
 
-impl Look {
+impl Format {
     /// Renders a reply, with a line feed at its end.
     pub(super) fn render(self, value: &Value) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
             Self::Json => out.extend_from_slice(to_json(value).to_string().as_bytes()),
             Self::Raw => raw(value, &mut out),
-            Self::Typed { colours } => typed(value, 0, Paint { colours }, &mut out),
+            Self::Typed { colours } => typed(value, 0, Painter { colours }, &mut out),
         }
         // A verbatim string, such as the reply to INFO, may already end with a line feed.
         if !(matches!(value, Value::Verbatim(_)) && out.ends_with(b"\n")) {
@@ -69,11 +69,11 @@ fn raw(value: &Value, out: &mut Vec<u8>) {
 }
 
 #[derive(Clone, Copy)]
-struct Paint {
+struct Painter {
     colours: bool,
 }
 
-impl Paint {
+impl Painter {
     fn put(self, colour: &str, text: &str, out: &mut Vec<u8>) {
         let (before, after) = if self.colours { (colour, PLAIN) } else { ("", "") };
         [before, text, after].iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
@@ -81,7 +81,7 @@ impl Paint {
 }
 
 /// Renders a value with its type, as redis-cli does. `indent` is the column where the value begins.
-fn typed(value: &Value, indent: usize, paint: Paint, out: &mut Vec<u8>) {
+fn typed(value: &Value, indent: usize, paint: Painter, out: &mut Vec<u8>) {
     match value {
         Value::Array(elements) => list(elements, ')', "(empty array)", indent, paint, out),
         Value::Push(elements) => list(elements, '>', "(empty push)", indent, paint, out),
@@ -101,7 +101,7 @@ fn typed(value: &Value, indent: usize, paint: Paint, out: &mut Vec<u8>) {
     }
 }
 
-fn tagged(tag: &str, text: &str, paint: Paint, out: &mut Vec<u8>) {
+fn tagged(tag: &str, text: &str, paint: Painter, out: &mut Vec<u8>) {
     paint.put(DIM, tag, out);
     out.extend_from_slice(text.as_bytes());
 }
@@ -111,7 +111,7 @@ fn list(
     mark: char,
     empty: &str,
     indent: usize,
-    paint: Paint,
+    paint: Painter,
     out: &mut Vec<u8>,
 ) {
     if elements.is_empty() {
@@ -125,7 +125,7 @@ fn list(
     }
 }
 
-fn map(pairs: &[(Value, Value)], indent: usize, paint: Paint, out: &mut Vec<u8>) {
+fn map(pairs: &[(Value, Value)], indent: usize, paint: Painter, out: &mut Vec<u8>) {
     if pairs.is_empty() {
         return paint.put(DIM, "(empty hash)", out);
     }
@@ -179,11 +179,11 @@ mod tests {
         Value::Bulk(text.as_bytes().to_vec())
     }
 
-    fn shown(look: Look, value: &Value) -> String {
-        String::from_utf8(look.render(value)).expect("text")
+    fn shown(format: Format, value: &Value) -> String {
+        String::from_utf8(format.render(value)).expect("text")
     }
 
-    const TYPED: Look = Look::Typed { colours: false };
+    const TYPED: Format = Format::Typed { colours: false };
 
     #[test]
     fn single_values_have_their_types() {
@@ -201,7 +201,7 @@ mod tests {
         ] {
             assert_eq!(shown(TYPED, &value), typed);
             if !raw.is_empty() {
-                assert_eq!(shown(Look::Raw, &value), raw);
+                assert_eq!(shown(Format::Raw, &value), raw);
             }
         }
     }
@@ -244,15 +244,15 @@ mod tests {
             (bulk("a"), Value::Array(vec![bulk("x"), Value::Null])),
             (bulk("b"), bulk("y")),
         ]);
-        assert_eq!(shown(Look::Raw, &value), "a\nx\n\nb\ny\n");
-        assert_eq!(shown(Look::Json, &value), "{\"a\":[\"x\",null],\"b\":\"y\"}\n");
+        assert_eq!(shown(Format::Raw, &value), "a\nx\n\nb\ny\n");
+        assert_eq!(shown(Format::Json, &value), "{\"a\":[\"x\",null],\"b\":\"y\"}\n");
     }
 
     #[test]
     fn colours_only_where_wanted_and_no_control_characters_from_a_node() {
         let error = Value::Error("ERR \x1b[2J".to_owned());
         assert_eq!(
-            shown(Look::Typed { colours: true }, &error),
+            shown(Format::Typed { colours: true }, &error),
             "\x1b[31m(error) ERR \u{fffd}[2J\x1b[0m\n"
         );
         assert_eq!(shown(TYPED, &error), "(error) ERR \u{fffd}[2J\n");

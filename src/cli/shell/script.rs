@@ -19,153 +19,154 @@ use super::{
     command::{connect, listen},
     completion,
     lines::{Line, Lines},
-    render::Look,
-    session::{Lost, Session, WINDOW, goes_on},
+    render::Format,
+    session::{RequestError, Session, WINDOW, starts_stream},
     words,
 };
-use crate::cli::{client::Value, failure::Failure, output::print};
+use crate::cli::{client::Value, failure::Failure, output::print_bytes};
 
 /// Maximum number of invalid lines that are reported individually. Further ones are only counted.
-const MISTAKES_MAX: usize = 20;
+const INVALID_LINES_MAX: usize = 20;
 /// Maximum number of characters of a line that error messages quote.
 const SHOWN_MAX: usize = 80;
 
 /// A line with a request.
-struct Asked {
+struct Request {
     number: u64,
     text: Vec<u8>,
     words: Vec<Vec<u8>>,
 }
 
-impl fmt::Display for Asked {
+impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "line {}: {}", self.number, shown(&self.text))
     }
 }
 
-impl AsRef<[Vec<u8>]> for Asked {
+impl AsRef<[Vec<u8>]> for Request {
     fn as_ref(&self) -> &[Vec<u8>] {
         &self.words
     }
 }
 
 /// Runs the commands on stdin.
-pub(super) fn run(session: &mut Session, look: Look) -> Result<(), Failure> {
+pub(super) fn run(session: &mut Session, format: Format) -> Result<(), Failure> {
     let mut file = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     if file.metadata()?.is_file() {
         let start = file.stream_position()?;
         let mut lines = Lines::new(&file);
-        let mut mistakes = Mistakes::default();
+        let mut invalid = InvalidLines::default();
         while let Some(line) = lines.next()? {
-            mistakes.read(line);
+            invalid.read(line);
         }
-        mistakes.check(0)?;
+        invalid.check(0)?;
         file.seek(io::SeekFrom::Start(start))?;
     }
     connect(session)?;
-    carry_out(session, look, &mut Lines::new(file))
+    run_lines(session, format, &mut Lines::new(file))
 }
 
-fn carry_out(
+fn run_lines(
     session: &mut Session,
-    look: Look,
+    format: Format,
     lines: &mut Lines<impl Read>,
 ) -> Result<(), Failure> {
-    let (mut asked, mut refused) = (0, 0);
+    let (mut sent, mut refused) = (0, 0);
     let mut ended = false;
     while !ended {
-        let mut mistakes = Mistakes::default();
+        let mut invalid = InvalidLines::default();
         let mut requests = Vec::new();
         loop {
             let Some(line) = lines.next()? else {
                 ended = true;
                 break;
             };
-            requests.extend(mistakes.read(line));
+            requests.extend(invalid.read(line));
             if !lines.has_more() {
                 break;
             }
         }
-        mistakes.check(asked)?;
+        invalid.check(sent)?;
         // Nothing may follow a successful SUBSCRIBE or MONITOR. Only its reply shows that, so send one at a time.
-        let may_listen = session.listens || requests.iter().any(|request| goes_on(&request.words));
+        let may_listen =
+            session.listens || requests.iter().any(|request| starts_stream(&request.words));
         for requests in requests.chunks(if may_listen { 1 } else { WINDOW }) {
-            asked += requests.len();
-            let answers =
-                session.ask_all(requests).map_err(|lost| fail(requests.first(), &lost))?;
-            for (request, answer) in requests.iter().zip(answers) {
-                let answer = answer.map_err(|lost| fail(Some(request), &lost))?;
-                refused += usize::from(answer.error().is_some());
-                if !show(look, request, &answer) {
+            sent += requests.len();
+            let replies =
+                session.call_all(requests).map_err(|error| fail(requests.first(), &error))?;
+            for (request, reply) in requests.iter().zip(replies) {
+                let reply = reply.map_err(|error| fail(Some(request), &error))?;
+                refused += usize::from(reply.error().is_some());
+                if !show(format, request, &reply) {
                     return Ok(());
                 }
             }
             if session.is_listening() {
-                return listen(session, look);
+                return listen(session, format);
             }
         }
     }
     if refused > 0 {
-        return Err(Failure::Remote(format!("{refused} of {asked} commands failed")));
+        return Err(Failure::Remote(format!("{refused} of {sent} commands failed")));
     }
     Ok(())
 }
 
-fn fail(request: Option<&Asked>, lost: &Lost) -> Failure {
-    let place = request.map_or_else(String::new, |request| format!("{request}: "));
-    Failure::Remote(format!("{place}{lost}"))
+fn fail(request: Option<&Request>, error: &RequestError) -> Failure {
+    let location = request.map_or_else(String::new, |request| format!("{request}: "));
+    Failure::Remote(format!("{location}{error}"))
 }
 
 /// Prints a reply. Returns false if stdout is closed.
-fn show(look: Look, request: &Asked, answer: &Value) -> bool {
-    let Some(error) = answer.error() else { return print(&look.render(answer)) };
+fn show(format: Format, request: &Request, reply: &Value) -> bool {
+    let Some(error) = reply.error() else { return print_bytes(&format.render(reply)) };
     // A closed stderr is not an error.
     let _ = writeln!(io::stderr(), "quorate: {request}: {}", printable(&hide_passwords(error)));
-    match look {
-        Look::Json => print(&look.render(answer)),
-        Look::Raw => print(b"\n"),
-        Look::Typed { .. } => print(b"(error)\n"),
+    match format {
+        Format::Json => print_bytes(&format.render(reply)),
+        Format::Raw => print_bytes(b"\n"),
+        Format::Typed { .. } => print_bytes(b"(error)\n"),
     }
 }
 
 /// Collects the invalid lines: a message for each of the first ones, and the count of all.
 #[derive(Default)]
-struct Mistakes {
-    told: Vec<String>,
+struct InvalidLines {
+    messages: Vec<String>,
     count: usize,
 }
 
-impl Mistakes {
+impl InvalidLines {
     /// Parses a line into a request. Returns `None` if the line is empty or invalid, and records an invalid one.
-    fn read(&mut self, line: Line) -> Option<Asked> {
+    fn read(&mut self, line: Line) -> Option<Request> {
         let Line { number, text } = line;
-        let place = match text {
+        let location = match text {
             Ok(text) => match words::split(&text) {
                 Ok(words) if words.is_empty() => return None,
-                Ok(words) => return Some(Asked { number, text, words }),
+                Ok(words) => return Some(Request { number, text, words }),
                 Err(why) => format!("line {number}: {}: {why}", shown(&text)),
             },
             Err(why) => format!("line {number}: {why}"),
         };
         self.count += 1;
-        if self.told.len() < MISTAKES_MAX {
-            self.told.push(place);
+        if self.messages.len() < INVALID_LINES_MAX {
+            self.messages.push(location);
         }
         None
     }
 
-    /// Fails if any line was invalid. `asked` is the number of requests that were already sent.
-    fn check(self, asked: usize) -> Result<(), Failure> {
+    /// Fails if any line was invalid. `sent` is the number of requests that were already sent.
+    fn check(self, sent: usize) -> Result<(), Failure> {
         if self.count == 0 {
             return Ok(());
         }
-        let mut text = self.told.join("\n");
-        if let Some(more @ 1..) = self.count.checked_sub(self.told.len()) {
+        let mut text = self.messages.join("\n");
+        if let Some(more @ 1..) = self.count.checked_sub(self.messages.len()) {
             text += &format!("\n{more} more lines are invalid");
         }
-        text += &match asked {
+        text += &match sent {
             0 => "\nnothing was sent".to_owned(),
-            _ => format!("\nthe first {asked} commands were carried out, and nothing after them"),
+            _ => format!("\nthe first {sent} commands were run, and nothing after them"),
         };
         Err(Failure::Refused(text))
     }

@@ -9,7 +9,7 @@
 use std::io;
 
 use crate::cli::{
-    client::{Access, BUSY_TIMEOUT, Connection, Target, Targets, Value, append_request},
+    client::{BUSY_TIMEOUT, ConnectOptions, Connection, Target, Targets, Value, append_request},
     failure::Failure,
 };
 
@@ -17,11 +17,11 @@ use crate::cli::{
 pub(super) const WINDOW: usize = 128;
 
 /// The server name that a quorate node reports in its reply to HELLO.
-const OURS: &str = "quorate";
+const SERVER_NAME: &str = "quorate";
 
 pub(super) struct Session {
     targets: Targets,
-    access: Access,
+    options: ConnectOptions,
     resp3: bool,
     /// The selected database, as the argument of SELECT.
     database: Vec<u8>,
@@ -30,7 +30,7 @@ pub(super) struct Session {
     /// `Some` between MULTI and EXEC or DISCARD. Has an entry for each queued request, with its database if it is a
     /// SELECT.
     transaction: Option<Vec<Option<Vec<u8>>>>,
-    /// Whether a command that streams messages (see [`goes_on`]) has run or is queued.
+    /// Whether a command that streams messages (see [`starts_stream`]) has run or is queued.
     pub(super) listens: bool,
     /// Whether databases 1 and 2 are strong on this node. `None` until the node has been asked.
     all_are_strong: Option<bool>,
@@ -38,14 +38,14 @@ pub(super) struct Session {
 
 /// Why a request got no reply.
 #[derive(Debug)]
-pub(super) enum Lost {
+pub(super) enum RequestError {
     /// The request was not sent.
     Unsent(String),
     /// The request was sent, and may have taken effect.
     Unanswered(String),
 }
 
-impl std::fmt::Display for Lost {
+impl std::fmt::Display for RequestError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Unsent(why) => f.write_str(why),
@@ -57,7 +57,7 @@ impl std::fmt::Display for Lost {
 }
 
 /// Returns whether a stream of messages follows the reply to this command, as with MONITOR and SUBSCRIBE.
-pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
+pub(super) fn starts_stream(words: &[Vec<u8>]) -> bool {
     let endless = ["monitor", "psubscribe", "ssubscribe", "subscribe"];
     words
         .first()
@@ -65,10 +65,15 @@ pub(super) fn goes_on(words: &[Vec<u8>]) -> bool {
 }
 
 impl Session {
-    pub(super) fn new(targets: Targets, access: Access, database: Vec<u8>, resp3: bool) -> Self {
+    pub(super) fn new(
+        targets: Targets,
+        options: ConnectOptions,
+        database: Vec<u8>,
+        resp3: bool,
+    ) -> Self {
         Self {
             targets,
-            access,
+            options,
             resp3,
             database,
             connection: None,
@@ -79,13 +84,13 @@ impl Session {
     }
 
     /// Switches the session to another server. The next request connects to it.
-    pub(super) fn turn_to(&mut self, targets: Targets) -> Result<(), Failure> {
-        self.access = self.access.to_all(&targets)?;
+    pub(super) fn switch_to(&mut self, targets: Targets) -> Result<(), Failure> {
+        self.options = self.options.for_targets(&targets)?;
         if let Some(database) = targets.database() {
             self.database = database.to_string().into_bytes();
         }
         self.targets = targets;
-        self.forget();
+        self.disconnect();
         Ok(())
     }
 
@@ -94,8 +99,8 @@ impl Session {
         if self.connection.is_some() {
             return Ok(None);
         }
-        let chosen = self.targets.choose(&self.access.needed(true), |target, access| {
-            Connection::open(target, access, self.resp3, BUSY_TIMEOUT)
+        let chosen = self.targets.choose(&self.options.required(true), |target, options| {
+            Connection::open(target, options, self.resp3, BUSY_TIMEOUT)
         });
         let (target, mut connection) = chosen.map_err(|failure| failure.to_string())?;
         let failed = |error: io::Error| target.unreachable(&error).to_string();
@@ -113,18 +118,18 @@ impl Session {
     /// Records the credentials of a successful AUTH that the user typed, so that later connections use them too.
     fn logged_in(&mut self, user: Option<&Vec<u8>>, password: &[u8]) -> io::Result<()> {
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        self.access.log_in_as(user.map(|user| text(user)), text(password));
-        self.targets.forget_logins();
+        self.options.set_credentials(user.map(|user| text(user)), text(password));
+        self.targets.clear_credentials();
         let Some((_, connection)) = &mut self.connection else { return Ok(()) };
         // Before the login the server refused HELLO, so send HELLO and SELECT again.
         if connection.server.is_none() {
-            connection.greet(self.resp3)?;
+            connection.hello(self.resp3)?;
             select(connection, &self.database)?;
         }
         Ok(())
     }
 
-    fn forget(&mut self) {
+    fn disconnect(&mut self) {
         (self.connection, self.transaction, self.all_are_strong) = (None, None, None);
         self.listens = false;
     }
@@ -135,92 +140,93 @@ impl Session {
     }
 
     /// Sends one request and waits for its answer.
-    pub(super) fn ask(&mut self, words: &[Vec<u8>]) -> Result<Value, Lost> {
-        let mut answers = self.ask_all(std::slice::from_ref(&words))?;
-        let answer = answers.pop();
-        if let (Some(Ok(answer)), [name, login @ ..]) = (&answer, words)
-            && answer.text() == Some(b"OK")
+    pub(super) fn call(&mut self, words: &[Vec<u8>]) -> Result<Value, RequestError> {
+        let mut replies = self.call_all(std::slice::from_ref(&words))?;
+        let reply = replies.pop();
+        if let (Some(Ok(reply)), [name, login @ ..]) = (&reply, words)
+            && reply.text() == Some(b"OK")
             && name.eq_ignore_ascii_case(b"auth")
             && let Some((password, user)) = login.split_last()
             // AUTH has succeeded, so its reply is returned even if this fails.
             && self.logged_in(user.first(), password).is_err()
         {
-            self.forget();
+            self.disconnect();
         }
-        answer.unwrap_or_else(|| Err(Lost::Unsent("the command was not sent".to_owned())))
+        reply.unwrap_or_else(|| Err(RequestError::Unsent("the command was not sent".to_owned())))
     }
 
     /// Sends at most [`WINDOW`] requests at once, and waits for their answers.
-    pub(super) fn ask_all<W: AsRef<[Vec<u8>]>>(
+    pub(super) fn call_all<W: AsRef<[Vec<u8>]>>(
         &mut self,
         requests: &[W],
-    ) -> Result<Vec<Result<Value, Lost>>, Lost> {
-        self.connect().map_err(Lost::Unsent)?;
+    ) -> Result<Vec<Result<Value, RequestError>>, RequestError> {
+        self.connect().map_err(RequestError::Unsent)?;
         let Some((_, connection)) = &mut self.connection else { return Ok(Vec::new()) };
         let mut bytes = Vec::new();
         requests.iter().for_each(|words| append_request(words.as_ref(), &mut bytes));
         // A server may refuse a request with an error and close before all of it is sent.
         let mut unsent = connection.send(&bytes).err();
-        let mut answers = Vec::new();
+        let mut replies = Vec::new();
         for words in requests {
             let Some((target, connection)) = &mut self.connection else {
-                answers
-                    .push(Err(Lost::Unanswered("no answer: the connection was lost".to_owned())));
+                replies.push(Err(RequestError::Unanswered(
+                    "no answer: the connection was lost".to_owned(),
+                )));
                 continue;
             };
-            let is_patient = self.access.timeout().is_none();
+            let has_no_timeout = self.options.timeout().is_none();
             let begun = match unsent.take_if(|error| error.kind() == io::ErrorKind::TimedOut) {
                 Some(error) => Err(error),
-                None => connection.wait_while(|| is_patient && is_alive(target, &self.access)),
+                None => connection.wait_while(|| has_no_timeout && is_alive(target, &self.options)),
             };
-            match begun.and_then(|()| connection.answer()) {
-                Ok(answer) => {
-                    self.note(words.as_ref(), &answer);
-                    answers.push(Ok(as_report(words.as_ref(), answer)));
+            match begun.and_then(|()| connection.read_reply()) {
+                Ok(reply) => {
+                    self.update_state(words.as_ref(), &reply);
+                    replies.push(Ok(as_report(words.as_ref(), reply)));
                 }
                 Err(error) => {
                     let error = unsent.take().unwrap_or(error);
-                    answers.push(Err(Lost::Unanswered(match error.kind() {
+                    replies.push(Err(RequestError::Unanswered(match error.kind() {
                         io::ErrorKind::TimedOut => format!("{target} gave {error}"),
                         _ => format!("no answer: {error}"),
                     })));
                     self.targets.demote(target);
-                    self.forget();
+                    self.disconnect();
                 }
             }
         }
-        Ok(answers)
+        Ok(replies)
     }
 
     /// Reads the next reply or push message. Returns `None` if there is no connection.
     pub(super) fn next(&mut self) -> Option<io::Result<Value>> {
         let (target, connection) = self.connection.as_mut()?;
-        let begun = connection.wait_while(|| is_alive(target, &self.access));
+        let begun = connection.wait_while(|| is_alive(target, &self.options));
         Some(begun.and_then(|()| connection.next()))
     }
 
     /// Updates the state of the session from a request and its reply.
-    fn note(&mut self, words: &[Vec<u8>], answer: &Value) {
+    fn update_state(&mut self, words: &[Vec<u8>], reply: &Value) {
         let Some(name) = words.first().map(|name| name.to_ascii_lowercase()) else { return };
         self.listens = match &name[..] {
-            b"exec" => self.listens && matches!(answer, Value::Array(_)),
+            b"exec" => self.listens && matches!(reply, Value::Array(_)),
             b"discard" | b"reset" => false,
             _ => {
                 (self.listens && self.transaction.is_some())
-                    || (goes_on(words) && answer.error().is_none())
+                    || (starts_stream(words) && reply.error().is_none())
             }
         };
-        if answer.error().is_some() {
+        if reply.error().is_some() {
             // An EXEC that fails ends the transaction too.
             self.transaction.take_if(|_| name == b"exec");
             return;
         }
-        if let Some(queued) = self.transaction.as_mut().filter(|_| answer.text() == Some(b"QUEUED"))
+        if let Some(queued) = self.transaction.as_mut().filter(|_| reply.text() == Some(b"QUEUED"))
         {
             return queued.push(words.get(1).filter(|_| name == b"select").cloned());
         }
         match (name.as_slice(), words.get(1)) {
-            (b"select", Some(database)) if answer.text() == Some(b"OK") => {
+            (b"select", Some(database)) if reply.text() == Some(b"OK") => {
                 self.database.clone_from(database);
             }
             (b"reset", _) => {
@@ -230,26 +236,32 @@ impl Session {
             (b"multi", _) => self.transaction = Some(Vec::new()),
             (b"exec" | b"discard", _) => {
                 let queued = self.transaction.take().unwrap_or_default();
-                let Value::Array(answers) = answer else { return };
-                let done = queued.into_iter().zip(answers).filter(|(_, one)| one.error().is_none());
+                let Value::Array(replies) = reply else { return };
+                let done = queued.into_iter().zip(replies).filter(|(_, one)| one.error().is_none());
                 if let Some(database) = done.filter_map(|(database, _)| database).next_back() {
                     self.database = database;
                 }
             }
-            (b"quit", _) => self.forget(),
+            (b"quit", _) => self.disconnect(),
             _ => {}
         }
     }
 
     /// Asks the node whether databases 1 and 2 are strong, if the prompt needs to know. If the node does not say, the
     /// default is assumed.
-    pub(super) fn learn_levels(&mut self) {
-        let is_needed = matches!(&self.database[..], b"1" | b"2") && self.all_are_strong.is_none();
+    pub(super) fn fetch_levels(&mut self) {
+        let is_required =
+            matches!(&self.database[..], b"1" | b"2") && self.all_are_strong.is_none();
         let Some((_, connection)) = &mut self.connection else { return };
-        if !is_needed || self.transaction.is_some() || connection.server.as_deref() != Some(OURS) {
+        if !is_required
+            || self.transaction.is_some()
+            || connection.server.as_deref() != Some(SERVER_NAME)
+        {
             return;
         }
-        let Ok(all_are_strong) = connection.all_databases_strong() else { return self.forget() };
+        let Ok(all_are_strong) = connection.all_databases_strong() else {
+            return self.disconnect();
+        };
         self.all_are_strong = Some(all_are_strong == Some(true));
     }
 
@@ -259,7 +271,7 @@ impl Session {
             return "not connected> ".to_owned();
         };
         let has_levels =
-            connection.server.as_deref() == Some(OURS) && self.all_are_strong != Some(true);
+            connection.server.as_deref() == Some(SERVER_NAME) && self.all_are_strong != Some(true);
         let database = String::from_utf8_lossy(&self.database).to_ascii_lowercase();
         let level = match database.as_str() {
             "0" | "strong" => String::new(),
@@ -273,10 +285,10 @@ impl Session {
 }
 
 /// Returns whether a node responds to a new connection. A refusal counts as a response.
-fn is_alive(target: &Target, access: &Access) -> bool {
+fn is_alive(target: &Target, options: &ConnectOptions) -> bool {
     use io::ErrorKind::{HostUnreachable, NetworkUnreachable, TimedOut};
-    let open = |access| Connection::open(target, &access, false, BUSY_TIMEOUT).err();
-    let error = access.to(target).ok().and_then(open);
+    let open = |options| Connection::open(target, &options, false, BUSY_TIMEOUT).err();
+    let error = options.for_target(target).ok().and_then(open);
     !error.is_some_and(|error| {
         matches!(error.kind(), HostUnreachable | NetworkUnreachable | TimedOut)
     })
@@ -287,8 +299,8 @@ fn select(connection: &mut Connection, database: &[u8]) -> io::Result<Option<Str
     if database == b"0" {
         return Ok(None);
     }
-    let answer = connection.ask(&[b"SELECT", database])?;
-    let error = answer.error();
+    let reply = connection.call(&[b"SELECT", database])?;
+    let error = reply.error();
     Ok(error.map(|error| format!("SELECT {}: {error}", database.escape_ascii())))
 }
 
@@ -310,13 +322,13 @@ const REPORTS: [&[&str]; 12] = [
 
 /// Converts the reply to a command in `REPORTS` into a verbatim string. In RESP2 it arrives as a bulk string, like a
 /// stored value.
-fn as_report(words: &[Vec<u8>], answer: Value) -> Value {
+fn as_report(words: &[Vec<u8>], reply: Value) -> Value {
     let is = |(word, name): (&Vec<u8>, &&str)| word.eq_ignore_ascii_case(name.as_bytes());
     let is_report =
         |names: &&[&str]| words.len() >= names.len() && words.iter().zip(*names).all(is);
-    match answer {
+    match reply {
         Value::Bulk(text) if REPORTS.iter().any(is_report) => Value::Verbatim(text),
-        answer => answer,
+        reply => reply,
     }
 }
 
@@ -331,23 +343,23 @@ mod tests {
     use super::*;
 
     /// Returns a session with a server that sends these replies, one for each request, and then closes.
-    fn session(answers: &'static [&'static str]) -> Session {
+    fn session(replies: &'static [&'static str]) -> Session {
         let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
         let port = listener.local_addr().expect("it is bound").port();
         thread::spawn(move || {
             let (mut stream, _) = listener.accept().expect("a client");
-            for answer in answers {
+            for reply in replies {
                 assert!(stream.read(&mut [0; 4096]).expect("a request") > 0);
-                stream.write_all(answer.as_bytes()).expect("it reads");
+                stream.write_all(reply.as_bytes()).expect("it reads");
             }
         });
         let targets = Targets::parse(&format!("127.0.0.1:{port}")).expect("an address");
-        Session::new(targets, Access::default(), b"0".to_vec(), true)
+        Session::new(targets, ConnectOptions::default(), b"0".to_vec(), true)
     }
 
-    fn asked(session: &mut Session, line: &str) -> Result<Value, Lost> {
+    fn call(session: &mut Session, line: &str) -> Result<Value, RequestError> {
         let words: Vec<Vec<u8>> = line.split(' ').map(|word| word.as_bytes().to_vec()).collect();
-        session.ask(&words)
+        session.call(&words)
     }
 
     #[test]
@@ -376,7 +388,7 @@ mod tests {
             ("exec", "[5]> "),
             ("RESET", "> "),
         ] {
-            asked(&mut session, line).expect(line);
+            call(&mut session, line).expect(line);
             let expected = format!("{}{prompt}", session.targets);
             assert_eq!(session.prompt(), expected, "{line}");
         }
@@ -386,8 +398,8 @@ mod tests {
     fn the_prompt_names_no_level_where_all_numbers_are_strong() {
         let mut session =
             session(&["%1\r\n+server\r\n+quorate\r\n", "+OK\r\n", "+strong_databases:all\r\n"]);
-        asked(&mut session, "SELECT 1").expect("it answers");
-        (0..2).for_each(|_| session.learn_levels());
+        call(&mut session, "SELECT 1").expect("it answers");
+        (0..2).for_each(|_| session.fetch_levels());
         assert_eq!(session.prompt(), format!("{}[1]> ", session.targets));
     }
 
@@ -395,11 +407,11 @@ mod tests {
     fn an_unanswered_request_differs_from_an_unsent_one() {
         let mut session = session(&["+OK\r\n"]);
         session.connect().expect("it answers");
-        let lost = asked(&mut session, "INCR n").expect_err("it has hung up");
-        assert!(matches!(lost, Lost::Unanswered(_)), "{lost:?}");
-        assert!(lost.to_string().contains("may or may not have taken effect"), "{lost}");
+        let error = call(&mut session, "INCR n").expect_err("it has hung up");
+        assert!(matches!(error, RequestError::Unanswered(_)), "{error:?}");
+        assert!(error.to_string().contains("may or may not have taken effect"), "{error}");
         assert_eq!(session.prompt(), "not connected> ");
-        let lost = asked(&mut session, "INCR n").expect_err("nobody listens");
-        assert!(matches!(lost, Lost::Unsent(_)), "{lost:?}");
+        let error = call(&mut session, "INCR n").expect_err("nobody listens");
+        assert!(matches!(error, RequestError::Unsent(_)), "{error:?}");
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cli::{
-    admin::request::ask_json,
-    client::{Access, Target},
+    admin::request::call_json,
+    client::{ConnectOptions, Target},
     failure::Failure,
-    output::{count, duration, plain, warn},
+    output::{count, duration, escape_controls, warn},
 };
 
-pub(super) struct Counted {
+pub(super) struct CrossSlotCounts {
     pub(super) count: u64,
     /// The shortest time for which any of the answering members has been counting.
     seconds: u64,
@@ -21,16 +21,16 @@ pub(super) struct Counted {
     missing: Vec<String>,
 }
 
-impl Counted {
+impl CrossSlotCounts {
     /// Asks each member for its counts and adds them up. Fails if no member answers.
-    pub(super) fn ask(members: &[Target], access: &Access) -> Result<Self, Failure> {
+    pub(super) fn fetch(members: &[Target], options: &ConnectOptions) -> Result<Self, Failure> {
         let mut all = Self { count: 0, seconds: u64::MAX, kinds: Vec::new(), missing: Vec::new() };
         for member in members {
-            match ask_json(member, access, &["SHARDS", "CROSSSLOT", "JSON"]) {
-                Ok(told) => all.add(&told),
+            match call_json(member, options, &["SHARDS", "CROSSSLOT", "JSON"]) {
+                Ok(reported) => all.add(&reported),
                 Err(failure) if all.missing.len() + 1 == members.len() => return Err(failure),
                 Err(failure) => {
-                    warn(format_args!("the count lacks one member: {failure}"));
+                    warn(format_args!("one member is not counted: {failure}"));
                     all.missing.push(member.to_string());
                 }
             }
@@ -39,10 +39,12 @@ impl Counted {
         Ok(all)
     }
 
-    fn add(&mut self, told: &Value) {
-        self.count += number(told, "count");
-        self.seconds = self.seconds.min(number(told, "seconds"));
-        for kind in told["kinds"].as_array().into_iter().flatten().filter(|kind| kind.is_object()) {
+    fn add(&mut self, reported: &Value) {
+        self.count += number(reported, "count");
+        self.seconds = self.seconds.min(number(reported, "seconds"));
+        for kind in
+            reported["kinds"].as_array().into_iter().flatten().filter(|kind| kind.is_object())
+        {
             match self.kinds.iter_mut().find(|known| known["what"] == kind["what"]) {
                 Some(known) => {
                     known["count"] = (number(known, "count") + number(kind, "count")).into()
@@ -59,7 +61,7 @@ impl Counted {
         self.kinds.iter().fold(head, |text, kind| {
             let keys = kind["keys"].as_array().into_iter().flatten().filter_map(Value::as_str);
             let what = kind["what"].as_str().unwrap_or_default().to_owned();
-            let example = plain(keys.fold(what, |all, key| all + " \"" + key + "\""));
+            let example = escape_controls(keys.fold(what, |all, key| all + " \"" + key + "\""));
             text + &format!("{:>10}  {example}\n", count(number(kind, "count")))
         })
     }

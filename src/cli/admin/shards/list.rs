@@ -21,7 +21,7 @@ pub(super) fn has_one_shard(list: &Value) -> bool {
 }
 
 /// Returns whether the list is recent enough to know about the shard with this id.
-pub(super) fn has_heard_of(list: &Value, id: u16) -> bool {
+pub(super) fn knows_shard(list: &Value, id: u16) -> bool {
     list["next_id"].as_u64() > Some(id.into())
 }
 
@@ -42,12 +42,12 @@ pub(super) fn lack_of_room(list: &Value, id: u16) -> Option<String> {
         shards(list).partition(|shard| shard["state"] == "active" && shard["id"] != id);
     let share = leaving.into_iter().map(bytes).sum::<u64>().checked_div(staying.len() as u64)?;
     staying.into_iter().find_map(|shard| {
-        let (needed, most) = (bytes(shard) + share, shard["max_memory"].as_u64()?);
-        let (other, [shown, limit]) = (&shard["id"], [needed, most].map(size));
-        (1..needed).contains(&most).then(|| {
+        let (needed, max_memory) = (bytes(shard) + share, shard["max_memory"].as_u64()?);
+        let (other, [needed_text, limit]) = (&shard["id"], [needed, max_memory].map(size));
+        (1..needed).contains(&max_memory).then(|| {
             format!(
-                "without shard {id}, shard {other} would hold about {shown}, and its max-memory is {limit}; raise \
-                 that or delete keys, or give --yes if it may evict keys"
+                "without shard {id}, shard {other} would hold about {needed_text}, and its max-memory is {limit}; \
+                 raise that or delete keys, or give --yes if it may evict keys"
             )
         })
     })
@@ -76,14 +76,16 @@ mod tests {
 
     #[test]
     fn each_shard_that_stays_needs_room_for_its_part_of_all_that_leave() {
-        let list = |most: u64, last: &str| {
-            let shard =
-                |id, state| json!({ "id": id, "state": state, "bytes": 100, "max_memory": most });
+        let list = |max_memory: u64, last: &str| {
+            let shard = |id, state| json!({ "id": id, "state": state, "bytes": 100, "max_memory": max_memory });
             json!({ "shards": [shard(0, "active"), shard(1, "active"), shard(2, last)] })
         };
-        let fits = |most, last, id| lack_of_room(&list(most, last), id).is_none();
-        assert_eq!([0, 149, 150].map(|most| fits(most, "active", 1)), [true, false, true]);
-        assert_eq!([299, 300].map(|most| fits(most, "leaving", 1)), [false, true]);
+        let fits = |max_memory, last, id| lack_of_room(&list(max_memory, last), id).is_none();
+        assert_eq!(
+            [0, 149, 150].map(|max_memory| fits(max_memory, "active", 1)),
+            [true, false, true]
+        );
+        assert_eq!([299, 300].map(|max_memory| fits(max_memory, "leaving", 1)), [false, true]);
         assert!(fits(1, "leaving", 2), "a removal can be repeated");
     }
 }

@@ -1,8 +1,8 @@
 //! `quorate shards`: shows the shards of a cluster, and changes them with the command SHARDS.
 
+mod client;
 mod cross_slot;
 mod list;
-mod watch;
 
 use std::time::Duration;
 
@@ -13,28 +13,28 @@ use super::request::{ClusterFlags, choose_node, with_json_error};
 use crate::cli::{
     client::Target,
     failure::Failure,
-    output::{say, warn},
+    output::{print, warn},
 };
+pub(crate) use client::ShardsClient;
 pub(crate) use list::nodes;
-pub(crate) use watch::Watch;
 
 /// How long the node of a new shard may take to accept a connection, before a warning is printed.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-const CROSSES: &str = "requests have needed keys of several slots, and would fail with a second shard; give the keys \
-    of each the same tag in braces, or add the shard regardless with --yes";
+const CROSS_SLOT_ERROR: &str = "requests have needed keys of several slots, and would fail with a second shard; \
+    give the keys of each request the same {hash tag}, or add the shard anyway with --yes";
 
 const EXAMPLES: &str = "\
 Examples:
-  quorate shards localhost:9000                       show the shards, and how far their moves are
+  quorate shards localhost:9000                       show the shards, and the progress of slot moves
   quorate shards cross-slot                           show the requests that a second shard would refuse
   quorate shards add db4:9000 --at db1:9000 --wait    make the empty cluster of db4 a shard
   quorate shards remove 1 --at db1:9000 --wait        move all keys off shard 1, and remove it
-  quorate shards recover 1                            let shard 1 go on with the older data that it has
-  quorate shards stop                                 halt the moves
-  quorate shards balance --rate 20mb                  go on; each shard sends at most 20 MiB a second
+  quorate shards recover 1                            let shard 1 continue with its older data
+  quorate shards stop                                 pause the slot moves
+  quorate shards balance --rate 20mb                  resume; each shard sends at most 20 MiB a second
 
-Any node can be asked, and every command may be repeated. Exit code 0: done or under way. 1: the node or
+Any node can be asked, and every command may be repeated. Exit code 0: done or in progress. 1: the node or
 shard 0 did not answer. 2: refused. The default --timeout is 10 seconds, and 5 to connect.";
 
 #[derive(Debug, Args)]
@@ -53,7 +53,7 @@ pub(crate) struct Shards {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Makes a new, empty cluster with the same secret a shard, and moves its share of the slots there
+    /// Adds a new, empty cluster with the same secret as a shard, and moves its share of the slots there
     Add {
         /// One of its nodes, as the nodes of this cluster reach it
         #[arg(value_name = "HOST:PORT")]
@@ -78,11 +78,11 @@ enum Action {
         #[arg(long)]
         yes: bool,
     },
-    /// Halts the moves. Each slot is served where it is
+    /// Pauses the slot moves. Each slot is served by its current shard
     Stop,
     /// Lets slots move until each shard has its share
     Balance {
-        /// Let each shard send at most this much per second, like 20mb; 0 is no limit [default: as before]
+        /// Let each shard send at most this much per second, like 20mb; 0 means no limit [default: unchanged]
         #[arg(long, value_name = "SIZE", value_parser = rate)]
         rate: Option<u64>,
     },
@@ -98,61 +98,58 @@ impl Shards {
         if let Some(Action::Add { address, .. }) = &self.action {
             MemberAddress::parse(address).map_err(Failure::refused)?;
         }
-        let (node, access, _) = choose_node(self.cluster.nodes(), &self.cluster.login)?;
-        let mut watch = Watch::begin(node, access)?;
+        let (node, options, _) = choose_node(self.cluster.nodes(), &self.cluster.login)?;
+        let mut client = ShardsClient::new(node, options)?;
         match &self.action {
             Some(Action::Add { address, yes }) => {
-                self.check_requests(&watch, *yes)?;
-                add(&mut watch, address, *yes)?;
+                self.check_requests(&client, *yes)?;
+                add(&mut client, address, *yes)?;
             }
             Some(Action::CrossSlot) => {
-                let counted = watch.cross_slot()?;
-                let shown = if self.cluster.json {
-                    format!("{}\n", counted.json())
-                } else {
-                    counted.text()
-                };
-                say(format_args!("{shown}"));
+                let counts = client.cross_slot()?;
+                let text =
+                    if self.cluster.json { format!("{}\n", counts.json()) } else { counts.text() };
+                print(format_args!("{text}"));
                 return Ok(());
             }
-            Some(Action::Remove { id, yes }) => match list::lack_of_room(&watch.list, *id) {
+            Some(Action::Remove { id, yes }) => match list::lack_of_room(&client.list, *id) {
                 Some(why) if !yes => return Err(Failure::Refused(why)),
-                Some(_) | None => watch.remove(*id)?,
+                Some(_) | None => client.remove(*id)?,
             },
-            Some(Action::Recover { id }) => watch.recover(*id)?,
-            Some(Action::Stop) => watch.stop()?,
-            Some(Action::Balance { rate }) => watch.balance(*rate)?,
+            Some(Action::Recover { id }) => client.recover(*id)?,
+            Some(Action::Stop) => client.stop()?,
+            Some(Action::Balance { rate }) => client.balance(*rate)?,
             None => {}
         }
         if self.wait && !matches!(self.action, Some(Action::Stop)) {
-            watch.finish(self.cluster.json)?;
+            client.finish(self.cluster.json)?;
         }
-        say(format_args!("{}\n", watch.shown(self.cluster.json)?.trim_end()));
+        print(format_args!("{}\n", client.render(self.cluster.json)?.trim_end()));
         Ok(())
     }
 
     /// Prints the requests that a second shard would refuse, and fails if there are any, unless `yes` is set. The nodes
     /// check this too, but can't show the keys from all members.
-    fn check_requests(&self, watch: &Watch, yes: bool) -> Result<(), Failure> {
-        if !list::has_one_shard(&watch.list) {
+    fn check_requests(&self, client: &ShardsClient, yes: bool) -> Result<(), Failure> {
+        if !list::has_one_shard(&client.list) {
             return Ok(());
         }
-        let counted = watch.cross_slot()?;
+        let counts = client.cross_slot()?;
         if !self.cluster.json {
-            say(format_args!("{}", counted.text()));
+            print(format_args!("{}", counts.text()));
         }
-        (yes || counted.count == 0).then_some(()).ok_or_else(|| Failure::refused(CROSSES))
+        (yes || counts.count == 0).then_some(()).ok_or_else(|| Failure::refused(CROSS_SLOT_ERROR))
     }
 }
 
 /// Adds a shard. Warns first if its node is unreachable, because the nodes would wait several seconds for it. That is
 /// not an error: they may reach a node that this machine can't.
-fn add(watch: &mut Watch, address: &str, yes: bool) -> Result<(), Failure> {
+fn add(client: &mut ShardsClient, address: &str, yes: bool) -> Result<(), Failure> {
     let new = Target::parse(address)?;
     if let Err(error) = new.dial(DIAL_TIMEOUT) {
         warn(format_args!("{}", new.unreachable(&error)));
     }
-    watch.add(address, yes)
+    client.add(address, yes)
 }
 
 fn rate(text: &str) -> Result<u64, &'static str> {

@@ -16,13 +16,13 @@ use std::{
 use clap::Args;
 
 use crate::cli::{
-    client::{Access, Connection, Login, Target, Targets},
+    client::{ConnectOptions, Connection, Login, Target, Targets},
     failure::Failure,
-    output::print,
+    output::print_bytes,
 };
 pub(crate) use sample::Sample;
 use screen::Screen;
-use view::Seen;
+use view::NodeView;
 
 /// How long a node may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,15 +30,15 @@ const TIMEOUT: Duration = Duration::from_secs(1);
 const EXAMPLES: &str = "\
 Examples:
   quorate top                     show the cluster of localhost:9000 until you press q
-  quorate top localhost:9001 -i 5 find the cluster by another node; update every 5 seconds
-  quorate top --once              print the figures once, after a second
-  quorate top --json              print one JSON object a line, for programs
+  quorate top localhost:9001 -i 5 find the cluster through another node; update every 5 seconds
+  quorate top --once              print the statistics once, after a second
+  quorate top --json              print one JSON object per line, for programs
 
 The columns fit the terminal; a wider one shows more of them. ops/s and syncs count since the last
-update. Latencies are those of the last 10 to 20 seconds, from reading a request to having its
-answer. lag is what a node lacks of the leader's log and of the writes of other nodes; \"repair\" means
-that it lacks more, and gets a snapshot or a repair pass. term rises with each election. memory is
-that of the process. - is an unknown figure.
+update. Latencies cover the last 10 to 20 seconds, from reading a request to having its reply. lag is
+how far a node is behind the leader's log and the writes of other nodes; \"repair\" means that it is
+catching up through a snapshot or a repair pass. term rises with each election. memory is the resident
+size of the process. - means unknown.
 
 q, Ctrl-C or Ctrl-D ends it. A password can be given with -a or the variable QUORATE_PASSWORD.
 The default --timeout is 1 second. Exit code 1: no node answers.";
@@ -50,15 +50,15 @@ pub(crate) struct Top {
     #[arg(value_name = "HOST:PORT,...", default_value = "localhost:9000")]
     nodes: Vec<String>,
 
-    /// Update the figures at this interval, in seconds [default: 2, or 1 with --once]
+    /// Update the statistics at this interval, in seconds [default: 2, or 1 with --once]
     #[arg(short, long, value_name = "SECONDS")]
     interval: Option<f64>,
 
-    /// Print the figures once
+    /// Print the statistics once
     #[arg(long)]
     once: bool,
 
-    /// Print JSON, one object a line
+    /// Print JSON, one object per line
     #[arg(long)]
     json: bool,
 
@@ -68,7 +68,7 @@ pub(crate) struct Top {
 
 struct Node {
     target: Target,
-    access: Access,
+    options: ConnectOptions,
     connection: Option<Connection>,
     now: Result<Sample, String>,
     before: Option<Sample>,
@@ -85,20 +85,21 @@ impl Top {
         let interval = Duration::from_secs_f64(interval);
         let targets = Targets::parse_with(&self.nodes, None)?;
         // Use the same credentials for the nodes that are discovered later.
-        let access = self.login.access()?.to_all(&targets)?;
+        let options = self.login.options()?.for_targets(&targets)?;
         let mut nodes = Nodes::new();
         for target in targets.iter() {
-            nodes.insert(target.to_string(), Node::new(target.clone(), access.to(target)?));
+            nodes
+                .insert(target.to_string(), Node::new(target.clone(), options.for_target(target)?));
         }
-        look(&mut nodes);
+        poll(&mut nodes);
         let mut screen = None;
         loop {
             let begun = Instant::now();
-            let found = meet(&mut nodes, &access);
+            let found = discover(&mut nodes, &options);
             check_any(&nodes)?;
             // Rates need two samples, and the nodes just found have none.
             if found {
-                look(&mut nodes);
+                poll(&mut nodes);
             }
             // Switch screens only after a node has answered, so that errors appear on the normal screen.
             if screen.is_none() && !self.once && !self.json {
@@ -113,7 +114,7 @@ impl Top {
                 Some(_) => {}
                 None => thread::sleep(rest),
             }
-            look(&mut nodes);
+            poll(&mut nodes);
             if !self.show(&nodes, screen.as_ref()) || self.once {
                 return check_any(&nodes);
             }
@@ -122,13 +123,14 @@ impl Top {
 
     /// Prints the statistics of all nodes. Returns false if the output is closed.
     fn show(&self, nodes: &Nodes, screen: Option<&Screen>) -> bool {
-        let mut seen: Vec<Seen<'_>> = nodes.iter().map(|(name, node)| node.seen(name)).collect();
-        seen.sort_by_key(Seen::shard);
+        let mut view: Vec<NodeView<'_>> =
+            nodes.iter().map(|(name, node)| node.view(name)).collect();
+        view.sort_by_key(NodeView::shard);
         let width = screen::size().map_or(usize::MAX - 1, |size| size.ws_col.into());
         match screen {
-            Some(screen) => screen.show(&format!("{}\nPress q to quit.", view::text(&seen, width))),
-            None if self.json => print(format!("{}\n", view::json(&seen)).as_bytes()),
-            None => print(view::text(&seen, width).as_bytes()),
+            Some(screen) => screen.show(&format!("{}\nPress q to quit.", view::text(&view, width))),
+            None if self.json => print_bytes(format!("{}\n", view::json(&view)).as_bytes()),
+            None => print_bytes(view::text(&view, width).as_bytes()),
         }
     }
 }
@@ -144,17 +146,17 @@ fn check_any(nodes: &Nodes) -> Result<(), Failure> {
 }
 
 /// Takes a new sample from all nodes concurrently.
-fn look(nodes: &mut Nodes) {
+fn poll(nodes: &mut Nodes) {
     thread::scope(|scope| {
         nodes.values_mut().for_each(|node| {
-            scope.spawn(|| node.look());
+            scope.spawn(|| node.poll());
         });
     });
 }
 
 /// Renames the nodes to their names in the cluster, and adds the other nodes that they report. Returns true if any were
 /// added.
-fn meet(nodes: &mut Nodes, access: &Access) -> bool {
+fn discover(nodes: &mut Nodes, options: &ConnectOptions) -> bool {
     *nodes = std::mem::take(nodes)
         .into_iter()
         .map(|(name, node)| {
@@ -169,19 +171,19 @@ fn meet(nodes: &mut Nodes, access: &Access) -> bool {
     let before = nodes.len();
     for name in named {
         if let Ok(target) = Target::parse(&name) {
-            nodes.entry(name).or_insert_with(|| Node::new(target, access.clone()));
+            nodes.entry(name).or_insert_with(|| Node::new(target, options.clone()));
         }
     }
     nodes.len() > before
 }
 
 impl Node {
-    fn new(target: Target, access: Access) -> Self {
-        let now = Err("not asked yet".to_owned());
-        Self { target, access, connection: None, now, before: None }
+    fn new(target: Target, options: ConnectOptions) -> Self {
+        let now = Err("not polled yet".to_owned());
+        Self { target, options, connection: None, now, before: None }
     }
 
-    fn look(&mut self) {
+    fn poll(&mut self) {
         let sample = self.sample();
         if sample.is_err() {
             self.connection = None;
@@ -195,13 +197,15 @@ impl Node {
     fn sample(&mut self) -> io::Result<Sample> {
         let connection = match self.connection.take() {
             Some(connection) => self.connection.insert(connection),
-            None => self.connection.insert(Connection::enter(&self.target, &self.access, TIMEOUT)?),
+            None => {
+                self.connection.insert(Connection::connect(&self.target, &self.options, TIMEOUT)?)
+            }
         };
         Sample::take_with_shards(connection)
     }
 
-    fn seen<'a>(&'a self, name: &'a str) -> Seen<'a> {
+    fn view<'a>(&'a self, name: &'a str) -> NodeView<'a> {
         let now = self.now.as_ref().map_err(String::as_str);
-        Seen { name, now, before: self.before.as_ref() }
+        NodeView { name, now, before: self.before.as_ref() }
     }
 }

@@ -40,7 +40,7 @@ pub(crate) struct Member {
     /// The member's state, such as "up, voting", "suspect, voting" or "unreachable".
     pub(super) state: String,
     /// Number of bytes that the member has not acknowledged; `None` for the reporting node itself.
-    pub(super) lacks: Option<u64>,
+    pub(super) lag_bytes: Option<u64>,
     /// Number of log entries that the member lacks, if the reporting node is the leader.
     pub(super) entries: Option<u64>,
     /// Whether the member lacks more than those bytes, and is catching up through a repair pass or a snapshot.
@@ -56,8 +56,8 @@ impl Member {
 
 impl Sample {
     pub(crate) fn take(connection: &mut Connection) -> io::Result<Self> {
-        let info = text(connection.ask(&["INFO"])?)?;
-        let status = text(connection.ask(&["STATUS"])?)?;
+        let info = text(connection.call(&["INFO"])?)?;
+        let status = text(connection.call(&["STATUS"])?)?;
         Ok(Self::read(Instant::now(), &info, &status))
     }
 
@@ -65,7 +65,7 @@ impl Sample {
     pub(super) fn take_with_shards(connection: &mut Connection) -> io::Result<Self> {
         let mut sample = Self::take(connection)?;
         if sample.shard().is_some() {
-            let list = connection.ask(&["SHARDS", "JSON"])?;
+            let list = connection.call(&["SHARDS", "JSON"])?;
             let list: serde_json::Value =
                 serde_json::from_slice(list.text().unwrap_or_default()).unwrap_or_default();
             sample.nodes_of_shards = shards::nodes(&list).map(str::to_owned).collect();
@@ -99,12 +99,12 @@ impl Sample {
     /// Returns how much a counter of INFO has risen per second since an earlier sample, or `None` if the node was
     /// restarted meanwhile.
     pub(super) fn rate(&self, earlier: &Self, name: &str) -> Option<f64> {
-        let risen = self.risen(earlier, name)?;
+        let increase = self.increase(earlier, name)?;
         let seconds = (self.at - earlier.at).as_secs_f64();
-        (seconds >= SECONDS_MIN).then(|| risen as f64 / seconds)
+        (seconds >= SECONDS_MIN).then(|| increase as f64 / seconds)
     }
 
-    pub(super) fn risen(&self, earlier: &Self, name: &str) -> Option<u64> {
+    pub(super) fn increase(&self, earlier: &Self, name: &str) -> Option<u64> {
         let incarnation = |sample: &Self| sample.fields.get("incarnation").cloned();
         if incarnation(self) != incarnation(earlier) {
             return None;
@@ -125,7 +125,7 @@ impl Sample {
     }
 
     /// Whether this node is the leader.
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.leader().is_some() && self.leader() == self.name()
     }
 
@@ -210,8 +210,8 @@ fn read_member(line: &str) -> Option<Member> {
         |part: &&str| !part.starts_with("leads") && !part.contains(|c: char| c.is_ascii_digit());
     let state = what.split(", ").take_while(is_state).collect::<Vec<_>>().join(", ");
     let count = |unit| what.split_once(unit)?.0.rsplit(' ').next()?.parse().ok();
-    let (lacks, entries) = (count(" bytes behind"), count(" entries"));
-    Some(Member { name, state, lacks, entries, behind: what.contains(" catch") })
+    let (lag_bytes, entries) = (count(" bytes behind"), count(" entries"));
+    Some(Member { name, state, lag_bytes, entries, behind: what.contains(" catch") })
 }
 
 #[cfg(test)]
@@ -248,7 +248,7 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
         let now = Instant::now();
         let (first, second) = (sample(now, 100, 1), sample(now + Duration::from_secs(2), 500, 1));
         assert_eq!(second.rate(&first, "requests_strong"), Some(200.0));
-        assert_eq!(second.risen(&first, "log_sync_us"), Some(600_000));
+        assert_eq!(second.increase(&first, "log_sync_us"), Some(600_000));
         assert_eq!(second.part("latency_us_strong", "p99"), Some(2500));
         assert_eq!(second.keys(), 10);
         for name in ["requests_none", "role"] {
@@ -272,11 +272,12 @@ member     n2 localhost:9002: up, recovering, leads 0 slots, 0 bytes behind
         let expected =
             [("localhost:9000", false), ("localhost:9001", true), ("localhost:9002", false)];
         assert_eq!(seen, expected);
-        let lacks: Vec<_> = sample.members().iter().map(|m| (m.lacks, m.behind)).collect();
-        assert_eq!(lacks, [(None, false), (Some(512), true), (Some(0), false)]);
-        let told: Vec<_> = sample.members().iter().map(|m| (m.state.as_str(), m.entries)).collect();
+        let lag_bytes: Vec<_> = sample.members().iter().map(|m| (m.lag_bytes, m.behind)).collect();
+        assert_eq!(lag_bytes, [(None, false), (Some(512), true), (Some(0), false)]);
+        let reported: Vec<_> =
+            sample.members().iter().map(|m| (m.state.as_str(), m.entries)).collect();
         assert_eq!(
-            told,
+            reported,
             [("this node, voting", None), ("suspect, voting", Some(4)), ("up, recovering", None)]
         );
     }

@@ -16,7 +16,7 @@ use signal_hook::{
     iterator::Signals,
 };
 
-use crate::cli::output::print;
+use crate::cli::output::print_bytes;
 
 /// q, Q, Ctrl-C and Ctrl-D.
 const QUIT_KEYS: [u8; 4] = [b'q', b'Q', 3, 4];
@@ -51,7 +51,7 @@ impl Screen {
         let mut modes = screen.before.clone();
         modes.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
         tcsetattr(io::stdin(), OptionalActions::Now, &modes)?;
-        print(ENTER.as_bytes());
+        print_bytes(ENTER.as_bytes());
         Ok(Some(screen))
     }
 
@@ -66,7 +66,7 @@ impl Screen {
         });
         // Clear to the end of each line, and everything below the last line.
         let lines: Vec<String> = lines.map(|line| format!("{line}\x1b[K")).collect();
-        print(format!("\x1b[H{}\x1b[J", lines.join("\n")).as_bytes())
+        print_bytes(format!("\x1b[H{}\x1b[J", lines.join("\n")).as_bytes())
     }
 
     /// Waits for up to `time`. Returns true if the user quits.
@@ -78,7 +78,7 @@ impl Screen {
 impl Drop for Screen {
     fn drop(&mut self) {
         // If the terminal is gone, there is nothing to restore.
-        print(LEAVE.as_bytes());
+        print_bytes(LEAVE.as_bytes());
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.before);
     }
 }

@@ -8,14 +8,14 @@ use super::sample::{LEVELS, Sample};
 use crate::cli::output::size;
 
 /// The latest two samples of one node.
-pub(super) struct Seen<'a> {
+pub(super) struct NodeView<'a> {
     pub(super) name: &'a str,
     /// The newest sample, or why there is none.
     pub(super) now: Result<&'a Sample, &'a str>,
     pub(super) before: Option<&'a Sample>,
 }
 
-impl Seen<'_> {
+impl NodeView<'_> {
     fn sample(&self) -> Option<&Sample> {
         self.now.ok()
     }
@@ -33,8 +33,8 @@ impl Seen<'_> {
     /// The mean duration of a sync since the last sample, in milliseconds.
     fn sync_ms(&self) -> Option<f64> {
         let (now, before) = (self.sample()?, self.before?);
-        let count = now.risen(before, "log_syncs")?;
-        let total_us = now.risen(before, "log_sync_us")?;
+        let count = now.increase(before, "log_syncs")?;
+        let total_us = now.increase(before, "log_sync_us")?;
         (count > 0).then(|| total_us as f64 / count as f64 / 1000.0)
     }
 
@@ -47,7 +47,7 @@ impl Seen<'_> {
         let part = |part| self.sample()?.part(&format!("latency_us_{}", LEVELS[db]), part);
         match (part("p50"), part("p99")) {
             (Some(p50), Some(p99)) => {
-                format!("{}/{}", fine(p50 as f64 / 1e3), fine(p99 as f64 / 1e3))
+                format!("{}/{}", three_digits(p50 as f64 / 1e3), three_digits(p99 as f64 / 1e3))
             }
             _ => NONE.to_owned(),
         }
@@ -55,7 +55,7 @@ impl Seen<'_> {
 }
 
 /// What the other nodes report about one node.
-struct Reputation {
+struct PeerReports {
     /// The largest number of bytes that the node has not acknowledged to any one peer.
     lag: Option<u64>,
     /// Number of entries of the leader's log that the node lacks.
@@ -66,15 +66,15 @@ struct Reputation {
     suspected: usize,
 }
 
-impl Reputation {
-    fn of(all: &[Seen<'_>], name: &str) -> Self {
-        let members = all.iter().filter_map(Seen::sample).flat_map(Sample::members);
-        let told: Vec<_> = members.filter(|member| member.name == name).collect();
+impl PeerReports {
+    fn of(all: &[NodeView<'_>], name: &str) -> Self {
+        let members = all.iter().filter_map(NodeView::sample).flat_map(Sample::members);
+        let reported: Vec<_> = members.filter(|member| member.name == name).collect();
         Self {
-            lag: told.iter().filter_map(|member| member.lacks).max(),
-            entries: told.iter().filter_map(|member| member.entries).max(),
-            behind: told.iter().any(|member| member.behind),
-            suspected: told.iter().filter(|member| member.is_suspect()).count(),
+            lag: reported.iter().filter_map(|member| member.lag_bytes).max(),
+            entries: reported.iter().filter_map(|member| member.entries).max(),
+            behind: reported.iter().any(|member| member.behind),
+            suspected: reported.iter().filter(|member| member.is_suspect()).count(),
         }
     }
 }
@@ -118,12 +118,12 @@ const NONE: &str = "-";
 type Row = [String; COLUMNS.len()];
 
 /// Returns the table, fitted to `width` characters by leaving out columns, and a line for each problem.
-pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
+pub(super) fn text(all: &[NodeView<'_>], width: usize) -> String {
     let mut rows = vec![
         COLUMNS.each_ref().map(|column| column.title.to_owned()),
         COLUMNS.each_ref().map(|column| column.unit.to_owned()),
     ];
-    rows.extend(all.iter().map(|seen| row(all, seen)));
+    rows.extend(all.iter().map(|view| row(all, view)));
     rows.push(total(all));
     let widths: Vec<usize> = (0..COLUMNS.len())
         .map(|at| {
@@ -131,7 +131,7 @@ pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
             cells.max().unwrap_or_default().max(COLUMNS[at].width)
         })
         .collect();
-    let has_shards = all.iter().any(|seen| seen.shard().is_some());
+    let has_shards = all.iter().any(|view| view.shard().is_some());
     let mut shown: Vec<usize> =
         (0..COLUMNS.len()).filter(|at| *at != SHARD || has_shards).collect();
     while shown.iter().map(|at| widths[*at] + 1).sum::<usize>() > width + 1
@@ -155,72 +155,74 @@ pub(super) fn text(all: &[Seen<'_>], width: usize) -> String {
     text
 }
 
-fn row(all: &[Seen<'_>], seen: &Seen<'_>) -> Row {
+fn row(all: &[NodeView<'_>], view: &NodeView<'_>) -> Row {
     let mut row = Row::default();
-    row[0] = seen.name.to_owned();
-    row[SHARD] = seen.shard().map(|shard| shard.to_string()).unwrap_or_default();
-    let Ok(sample) = seen.now else {
+    row[0] = view.name.to_owned();
+    row[SHARD] = view.shard().map(|shard| shard.to_string()).unwrap_or_default();
+    let Ok(sample) = view.now else {
         row[1] = "no answer".to_owned();
         return row;
     };
     let or_none = |text: Option<String>| text.unwrap_or_else(|| NONE.to_owned());
-    let Reputation { lag, behind, .. } = Reputation::of(all, seen.name);
-    let figures = [
-        or_none(if sample.leads() { Some("leader") } else { sample.state() }.map(str::to_owned)),
-        whole(seen.rate(0)),
-        whole(seen.rate(1)),
-        whole(seen.rate(2)),
-        seen.latency(0),
-        seen.latency(1),
-        or_none(seen.sync_ms().map(fine)),
-        whole(seen.syncs_per_second()),
+    let PeerReports { lag, behind, .. } = PeerReports::of(all, view.name);
+    let cells = [
+        or_none(
+            if sample.is_leader() { Some("leader") } else { sample.state() }.map(str::to_owned),
+        ),
+        whole(view.rate(0)),
+        whole(view.rate(1)),
+        whole(view.rate(2)),
+        view.latency(0),
+        view.latency(1),
+        or_none(view.sync_ms().map(three_digits)),
+        whole(view.syncs_per_second()),
         if behind { "repair".to_owned() } else { or_none(lag.map(size)) },
         or_none(sample.number("term").map(|term| term.to_string())),
         or_none(sample.number("used_memory_rss").map(size)),
         sample.keys().to_string(),
     ];
-    row[1..SHARD].clone_from_slice(&figures);
+    row[1..SHARD].clone_from_slice(&cells);
     row
 }
 
 /// Returns the row with the operations per second of all nodes together.
-fn total(all: &[Seen<'_>]) -> Row {
+fn total(all: &[NodeView<'_>]) -> Row {
     let mut row = Row::default();
     row[0] = "all".to_owned();
     for db in 0..LEVELS.len() {
-        row[TEXTS + db] = whole(all.iter().filter_map(|seen| seen.rate(db)).reduce(|a, b| a + b));
+        row[TEXTS + db] = whole(all.iter().filter_map(|view| view.rate(db)).reduce(|a, b| a + b));
     }
     row
 }
 
-fn moves<'a>(all: &'a [Seen<'_>]) -> Option<&'a str> {
-    all.iter().find_map(|seen| seen.sample()?.moves())
+fn moves<'a>(all: &'a [NodeView<'_>]) -> Option<&'a str> {
+    all.iter().find_map(|view| view.sample()?.moves())
 }
 
-fn problems(all: &[Seen<'_>]) -> Vec<String> {
+fn problems(all: &[NodeView<'_>]) -> Vec<String> {
     let mut problems = Vec::new();
-    for seen in all {
+    for view in all {
         let mut add = |problem: &dyn std::fmt::Display| {
-            problems.push(format!("{}: {problem}", seen.name));
+            problems.push(format!("{}: {problem}", view.name));
         };
-        if let Err(error) = seen.now {
+        if let Err(error) = view.now {
             add(&error);
         }
-        let suspected = Reputation::of(all, seen.name).suspected;
+        let suspected = PeerReports::of(all, view.name).suspected;
         if suspected > 0 {
             add(&format_args!("no answer to {suspected} of the other nodes"));
         }
-        if let Some(stuck) = seen.sample().and_then(Sample::stuck) {
+        if let Some(stuck) = view.sample().and_then(Sample::stuck) {
             add(&stuck);
         }
-        seen.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(warning));
-        if seen.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
+        view.sample().into_iter().flat_map(Sample::warnings).for_each(|warning| add(warning));
+        if view.sample().is_some_and(|sample| sample.number("majority_reached") == Some(0)) {
             add(&"it reaches no majority");
         }
         // Most nodes report the same shard problems, so each is listed only for the first node.
-        for told in seen.sample().into_iter().flat_map(Sample::shard_problems) {
-            if !problems.iter().any(|known| known.ends_with(told)) {
-                problems.push(format!("{}: {told}", seen.name));
+        for reported in view.sample().into_iter().flat_map(Sample::shard_problems) {
+            if !problems.iter().any(|known| known.ends_with(reported)) {
+                problems.push(format!("{}: {reported}", view.name));
             }
         }
     }
@@ -232,7 +234,7 @@ fn whole(number: Option<f64>) -> String {
 }
 
 /// Formats a number with about three significant digits.
-fn fine(number: f64) -> String {
+fn three_digits(number: f64) -> String {
     match number {
         ..10.0 => format!("{number:.2}"),
         ..100.0 => format!("{number:.1}"),
@@ -241,17 +243,17 @@ fn fine(number: f64) -> String {
 }
 
 /// Returns the statistics of all nodes as JSON.
-pub(super) fn json(all: &[Seen<'_>]) -> Json {
-    let node = |seen: &Seen<'_>| {
-        let Reputation { lag, entries, behind, suspected } = Reputation::of(all, seen.name);
-        let sample = match seen.now {
+pub(super) fn json(all: &[NodeView<'_>]) -> Json {
+    let node = |view: &NodeView<'_>| {
+        let PeerReports { lag, entries, behind, suspected } = PeerReports::of(all, view.name);
+        let sample = match view.now {
             Ok(sample) => sample,
             Err(error) => {
-                return json!({ "node": seen.name, "error": error, "suspected_by": suspected });
+                return json!({ "node": view.name, "error": error, "suspected_by": suspected });
             }
         };
-        let by_level = |figure: &dyn Fn(usize) -> Json| {
-            LEVELS.iter().enumerate().map(|(db, name)| ((*name).to_owned(), figure(db))).collect()
+        let by_level = |value: &dyn Fn(usize) -> Json| {
+            LEVELS.iter().enumerate().map(|(db, name)| ((*name).to_owned(), value(db))).collect()
         };
         let latency = |db: usize| {
             let part = |part| sample.part(&format!("latency_us_{}", LEVELS[db]), part);
@@ -259,16 +261,16 @@ pub(super) fn json(all: &[Seen<'_>]) -> Json {
                 json!({ "count": count, "p50": part("p50"), "p99": part("p99"), "max": part("max") })
             })
         };
-        let ops: Json = Json::Object(by_level(&|db| json!(seen.rate(db))));
+        let ops: Json = Json::Object(by_level(&|db| json!(view.rate(db))));
         let latencies: Json = Json::Object(by_level(&latency));
         json!({
-            "node": seen.name,
+            "node": view.name,
             "state": sample.state(),
             "shard": sample.shard(),
             "ops_per_second": ops,
             "latency_us": latencies,
-            "sync_ms": seen.sync_ms(),
-            "syncs_per_second": seen.syncs_per_second(),
+            "sync_ms": view.sync_ms(),
+            "syncs_per_second": view.syncs_per_second(),
             "leader": sample.leader(),
             "term": sample.number("term"),
             "lag_entries": entries,
@@ -290,12 +292,12 @@ mod tests {
 
     use super::{super::sample::tests::sample, *};
 
-    fn with_two_nodes(look: impl Fn(&[Seen<'_>])) {
+    fn with_two_nodes(check: impl Fn(&[NodeView<'_>])) {
         let now = Instant::now();
         let (before, after) = (sample(now, 100, 1), sample(now + Duration::from_secs(2), 500, 1));
-        look(&[
-            Seen { name: "localhost:9000", now: Ok(&after), before: Some(&before) },
-            Seen { name: "localhost:9001", now: Err("refused"), before: None },
+        check(&[
+            NodeView { name: "localhost:9000", now: Ok(&after), before: Some(&before) },
+            NodeView { name: "localhost:9001", now: Err("refused"), before: None },
         ]);
     }
 
@@ -335,16 +337,16 @@ mod tests {
     #[test]
     fn the_json_has_the_same_figures() {
         with_two_nodes(|all| {
-            let told = json(all);
-            let first = &told["nodes"][0];
+            let reported = json(all);
+            let first = &reported["nodes"][0];
             assert_eq!(first["ops_per_second"]["strong"], 200.0);
             assert_eq!(first["latency_us"]["strong"]["p99"], 2500);
             assert!(first["latency_us"]["quorum"].is_null() && first["lag_bytes"].is_null());
             assert_eq!((&first["sync_ms"], &first["keys"]), (&1.5.into(), &10.into()));
             assert_eq!((&first["leader"], &first["term"]), (&"localhost:9000".into(), &3.into()));
-            assert_eq!(told["nodes"][1]["error"], "refused");
-            assert_eq!(told["nodes"][1]["suspected_by"], 1);
-            assert_eq!(told["problems"].as_array().map(Vec::len), Some(3));
+            assert_eq!(reported["nodes"][1]["error"], "refused");
+            assert_eq!(reported["nodes"][1]["suspected_by"], 1);
+            assert_eq!(reported["problems"].as_array().map(Vec::len), Some(3));
         });
     }
 }

@@ -18,7 +18,7 @@ use rustls::{
 use tempfile::TempDir;
 
 use super::{
-    super::{Access, Connection, Target},
+    super::{ConnectOptions, Connection, Target},
     *,
 };
 
@@ -95,32 +95,34 @@ impl Authority {
 }
 
 /// Connects and sends a PING. Returns the error message if that fails.
-fn ask(address: &str, flags: TlsFlags) -> Result<(), String> {
+fn call(address: &str, flags: TlsFlags) -> Result<(), String> {
     let target = Target::parse(address).expect("an address");
-    let access =
-        Access::default().with_tls(flags).to(&target).map_err(|error| error.to_string())?;
-    let open = Connection::open(&target, &access, true, std::time::Duration::from_secs(20));
-    let answer = open.and_then(|mut connection| connection.ask(&["PING"]));
+    let options = ConnectOptions::default()
+        .with_tls(flags)
+        .for_target(&target)
+        .map_err(|error| error.to_string())?;
+    let open = Connection::open(&target, &options, true, std::time::Duration::from_secs(20));
+    let answer = open.and_then(|mut connection| connection.call(&["PING"]));
     answer.map(|_| ()).map_err(|error| target.unreachable(&error).to_string())
 }
 
 #[test]
 fn errors_name_the_cause_and_the_way_out() {
     let (ours, other) = (Authority::new("ours"), Authority::new("other"));
-    assert_eq!(ask(&ours.serve("localhost", 2090, false), ours.flags()), Ok(()));
+    assert_eq!(call(&ours.serve("localhost", 2090, false), ours.flags()), Ok(()));
     let insecure = TlsFlags { insecure: true, ..TlsFlags::default() };
-    assert_eq!(ask(&ours.serve("localhost", 2001, false), insecure), Ok(()));
+    assert_eq!(call(&ours.serve("localhost", 2001, false), insecure), Ok(()));
     let db1 = TlsFlags { sni: Some("db1".to_owned()), ..ours.flags() };
-    assert_eq!(ask(&ours.serve("db1", 2090, false), db1), Ok(()));
-    for (address, flags, told) in [
+    assert_eq!(call(&ours.serve("db1", 2090, false), db1), Ok(()));
+    for (address, flags, expected) in [
         (ours.serve("localhost", 2090, false), other.flags(), "--cacert"),
         (ours.serve("localhost", 2001, false), ours.flags(), "has expired"),
         (ours.serve("db1", 2090, false), ours.flags(), "is for db1, and not for localhost"),
         (ours.serve("localhost", 2090, true), ours.flags(), "--cert and --key"),
         (ours.serve("localhost", 2090, false), TlsFlags::default(), "use --tls"),
     ] {
-        let error = ask(&address, flags).expect_err(told);
-        assert!(error.contains(told) && error.contains(&address), "{error}");
+        let error = call(&address, flags).expect_err(expected);
+        assert!(error.contains(expected) && error.contains(&address), "{error}");
     }
     // A server without TLS.
     let listener = TcpListener::bind("127.0.0.1:0").expect("some port is free");
@@ -130,7 +132,7 @@ fn errors_name_the_cause_and_the_way_out() {
         socket.write_all(b"-ERR unknown command\r\n").expect("it reads");
         let _ = socket.read(&mut [0; 4096]);
     });
-    let error = ask(&address, ours.flags()).expect_err("no TLS there");
+    let error = call(&address, ours.flags()).expect_err("no TLS there");
     assert!(error.contains("does not speak TLS") && error.contains("--tls"), "{error}");
 }
 
@@ -144,16 +146,16 @@ fn clients_can_have_certificates_and_wrong_files_are_named() {
         key: Some(ours.file("key", key)),
         ..ours.flags()
     };
-    assert_eq!(ask(&ours.serve("localhost", 2090, true), flags(&key.serialize_pem())), Ok(()));
-    for (key, told) in [
+    assert_eq!(call(&ours.serve("localhost", 2090, true), flags(&key.serialize_pem())), Ok(()));
+    for (key, expected) in [
         (other_key.serialize_pem().as_str(), "is not the key of the certificate in"),
         ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "is encrypted"),
         ("password", "no private key"),
     ] {
-        let error = ask("localhost:1", flags(key)).expect_err(told);
-        assert!(error.contains(told), "{error}");
+        let error = call("localhost:1", flags(key)).expect_err(expected);
+        assert!(error.contains(expected), "{error}");
     }
     let missing = TlsFlags { cacert: Some("/none".into()), ..TlsFlags::default() };
-    let error = ask("localhost:1", missing).expect_err("there is no such file");
+    let error = call("localhost:1", missing).expect_err("there is no such file");
     assert!(error.starts_with("can't read /none: "), "{error}");
 }

@@ -18,7 +18,7 @@ use os::{AccessOptions, config::Config};
 
 use crate::cli::{failure::Failure, files::paths, logs::LogFlags};
 use cluster::ClusterFlags;
-use network::Network;
+use network::NetworkFlags;
 use node::NodeFlags;
 use sentinel::SentinelFlags;
 
@@ -27,7 +27,7 @@ pub(crate) struct Flags {
     #[command(flatten)]
     pub(crate) node: NodeFlags,
     #[command(flatten)]
-    pub(crate) network: Network,
+    pub(crate) network: NetworkFlags,
     #[command(flatten)]
     sentinel: SentinelFlags,
     #[command(flatten)]

@@ -18,7 +18,7 @@ use crate::cli::{client::login::PASSWORD_VARIABLE, failure::Failure};
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Other machines")]
-pub(crate) struct Network {
+pub(crate) struct NetworkFlags {
     #[expect(
         rustdoc::broken_intra_doc_links,
         reason = "this is the help, where [::] is an address"
@@ -51,9 +51,9 @@ pub(crate) struct Network {
     tls: TlsFlags,
 }
 
-impl Network {
+impl NetworkFlags {
     /// Returns the node's addresses and peers, and the options that control who may connect to it.
-    pub(crate) fn settle(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
+    pub(crate) fn resolve(&self, node: &NodeFlags) -> Result<(Config, AccessOptions), Failure> {
         let (port, peers) = (node.port, &node.peers[..]);
         let others: Vec<String> =
             peers.iter().cloned().chain(node.join.iter().map(ToString::to_string)).collect();
@@ -75,7 +75,7 @@ impl Network {
                 || tls.as_ref().is_some_and(TlsOptions::requests_client_certificates),
             trusts_network: self.trust_network,
         };
-        let advertise = self.own_name(port, &listen, &others)?;
+        let advertise = self.own_address(port, &listen, &others)?;
         let advertise = advertise.as_deref();
         let config =
             Config::new(AddressOptions { port, listen: &listen, advertise, peers, protection })?;
@@ -106,14 +106,14 @@ impl Network {
         let mut ports = config.listen().iter().map(SocketAddr::port).chain([config.port()]);
         match self.http.map(|address| address.port()) {
             Some(port @ 1..) if ports.any(|other| other == port) => Err(Failure::Refused(format!(
-                "--http needs a port of its own; port {port} serves the same pages already, to users"
+                "--http needs a port of its own; port {port} already serves the same pages, with a login"
             ))),
             _ => Ok(self.http),
         }
     }
 
     /// Returns the address at which other nodes reach this one, or `None` for localhost.
-    fn own_name(
+    fn own_address(
         &self,
         port: u16,
         listen: &[SocketAddr],
@@ -196,7 +196,7 @@ fn with_port(name: &str, port: u16) -> String {
 mod tests {
     use super::*;
 
-    fn own_name(
+    fn own_address(
         listen: &str,
         advertise: Option<&str>,
         peers: &[&str],
@@ -206,30 +206,34 @@ mod tests {
         let peers: Vec<String> = peers.iter().map(|peer| (*peer).to_owned()).collect();
         let advertise = advertise.map(str::to_owned);
         let (password_file, trust_network, tls) = (None, false, TlsFlags::default());
-        let network = Network { listen, advertise, password_file, trust_network, http: None, tls };
-        network.own_name(9000, &addresses, &peers).map_err(|failure| failure.to_string())
+        let network =
+            NetworkFlags { listen, advertise, password_file, trust_network, http: None, tls };
+        network.own_address(9000, &addresses, &peers).map_err(|failure| failure.to_string())
     }
 
     /// The addresses reserved for documentation belong to no machine, and the loopback addresses to this one.
     #[test]
     fn the_own_name_is_found_or_asked_for() {
         let elsewhere = ["198.51.100.2:9000", "198.51.100.3:9000"];
-        assert_eq!(own_name("", None, &elsewhere), Ok(None));
-        assert_eq!(own_name("0.0.0.0", None, &[]), Ok(None));
+        assert_eq!(own_address("", None, &elsewhere), Ok(None));
+        assert_eq!(own_address("0.0.0.0", None, &[]), Ok(None));
         for (advertise, name) in
             [("db1", "db1:9000"), ("db1:7000", "db1:7000"), ("2001:db8::1", "[2001:db8::1]:9000")]
         {
-            assert_eq!(own_name("0.0.0.0", Some(advertise), &elsewhere), Ok(Some(name.to_owned())));
+            assert_eq!(
+                own_address("0.0.0.0", Some(advertise), &elsewhere),
+                Ok(Some(name.to_owned()))
+            );
         }
         let listed = ["127.0.0.7:9000", "198.51.100.2:9000", "127.0.0.7:9001"];
-        assert_eq!(own_name("0.0.0.0", None, &listed), Ok(Some("127.0.0.7:9000".to_owned())));
+        assert_eq!(own_address("0.0.0.0", None, &listed), Ok(Some("127.0.0.7:9000".to_owned())));
         assert_eq!(
-            own_name("198.51.100.1", None, &elsewhere),
+            own_address("198.51.100.1", None, &elsewhere),
             Ok(Some("198.51.100.1:9000".to_owned()))
         );
-        let unclear = own_name("0.0.0.0", None, &elsewhere).expect_err("it could be anything");
+        let unclear = own_address("0.0.0.0", None, &elsewhere).expect_err("it could be anything");
         assert!(unclear.contains("add --advertise HOST:9000"), "{unclear}");
-        let twice = own_name("0.0.0.0", None, &["127.0.0.7:9000", "127.0.0.8:9000"]);
+        let twice = own_address("0.0.0.0", None, &["127.0.0.7:9000", "127.0.0.8:9000"]);
         let twice = twice.expect_err("it could be two");
         assert!(
             twice.starts_with("127.0.0.7:9000 and 127.0.0.8:9000 are all this machine"),

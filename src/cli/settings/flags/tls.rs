@@ -47,11 +47,11 @@ pub(super) struct TlsFlags {
 
     /// Ask clients for a certificate. Its common name is their user name. Create one with: quorate certificate
     #[arg(long, value_name = "WHICH", value_enum, help_heading = HEADING)]
-    tls_clients: Option<Ask>,
+    tls_clients: Option<ClientAuthFlag>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
-enum Ask {
+enum ClientAuthFlag {
     /// Clients may present a certificate, or log in with a password
     Optional,
     /// Clients must use TLS and present a certificate
@@ -94,8 +94,8 @@ impl TlsFlags {
         };
         let client_auth = match self.tls_clients {
             None => ClientAuth::No,
-            Some(Ask::Optional) => ClientAuth::Optional,
-            Some(Ask::Required) => ClientAuth::Required,
+            Some(ClientAuthFlag::Optional) => ClientAuth::Optional,
+            Some(ClientAuthFlag::Required) => ClientAuth::Required,
         };
         Ok(Some(TlsOptions {
             files,

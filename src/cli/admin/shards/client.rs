@@ -9,42 +9,42 @@ use base::shards::{Plan, ShardId};
 use serde_json::Value;
 
 use super::{
-    cross_slot::Counted,
-    list::{has_heard_of, nodes, progress, shard, shards, state_of},
+    cross_slot::CrossSlotCounts,
+    list::{knows_shard, nodes, progress, shard, shards, state_of},
 };
 use crate::cli::{
     admin::{
-        request::{ask, ask_json},
+        request::{call, call_json},
         wait::{POLL_INTERVAL, ProgressPrinter, SILENCE_MAX},
     },
-    client::{Access, Target},
+    client::{ConnectOptions, Target},
     failure::Failure,
 };
 
 const LIST: [&str; 2] = ["SHARDS", "JSON"];
 
-pub(crate) struct Watch {
+pub(crate) struct ShardsClient {
     node: Target,
-    access: Access,
+    options: ConnectOptions,
     /// The latest reply to SHARDS JSON, from `node` or from a node that was asked before it.
     pub(super) list: Value,
     failures: usize,
 }
 
-impl Watch {
-    pub(crate) fn begin(node: Target, access: Access) -> Result<Self, Failure> {
-        let list = ask_json(&node, &access, &LIST)?;
-        Ok(Self { node, access, list, failures: 0 })
+impl ShardsClient {
+    pub(crate) fn new(node: Target, options: ConnectOptions) -> Result<Self, Failure> {
+        let list = call_json(&node, &options, &LIST)?;
+        Ok(Self { node, options, list, failures: 0 })
     }
 
-    fn ask(&self, request: &[&str]) -> Result<String, Failure> {
-        ask(&self.node, &self.access, request)
+    fn call(&self, request: &[&str]) -> Result<String, Failure> {
+        call(&self.node, &self.options, request)
     }
 
     /// Adds the cluster of the node at `address` as a shard, and waits until it has joined. It may have no slots yet.
     pub(crate) fn add(&mut self, address: &str, yes: bool) -> Result<(), Failure> {
         let request = ["SHARDS", "ADD", address].into_iter().chain(yes.then_some("YES"));
-        let id = self.ask(&Vec::from_iter(request))?.parse().unwrap_or_default();
+        let id = self.call(&Vec::from_iter(request))?.parse().unwrap_or_default();
         if self.has_joined(id)? {
             return Ok(());
         }
@@ -63,15 +63,15 @@ impl Watch {
 
     /// Waits until a shard is no longer joining, and returns whether it is still listed.
     fn has_joined(&mut self, id: u16) -> Result<bool, Failure> {
-        self.until(|list| has_heard_of(list, id) && state_of(list, id) != Some("joining"))?;
+        self.wait_until(|list| knows_shard(list, id) && state_of(list, id) != Some("joining"))?;
         Ok(state_of(&self.list, id).is_some())
     }
 
     /// Requests the removal of a shard, and waits until it has begun to leave.
     pub(super) fn remove(&mut self, id: u16) -> Result<(), Failure> {
-        self.ask(&["SHARDS", "REMOVE", &id.to_string()])?;
-        self.until(|list| {
-            has_heard_of(list, id) && state_of(list, id).is_none_or(|state| state == "leaving")
+        self.call(&["SHARDS", "REMOVE", &id.to_string()])?;
+        self.wait_until(|list| {
+            knows_shard(list, id) && state_of(list, id).is_none_or(|state| state == "leaving")
         })
     }
 
@@ -87,12 +87,12 @@ impl Watch {
         // shard state.
         let mut failure = unknown();
         for member in listed["members"].as_array().into_iter().flatten().filter_map(Value::as_str) {
-            match ask(&Target::parse(member)?, &self.access, &["SHARDS", "RECOVER"]) {
+            match call(&Target::parse(member)?, &self.options, &["SHARDS", "RECOVER"]) {
                 Ok(_) => {
                     let is_past = |now: &Value| {
                         now["behind"] != listed["behind"] && now["behind"] != "comparing"
                     };
-                    return self.until(|list| shard(list, id).is_none_or(is_past));
+                    return self.wait_until(|list| shard(list, id).is_none_or(is_past));
                 }
                 Err(other) => failure = other,
             }
@@ -101,14 +101,16 @@ impl Watch {
     }
 
     pub(super) fn stop(&mut self) -> Result<(), Failure> {
-        self.ask(&["SHARDS", "STOP"])?;
-        self.until(|list| list["stopped"] == true)
+        self.call(&["SHARDS", "STOP"])?;
+        self.wait_until(|list| list["stopped"] == true)
     }
 
     pub(super) fn balance(&mut self, rate: Option<u64>) -> Result<(), Failure> {
         let number = rate.map(|rate| rate.to_string());
-        self.ask(&Vec::from_iter(["SHARDS", "BALANCE"].into_iter().chain(number.as_deref())))?;
-        self.until(|list| list["stopped"] == false && rate.is_none_or(|rate| list["rate"] == rate))
+        self.call(&Vec::from_iter(["SHARDS", "BALANCE"].into_iter().chain(number.as_deref())))?;
+        self.wait_until(|list| {
+            list["stopped"] == false && rate.is_none_or(|rate| list["rate"] == rate)
+        })
     }
 
     /// Waits until each slot is at its target shard, and no shard is joining or leaving.
@@ -120,27 +122,27 @@ impl Watch {
                 return Ok(());
             } else if list["moves"].is_object() && list["stopped"] == true {
                 let left = &list["moves"]["slots_left"];
-                let advice = "quorate shards balance goes on";
+                let advice = "quorate shards balance resumes them";
                 return Err(Failure::Refused(format!(
                     "moves are stopped with {left} slots left; {advice}"
                 )));
             }
-            printer.print(progress(list));
+            printer.print_bytes(progress(list));
             thread::sleep(POLL_INTERVAL);
-            self.look()?;
+            self.refresh()?;
         }
     }
 
     /// Returns the list of shards, as text or as JSON.
-    pub(super) fn shown(&mut self, as_json: bool) -> Result<String, Failure> {
+    pub(super) fn render(&mut self, as_json: bool) -> Result<String, Failure> {
         if as_json {
             return Ok(self.list.to_string());
         }
-        self.ask(&["SHARDS"]).or_else(|_| self.look().and_then(|()| self.ask(&["SHARDS"])))
+        self.call(&["SHARDS"]).or_else(|_| self.refresh().and_then(|()| self.call(&["SHARDS"])))
     }
 
-    pub(super) fn cross_slot(&self) -> Result<Counted, Failure> {
-        Counted::ask(&self.nodes(), &self.access)
+    pub(super) fn cross_slot(&self) -> Result<CrossSlotCounts, Failure> {
+        CrossSlotCounts::fetch(&self.nodes(), &self.options)
     }
 
     /// Returns the addresses of all nodes. For a single node it keeps the current address, because the listed name may
@@ -150,9 +152,9 @@ impl Watch {
         if all.len() > 1 { all } else { vec![self.node.clone()] }
     }
 
-    fn until(&mut self, shows: impl Fn(&Value) -> bool) -> Result<(), Failure> {
+    fn wait_until(&mut self, shows: impl Fn(&Value) -> bool) -> Result<(), Failure> {
         let begun = Instant::now();
-        self.look()?;
+        self.refresh()?;
         while !shows(&self.list) {
             if begun.elapsed() > SILENCE_MAX {
                 let (node, why) = (&self.node, self.list["problems"][0].as_str());
@@ -162,17 +164,17 @@ impl Watch {
                 )));
             }
             thread::sleep(POLL_INTERVAL);
-            self.look()?;
+            self.refresh()?;
         }
         Ok(())
     }
 
     /// Fetches a list that is at least as recent as the last one, from any node.
-    fn look(&mut self) -> Result<(), Failure> {
+    fn refresh(&mut self) -> Result<(), Failure> {
         let begun = Instant::now();
         loop {
             let is_late = begun.elapsed() > SILENCE_MAX;
-            match ask_json(&self.node, &self.access, &LIST) {
+            match call_json(&self.node, &self.options, &LIST) {
                 Ok(list) if list["plan"].as_u64() >= self.list["plan"].as_u64() || is_late => {
                     self.list = list;
                     return Ok(());

@@ -10,29 +10,29 @@ use crate::cli::failure::Failure;
 
 /// The credentials, TLS settings and timeout for connections. They are the same for all nodes of a cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Access {
+pub(crate) struct ConnectOptions {
     login: Option<Credentials>,
     flags: TlsFlags,
     /// Whether to use TLS for an address that is not a URL.
-    by_default: bool,
+    tls_by_default: bool,
     tls: Option<Tls>,
     /// The value of `--timeout`, which overrides each subcommand's default.
     timeout: Option<Duration>,
     /// Whether no other server can replace this one. If it accepts the connection but does not reply, it is assumed to
     /// be busy.
-    is_needed: bool,
+    is_required: bool,
 }
 
-impl Access {
-    pub(crate) fn with(user: Option<String>, password: String) -> Self {
-        let mut access = Self::default();
-        access.log_in_as(user, password);
-        access
+impl ConnectOptions {
+    pub(crate) fn with_password(user: Option<String>, password: String) -> Self {
+        let mut options = Self::default();
+        options.set_credentials(user, password);
+        options
     }
 
     /// Sets the TLS flags. If any of them is given, TLS is used by default.
     pub(crate) fn with_tls(self, flags: TlsFlags) -> Self {
-        Self { by_default: flags.are_set(), flags, ..self }
+        Self { tls_by_default: flags.are_set(), flags, ..self }
     }
 
     /// Sets the TLS flags, but uses TLS only for URLs that begin with `rediss://`.
@@ -46,27 +46,27 @@ impl Access {
     }
 
     /// Returns a copy that records whether the subcommand depends on this particular server.
-    pub(crate) fn needed(&self, is_needed: bool) -> Self {
-        Self { is_needed, ..self.clone() }
+    pub(crate) fn required(&self, is_required: bool) -> Self {
+        Self { is_required, ..self.clone() }
     }
 
-    pub(crate) const fn is_needed(&self) -> bool {
-        self.is_needed
+    pub(crate) const fn is_required(&self) -> bool {
+        self.is_required
     }
 
     /// Returns the settings for all nodes of a cluster. What one URL specifies also applies to the addresses that are
     /// not URLs.
-    pub(crate) fn to_all<'t>(
+    pub(crate) fn for_targets<'t>(
         &self,
         targets: impl IntoIterator<Item = &'t Target>,
     ) -> Result<Self, Failure> {
-        targets.into_iter().try_fold(self.clone(), |access, target| access.to(target))
+        targets.into_iter().try_fold(self.clone(), |options, target| options.for_target(target))
     }
 
     /// Returns the settings for one server. Its URL may add credentials and TLS to what the flags specify.
-    pub(crate) fn to(&self, target: &Target) -> Result<Self, Failure> {
+    pub(crate) fn for_target(&self, target: &Target) -> Result<Self, Failure> {
         let login = target.login.clone().or_else(|| self.login.clone());
-        let wanted = self.flags.tls || target.tls.unwrap_or(self.by_default);
+        let wanted = self.flags.tls || target.tls.unwrap_or(self.tls_by_default);
         let tls = match &self.tls {
             _ if !wanted => None,
             Some(tls) => Some(tls.clone()),
@@ -75,20 +75,20 @@ impl Access {
         Ok(Self {
             login,
             flags: self.flags.clone(),
-            by_default: wanted,
+            tls_by_default: wanted,
             tls,
             timeout: self.timeout,
-            is_needed: self.is_needed,
+            is_required: self.is_required,
         })
     }
 
     /// Sets the credentials for later logins.
-    pub(crate) fn log_in_as(&mut self, user: Option<String>, password: String) {
+    pub(crate) fn set_credentials(&mut self, user: Option<String>, password: String) {
         self.login = Some(Credentials { user, password });
     }
 
     /// Returns the AUTH request, if there is a password.
-    pub(crate) fn login(&self) -> Option<Vec<&str>> {
+    pub(crate) fn auth_request(&self) -> Option<Vec<&str>> {
         let Credentials { user, password } = self.login.as_ref()?;
         Some(["AUTH"].into_iter().chain(user.as_deref()).chain([password.as_str()]).collect())
     }
