@@ -55,7 +55,7 @@ impl Commands {
                 *self = if allows { Self::all() } else { Self::default() };
                 return Ok(());
             }
-            _ if absent::is_named(&rule) => {}
+            _ if unsupported::is_named(&rule) => {}
             Some(category) => {
                 if !CATEGORIES.contains(&category) {
                     return Err(RuleError::UnknownCommand);

@@ -4,12 +4,12 @@
 //! [`User::check`] decides whether a request is allowed. A connection calls it before a request has any effect, and a
 //! script calls it before each of its commands.
 
-mod absent;
 mod commands;
 mod log;
 mod password;
 mod rules;
 mod selector;
+mod unsupported;
 mod user;
 mod users;
 

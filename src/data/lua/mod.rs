@@ -23,22 +23,22 @@ use base::{
 
 mod budget;
 mod call;
+mod call_stats;
 mod commands;
 mod interpreter;
 mod library;
 mod native;
 mod reply;
 mod source;
-mod tally;
 mod timed_out;
 
 use budget::Budget;
 
 pub use call::Call;
+pub use call_stats::FailedCall;
+use call_stats::Tally;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
-pub use tally::FailedCall;
-use tally::Tally;
 use timed_out::TimedOut;
 
 /// Maximum number of denials that are kept for ACL LOG in one turn.

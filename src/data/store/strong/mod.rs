@@ -14,7 +14,7 @@
 //! | `expiry` | where in the tables keys are about to expire |
 //! | `patch` | an in-place change of a part of a record |
 //! | `undo` | how to roll back the changes that are not committed |
-//! | `image` | a snapshot of all keys, which is read in slices while they change |
+//! | `snapshot` | a snapshot of all keys, which is read in slices while they change |
 //! | `unfold` | a large collection as changes of bounded size |
 //! | `tables` | all of these together |
 
@@ -23,10 +23,10 @@ mod collection;
 mod database;
 mod deletions;
 mod expiry;
-mod image;
 mod large;
 mod patch;
 mod quiet;
+mod snapshot;
 mod tables;
 mod undo;
 mod unfold;
@@ -34,8 +34,8 @@ mod unfold;
 pub use change::{Base, Change, StrongDb};
 pub use collection::{Collection, Head, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
-pub use image::ImageId;
 pub use large::LargeChange;
+pub use snapshot::ImageId;
 pub(crate) use tables::Edited;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 

@@ -6,8 +6,8 @@
 //! ```
 //! A field is stored with its highest bit first. All bits past the end of a string read as zero.
 
+mod bitop;
 mod fields;
-mod whole;
 
 use crate::command::spec::{Spec, rows};
 
@@ -21,8 +21,8 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Bits
         fields::bitfield::<false>;
     "bitop" -4 [2 0 1 Overwrite, 3 -1 1 Read] "write denyoom" "bitmap"
         "BITOP AND|OR|XOR|NOT destination key ..." "Combine strings bit by bit, store the result and return its size"
-        whole::bitop;
+        bitop::bitop;
     "bitpos" -3 [1 0 1 Read] "readonly" "bitmap"
         "BITPOS key 0|1 [start [end [BYTE|BIT]]]" "Return the position of the first such bit"
-        whole::bitpos;
+        bitop::bitpos;
 };

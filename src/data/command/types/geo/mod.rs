@@ -10,7 +10,7 @@
 mod grid;
 
 mod area;
-mod places;
+mod locations;
 mod query;
 mod search;
 
@@ -24,16 +24,16 @@ const MEMBER: Form = Form::Member { may_store: true };
 pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
     "geoadd" -5 [1 0 1 Change] "write denyoom" "geo"
         "GEOADD key [options] lon lat member ..." "Add places to a sorted set; options: NX, XX, CH"
-        places::geoadd;
+        locations::geoadd;
     "geopos" -2 [1 0 1 Read] "readonly" "geo"
         "GEOPOS key [member ...]" "Return the longitude and latitude of places"
-        places::geopos;
+        locations::geopos;
     "geohash" -2 [1 0 1 Read] "readonly" "geo"
         "GEOHASH key [member ...]" "Return the geohashes of places"
-        places::geohash;
+        locations::geohash;
     "geodist" -4 [1 0 1 Read] "readonly" "geo"
         "GEODIST key member member [M|KM|FT|MI]" "Return the distance between two places"
-        places::geodist;
+        locations::geodist;
     "geosearch" -7 [1 0 1 Read] "readonly" "geo"
         "GEOSEARCH key centre shape [options]" "Find places around FROMMEMBER or FROMLONLAT, BYRADIUS or BYBOX"
         |tx, args, reply| search(tx, args, Form::Search, reply);

@@ -3,7 +3,7 @@
 use super::{
     area::{Area, Shape},
     grid::Point,
-    places::{point, unit_m},
+    locations::{point, unit_m},
 };
 use crate::command::{
     error::CommandError::{self, Fixed},

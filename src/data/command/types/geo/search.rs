@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use super::{
     area::Area,
     grid::Point,
-    places::{write_distance, write_point},
+    locations::{write_distance, write_point},
     query::{Form, Order, Query},
 };
 use crate::{

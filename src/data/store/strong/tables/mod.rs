@@ -11,9 +11,9 @@ use super::{
     collection::{Collection, tree_of},
     database::{Counts, Database, Found},
     deletions::Deletions,
-    image::Image,
     large::SetAside,
     quiet::QuietEdits,
+    snapshot::Image,
     undo::{Binding, Undo},
     unfold::Unfolding,
 };
@@ -33,7 +33,7 @@ use base::{
 use std::sync::Arc;
 use xxhash_rust::xxh3::xxh3_128;
 
-mod changing;
+mod apply;
 mod collections;
 
 pub(crate) use collections::Edited;

@@ -15,10 +15,10 @@ use crate::store::{
         collection::{Head, stored_size, tree_of},
         database::{Database, EXPIRED_COST, Found},
         deletions::Deletions,
-        image::{Image, ImageId},
         large::LargeChange,
         patch::Patch,
         quiet::QuietEdits,
+        snapshot::{Image, ImageId},
         undo::{Arrangement, Binding, Step},
     },
 };
