@@ -21,7 +21,7 @@ use std::{
 use clap::Args;
 use data::check::{
     Budget,
-    keys::{self, Event, Fate, Judgement},
+    keys::{self, CheckReport, Event, Fate},
 };
 use serde_json::{Value as Json, json};
 
@@ -224,7 +224,7 @@ fn totals(events: &[Event]) -> (usize, usize, usize, u64) {
     (known, failed, unknown, longest)
 }
 
-fn to_json(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> Json {
+fn to_json(events: &[Event], judgement: &CheckReport, clients: u64, took: Duration) -> Json {
     let (known, failed, unknown, longest) = totals(events);
     let undecided = judgement.undecided.iter().map(|key| key.escape_ascii().to_string());
     let violations = judgement.violations.iter().map(|(key, violation)| {
@@ -238,7 +238,7 @@ fn to_json(events: &[Event], judgement: &Judgement, clients: u64, took: Duration
     })
 }
 
-fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration) -> String {
+fn summary(events: &[Event], judgement: &CheckReport, clients: u64, took: Duration) -> String {
     let mut text = String::new();
     let (known, failed, unknown, longest) = totals(events);
     let keys = judgement.keys;
@@ -264,7 +264,7 @@ fn summary(events: &[Event], judgement: &Judgement, clients: u64, took: Duration
     text
 }
 
-fn verdict(events: &[Event], judgement: &Judgement) -> Result<(), Failure> {
+fn verdict(events: &[Event], judgement: &CheckReport) -> Result<(), Failure> {
     if !judgement.violations.is_empty() {
         let count = judgement.violations.len();
         return Err(Failure::Remote(format!(

@@ -1,8 +1,8 @@
 //! Which commands a selector allows.
 
 use super::{
-    absent,
     rules::{self, RuleError},
+    unsupported,
 };
 use crate::command::{Spec, spec::CATEGORIES};
 use base::proto::Args;

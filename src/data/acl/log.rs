@@ -108,26 +108,26 @@ impl Hash for AclLog {
 }
 
 impl AclLog {
-    /// Counts a denial and adds it to the log, which keeps at most `most` entries.
-    pub fn note(&mut self, wall_ms: u64, denial: Denial, client: String, most: usize) {
+    /// Counts a denial and adds it to the log, which keeps at most `max` entries.
+    pub fn note(&mut self, wall_ms: u64, denial: Denial, client: String, max: usize) {
         if let Some(count) = self.counts.get_mut(denial.reason as usize) {
             *count += 1;
         }
         let same = |entry: &Entry| {
             entry.denial == denial && wall_ms.saturating_sub(entry.last_ms) <= SAME_WITHIN.0
         };
-        let held = self.entries.iter().take(COMPARED_MAX).position(same);
-        if let Some(mut entry) = held.and_then(|at| self.entries.remove(at)) {
+        let stored = self.entries.iter().take(COMPARED_MAX).position(same);
+        if let Some(mut entry) = stored.and_then(|at| self.entries.remove(at)) {
             (entry.count, entry.last_ms, entry.client) = (entry.count + 1, wall_ms, client);
             return self.entries.push_front(entry);
         }
-        if most == 0 {
+        if max == 0 {
             return;
         }
         let (id, first_ms) = (self.next_id, wall_ms);
         self.next_id += 1;
         self.entries.push_front(Entry { id, denial, count: 1, first_ms, last_ms: wall_ms, client });
-        self.entries.truncate(most.min(LOG_MAX));
+        self.entries.truncate(max.min(LOG_MAX));
     }
 
     pub fn clear(&mut self) {

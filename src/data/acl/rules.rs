@@ -41,7 +41,7 @@ impl fmt::Display for RuleError {
 
 /// Why a list of rules is refused. The error text never contains a password.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum WrongRules {
+pub enum InvalidRules {
     Rule {
         rule: String,
         error: RuleError,
@@ -56,7 +56,7 @@ pub enum WrongRules {
     },
 }
 
-impl WrongRules {
+impl InvalidRules {
     pub(super) fn of(rule: &[u8], error: RuleError) -> Self {
         Self::Rule { rule: redacted(rule), error }
     }
@@ -71,7 +71,7 @@ fn redacted(rule: &[u8]) -> String {
     }
 }
 
-impl fmt::Display for WrongRules {
+impl fmt::Display for InvalidRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Rule { rule, error } => {
@@ -92,7 +92,7 @@ impl fmt::Display for WrongRules {
 /// Joins the words of each selector into one rule, such as `(+get` and `~a*)`.
 pub(super) fn joined<'a>(
     words: impl IntoIterator<Item = &'a [u8]>,
-) -> Result<Vec<Vec<u8>>, WrongRules> {
+) -> Result<Vec<Vec<u8>>, InvalidRules> {
     let (mut rules, mut open) = (Vec::new(), None);
     for word in words {
         let mut rule = match open.take() {
@@ -108,7 +108,7 @@ pub(super) fn joined<'a>(
     match open {
         Some(rule) => {
             let first = rule.split(|byte| *byte == b' ').next().unwrap_or_default();
-            Err(WrongRules::Unmatched { rule: redacted(first) })
+            Err(InvalidRules::Unmatched { rule: redacted(first) })
         }
         None => Ok(rules),
     }

@@ -3,7 +3,7 @@
 
 use proptest::{collection::vec, prelude::*, sample::select};
 
-use super::{User, WrongRules};
+use super::{InvalidRules, User};
 use crate::command::Spec;
 use base::{
     limits::Limits,
@@ -17,7 +17,7 @@ const RULES: &str = "on,off,nopass,resetpass,reset,>a,>b c,<a,clearselectors,san
     +select|),+select|a b,+config,-config|set,+config|get,+debug|x,-debug,+debug|sleep,-replicaof,+hget,\
     -client|pause,+client,+xinfo|stream,-xinfo,(,),(+get,~a*),(%R~*,%W~*),(~a) +get),(+select|0) ~b),()";
 
-fn user(rules: &str) -> Result<User, WrongRules> {
+fn user(rules: &str) -> Result<User, InvalidRules> {
     let mut user = User::new(b"ann");
     user.apply(rules.split(' ').map(str::as_bytes)).map(|()| user)
 }
@@ -41,7 +41,7 @@ proptest! {
             let outcome = user.apply(rules.iter().map(|rule| rule.as_bytes()));
             // Rules can only be unstorable if a pattern inside a selector contains a parenthesis.
             let is_odd = rules.iter().any(|rule| rule.contains(')'));
-            prop_assert!(is_odd || outcome != Err(WrongRules::Unstorable), "{rules:?}");
+            prop_assert!(is_odd || outcome != Err(InvalidRules::Unstorable), "{rules:?}");
             prop_assert_eq!(User::with_rules(b"ann", &user.rules()), Ok(user.clone()));
             let permitted = User::with_permissions(&user.permissions());
             prop_assert_eq!(permitted.map(|user| user.permissions()), Some(user.permissions()));
@@ -59,7 +59,7 @@ fn patterns_that_add_up_to_all_keys_are_all_keys() {
 
 #[test]
 fn rules_without_a_text_are_refused() {
-    assert_eq!(User::new(b"ann").apply([&b"(~a) +get)"[..]]), Err(WrongRules::Unstorable));
+    assert_eq!(User::new(b"ann").apply([&b"(~a) +get)"[..]]), Err(InvalidRules::Unstorable));
 }
 
 #[test]

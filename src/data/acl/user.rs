@@ -3,7 +3,7 @@
 use super::{
     commands::Commands,
     password::PasswordHash,
-    rules::{self, RuleError, WrongRules},
+    rules::{self, InvalidRules, RuleError},
     selector::{Denied, Selector},
 };
 use crate::command::{Spec, spec::Access};
@@ -65,7 +65,7 @@ impl User {
     ///
     /// # Errors
     /// If a rule is known only to a later release.
-    pub fn with_rules(name: &[u8], rules: &[u8]) -> Result<Self, WrongRules> {
+    pub fn with_rules(name: &[u8], rules: &[u8]) -> Result<Self, InvalidRules> {
         let mut user = Self::new(name);
         // Earlier releases stored patterns after `~*`. The long form `%RW~*` accepts patterns after it.
         let words = rules.split(|byte| *byte == b' ').map(|word| match word {
@@ -135,15 +135,15 @@ impl User {
     pub fn apply<'a>(
         &mut self,
         words: impl IntoIterator<Item = &'a [u8]>,
-    ) -> Result<(), WrongRules> {
+    ) -> Result<(), InvalidRules> {
         let mut changed = self.clone();
         changed.apply_all(words)?;
         let stored = changed.rules();
         if stored.len() > VALUE_SIZE_MAX {
-            return Err(WrongRules::TooLong);
+            return Err(InvalidRules::TooLong);
         }
         if Self::with_rules(&self.name, &stored).as_ref() != Ok(&changed) {
-            return Err(WrongRules::Unstorable);
+            return Err(InvalidRules::Unstorable);
         }
         *self = changed;
         Ok(())
@@ -152,9 +152,9 @@ impl User {
     fn apply_all<'a>(
         &mut self,
         words: impl IntoIterator<Item = &'a [u8]>,
-    ) -> Result<(), WrongRules> {
+    ) -> Result<(), InvalidRules> {
         for rule in rules::joined(words)? {
-            self.apply_rule(&rule).map_err(|error| WrongRules::of(&rule, error))?;
+            self.apply_rule(&rule).map_err(|error| InvalidRules::of(&rule, error))?;
         }
         self.all_selectors_mut().for_each(Selector::simplify);
         let is_free = self.all_selectors().any(Selector::is_all);

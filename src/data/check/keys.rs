@@ -42,7 +42,7 @@ pub struct Event {
 
 /// The result of the check for all keys.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Judgement {
+pub struct CheckReport {
     pub keys: usize,
     /// Keys and groups for which the search ran out of budget.
     pub undecided: Vec<Vec<u8>>,
@@ -51,7 +51,7 @@ pub struct Judgement {
 }
 
 /// Checks each key and each group separately. That is enough, because linearizability is a local property.
-pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -> Judgement {
+pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -> CheckReport {
     let (mut keys, mut groups) = (Histories::<Cell>::new(), Histories::<Group>::new());
     for event in events {
         match &event.asked {
@@ -60,7 +60,7 @@ pub fn judge<'e>(events: impl IntoIterator<Item = &'e Event>, budget: &Budget) -
         }
     }
     let count = keys.len() + groups.len() * group::SIZE;
-    let mut judgement = Judgement { keys: count, ..Judgement::default() };
+    let mut judgement = CheckReport { keys: count, ..CheckReport::default() };
     judgement.add(keys, budget);
     judgement.add(groups, budget);
     judgement
@@ -84,7 +84,7 @@ fn record<M: Model<Outcome = Told>>(
     all.entry(name.to_vec()).or_default().push(operation);
 }
 
-impl Judgement {
+impl CheckReport {
     fn add<M: Model>(&mut self, histories: Histories<M>, budget: &Budget) {
         for (name, history) in histories {
             match search::check(&history, budget) {

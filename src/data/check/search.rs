@@ -156,11 +156,11 @@ struct Search<'a, M: Model> {
     /// The hash of every pair that was visited. With 128 bits, collisions are negligible.
     visited: HashTable<u128>,
     /// The dead end at which the most operations were taken, for the report of a violation.
-    furthest: Option<Stuck<M>>,
+    furthest: Option<DeadEnd<M>>,
 }
 
 /// A dead end of the search: `operation` could not be explained after `taken` operations had led to `state`.
-struct Stuck<M: Model> {
+struct DeadEnd<M: Model> {
     taken: usize,
     operation: usize,
     state: M::State,
@@ -257,13 +257,13 @@ impl<'a, M: Model> Search<'a, M> {
     fn on_stuck(&mut self, operation: usize) {
         let taken = self.choices.len();
         if self.furthest.as_ref().is_none_or(|furthest| furthest.taken < taken) {
-            self.furthest = Some(Stuck { taken, operation, state: self.state.clone() });
+            self.furthest = Some(DeadEnd { taken, operation, state: self.state.clone() });
         }
     }
 
     fn violation(&self) -> Violation {
         let operations = self.history.operations();
-        let Some(Stuck { taken, operation, state }) = &self.furthest else {
+        let Some(DeadEnd { taken, operation, state }) = &self.furthest else {
             let reason = "no order explains the answers, even without regard to time".to_owned();
             return Violation { operations: Vec::new(), reason };
         };
@@ -283,9 +283,9 @@ fn twins<M: Model>(operations: &[Operation<M>]) -> Vec<Option<usize>> {
     let mut pending: Vec<usize> = pending.map(|(index, _)| index).collect();
     pending.sort_by_key(|index| operations[*index].start);
     let mut twins = vec![None; operations.len()];
-    for (place, index) in pending.iter().enumerate() {
+    for (position, index) in pending.iter().enumerate() {
         let same = |other: &&usize| operations[**other].op == operations[*index].op;
-        twins[*index] = pending[..place].iter().rev().find(same).copied();
+        twins[*index] = pending[..position].iter().rev().find(same).copied();
     }
     twins
 }
@@ -335,19 +335,19 @@ impl Timeline {
         let mut start_of = vec![tail; operations.len()];
         let mut end_of = vec![None; operations.len()];
         let mut entries = Vec::with_capacity(tail + 1);
-        for (place, &(_, is_end, index)) in events.iter().enumerate() {
+        for (position, &(_, is_end, index)) in events.iter().enumerate() {
             if is_end {
-                end_of[index] = Some(place);
+                end_of[index] = Some(position);
                 entries.push(Entry::End(index));
             } else {
-                start_of[index] = place;
+                start_of[index] = position;
                 entries.push(Entry::Start(index));
             }
         }
         entries.push(Entry::Tail);
         let ring = tail + 1;
-        let next = (0..ring).map(|place| (place + 1) % ring).collect();
-        let previous = (0..ring).map(|place| (place + tail) % ring).collect();
+        let next = (0..ring).map(|position| (position + 1) % ring).collect();
+        let previous = (0..ring).map(|position| (position + tail) % ring).collect();
         Self { entries, next, previous, start_of, end_of }
     }
 
@@ -357,9 +357,10 @@ impl Timeline {
     }
 
     fn unlink(&mut self, operation: usize) {
-        for place in [Some(self.start_of[operation]), self.end_of[operation]].into_iter().flatten()
+        for position in
+            [Some(self.start_of[operation]), self.end_of[operation]].into_iter().flatten()
         {
-            let (previous, next) = (self.previous[place], self.next[place]);
+            let (previous, next) = (self.previous[position], self.next[position]);
             self.next[previous] = next;
             self.previous[next] = previous;
         }
@@ -367,11 +368,12 @@ impl Timeline {
 
     /// Undoes the most recent [`unlink`](Self::unlink) that is still in effect.
     fn relink(&mut self, operation: usize) {
-        for place in [self.end_of[operation], Some(self.start_of[operation])].into_iter().flatten()
+        for position in
+            [self.end_of[operation], Some(self.start_of[operation])].into_iter().flatten()
         {
-            let (previous, next) = (self.previous[place], self.next[place]);
-            self.next[previous] = place;
-            self.previous[next] = place;
+            let (previous, next) = (self.previous[position], self.next[position]);
+            self.next[previous] = position;
+            self.previous[next] = position;
         }
     }
 }

@@ -13,7 +13,7 @@ use base::{
 const FAILURES_MAX: usize = 64;
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct CallStats {
     /// The commands that succeeded in this turn. The turn's budget bounds their number.
     succeeded: Vec<&'static Spec>,
     /// Number of entries at the front of `succeeded` that belong to earlier requests.
@@ -31,7 +31,7 @@ pub struct FailedCall {
     pub is_refused: bool,
 }
 
-impl Tally {
+impl CallStats {
     pub(super) const fn new() -> Self {
         Self { succeeded: Vec::new(), settled: 0, failed: Vec::new() }
     }

@@ -1,6 +1,6 @@
 //! The commands that a script calls: decides whether they are allowed, and passes them on to be executed.
 
-use super::{Call, DENIALS_MAX, Tally, budget};
+use super::{Call, CallStats, DENIALS_MAX, budget};
 use crate::{
     acl::{Context, Denial, User},
     command::{CommandError, Spec, op::Answer},
@@ -12,7 +12,7 @@ const KEY_STEPS: usize = 32;
 /// Maximum number of bytes of a command name that an error quotes.
 const SHOWN_MAX: usize = 256;
 
-pub(super) type Answered = Result<Answer<'static>, String>;
+pub(super) type CallResult = Result<Answer<'static>, String>;
 
 /// Executes the commands that a script calls.
 pub trait Commands {
@@ -35,7 +35,7 @@ pub trait Commands {
 
 /// What the libraries need of the script's [`Session`], without its lifetime.
 pub(super) trait Host {
-    fn call(&mut self, request: Args<'_>) -> Answered;
+    fn call(&mut self, request: Args<'_>) -> CallResult;
     /// Whether the user's rules allow a request.
     fn permits(&self, called: &Spec, request: Args<'_>) -> bool;
     fn random_bits(&mut self) -> u64;
@@ -50,7 +50,7 @@ pub(super) struct Session<'a> {
     commands: &'a mut dyn Commands,
     user: Option<&'a User>,
     denials: &'a mut Vec<Denial>,
-    tally: &'a mut Tally,
+    call_stats: &'a mut CallStats,
     resp3: bool,
     /// Whether the script has called a write command, even one that changed nothing. Tracked only while
     /// `Call::shortage` is set.
@@ -58,7 +58,7 @@ pub(super) struct Session<'a> {
 }
 
 impl Host for Session<'_> {
-    fn call(&mut self, request: Args<'_>) -> Answered {
+    fn call(&mut self, request: Args<'_>) -> CallResult {
         let called = Spec::of(request).map_err(|error| match error {
             CommandError::Arity { .. } => {
                 "ERR Wrong number of args calling Redis command from script".to_owned()
@@ -69,11 +69,11 @@ impl Host for Session<'_> {
             }
         })?;
         self.admit(called, request)
-            .inspect_err(|error| self.tally.on_failure(called, error, true))?;
+            .inspect_err(|error| self.call_stats.on_failure(called, error, true))?;
         let answer = self.commands.call(called, request, self.resp3);
         match &answer {
-            Ok(_) => self.tally.on_success(called),
-            Err(error) => self.tally.on_failure(called, error, false),
+            Ok(_) => self.call_stats.on_success(called),
+            Err(error) => self.call_stats.on_failure(called, error, false),
         }
         answer
     }
@@ -100,9 +100,9 @@ impl<'a> Session<'a> {
         call: &'a Call<'a>,
         commands: &'a mut dyn Commands,
         user: Option<&'a User>,
-        (denials, tally): (&'a mut Vec<Denial>, &'a mut Tally),
+        (denials, call_stats): (&'a mut Vec<Denial>, &'a mut CallStats),
     ) -> Self {
-        Self { call, commands, user, denials, tally, resp3: false, has_called_write: false }
+        Self { call, commands, user, denials, call_stats, resp3: false, has_called_write: false }
     }
 
     pub(super) fn has_written(&self) -> bool {

@@ -35,8 +35,8 @@ mod timed_out;
 use budget::Budget;
 
 pub use call::Call;
+use call_stats::CallStats;
 pub use call_stats::FailedCall;
-use call_stats::Tally;
 use commands::Session;
 pub use commands::{Commands, abort, charge};
 use timed_out::TimedOut;
@@ -49,7 +49,7 @@ const DENIALS_MAX: usize = 16;
 pub struct Engine {
     budget: Budget,
     denials: Vec<Denial>,
-    tally: Tally,
+    call_stats: CallStats,
     timed_out: TimedOut,
     /// Counts the scripts and transactions that have needed keys of several slots.
     pub crossings: Crossings,
@@ -67,7 +67,7 @@ impl Engine {
             budget: Budget::new(limits),
             timed_out: TimedOut::new(),
             denials: Vec::new(),
-            tally: Tally::new(),
+            call_stats: CallStats::new(),
             crossings: Crossings::new(),
         }
     }
@@ -81,12 +81,12 @@ impl Engine {
     /// of the request's commands is counted in the statistics.
     #[inline]
     pub fn end_request(&mut self, failures: Option<&mut Vec<FailedCall>>) {
-        self.tally.end_request(failures);
+        self.call_stats.end_request(failures);
     }
 
     /// Returns and forgets the commands that scripts have called successfully.
     pub fn take_calls(&mut self) -> impl Iterator<Item = &'static Spec> {
-        self.tally.take_succeeded()
+        self.call_stats.take_succeeded()
     }
 
     /// Whether scripts have used up their share of this turn.
@@ -128,7 +128,7 @@ impl Engine {
         commands: &mut dyn Commands,
     ) -> Result<Answer<'static>, Answer<'static>> {
         if self.timed_out.contains(call) {
-            self.tally.on_error_reply();
+            self.call_stats.on_error_reply();
             return Err(reply::error(timed_out::REFUSED.to_owned(), call.style));
         }
         let had_timed_out = self.budget.has_timed_out;
@@ -138,7 +138,7 @@ impl Engine {
             lua.run(
                 &compiled,
                 &call,
-                &mut Session::new(&call, commands, user, (&mut self.denials, &mut self.tally)),
+                &mut Session::new(&call, commands, user, (&mut self.denials, &mut self.call_stats)),
             )
         });
         if self.budget.has_timed_out && !had_timed_out {
@@ -149,7 +149,7 @@ impl Engine {
             other => other.is_err(),
         };
         if is_error {
-            self.tally.on_error_reply();
+            self.call_stats.on_error_reply();
         }
         result.map_err(|error| reply::error(error, call.style))
     }

@@ -26,7 +26,7 @@ impl Events {
     pub(super) const BY_KEY: Self = Self::of(b'K');
     pub(super) const BY_EVENT: Self = Self::of(b'E');
     /// The classes that `A` stands for.
-    const USUAL: Self = Self(Self::NEW.0 - 1);
+    const DEFAULT: Self = Self(Self::NEW.0 - 1);
 
     const fn of(letter: u8) -> Self {
         let mut place = 0;
@@ -40,7 +40,7 @@ impl Events {
     #[must_use]
     pub fn parse(letters: &[u8]) -> Option<Self> {
         let bits = letters.iter().try_fold(0, |bits, letter| match letter {
-            b'A' => Some(bits | Self::USUAL.0),
+            b'A' => Some(bits | Self::DEFAULT.0),
             _ => LETTERS.contains(letter).then(|| bits | Self::of(*letter).0),
         });
         bits.map(Self)
@@ -62,9 +62,9 @@ impl Events {
 impl fmt::Display for Events {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut left = *self;
-        if self.has(Self::USUAL) {
+        if self.has(Self::DEFAULT) {
             f.write_char('A')?;
-            left.0 &= !Self::USUAL.0;
+            left.0 &= !Self::DEFAULT.0;
         }
         let mut letters = LETTERS.iter().filter(|letter| left.has(Self::of(**letter)));
         letters.try_for_each(|letter| f.write_char(char::from(*letter)))

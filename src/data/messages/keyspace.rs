@@ -33,7 +33,7 @@ pub(crate) fn encode(
 
 /// The state of a key after a command.
 #[derive(Clone, Copy, Debug)]
-struct Left<'a> {
+struct KeyState<'a> {
     key: (StrongDb, &'a [u8]),
     is_gone: bool,
     expires: bool,
@@ -47,8 +47,8 @@ pub(crate) fn of_command(
     changes: &[u8],
     expired: &[Version],
 ) -> Vec<u8> {
-    let (mut out, all) = (Vec::new(), left_by(called, changes, expired));
-    let emit = &mut |event: (Events, &str), left: &Left<'_>| {
+    let (mut out, all) = (Vec::new(), state_after(called, changes, expired));
+    let emit = &mut |event: (Events, &str), left: &KeyState<'_>| {
         encode(events, event, left.key, &mut out);
     };
     let own = match called.name {
@@ -70,15 +70,15 @@ pub(crate) fn of_command(
     out
 }
 
-type Emit<'e> = &'e mut dyn FnMut((Events, &str), &Left<'_>);
+type Emit<'e> = &'e mut dyn FnMut((Events, &str), &KeyState<'_>);
 
 const DELETED: (Events, &str) = (Events::GENERIC, "del");
 const EXPIRES: (Events, &str) = (Events::GENERIC, "expire");
 
 /// Returns the resulting state of each key that the command changed. Consecutive changes of one key count as one,
 /// unless MSET has named the key again.
-fn left_by<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<Left<'a>> {
-    let mut all: Vec<Left<'a>> = Vec::new();
+fn state_after<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<KeyState<'a>> {
+    let mut all: Vec<KeyState<'a>> = Vec::new();
     for change in Change::all(changes).flatten() {
         let is_own = change.version().is_some_and(|at| expired.binary_search(&at).is_err());
         let Some(key) = change.key().filter(|_| is_own) else { continue };
@@ -90,13 +90,13 @@ fn left_by<'a>(called: &Spec, changes: &'a [u8], expired: &[Version]) -> Vec<Lef
         };
         all.pop_if(|last| last.key == key && !called.name.starts_with("mset"));
         let is_gone = matches!(change, Change::Delete { .. });
-        all.push(Left { key, is_gone, expires: end.is_some() });
+        all.push(KeyState { key, is_gone, expires: end.is_some() });
     }
     all
 }
 
 /// Emits the events of LMOVE, RPOPLPUSH, their blocking variants, and SMOVE.
-fn moved((called, args): (&Spec, Args<'_>), all: &[Left<'_>], emit: Emit<'_>) {
+fn moved((called, args): (&Spec, Args<'_>), all: &[KeyState<'_>], emit: Emit<'_>) {
     let left_of = |at| all.iter().rfind(|left| Some(left.key.1) == args.get(at));
     let is_left = |at| args.get(at).is_some_and(|word| word.eq_ignore_ascii_case(b"left"));
     let (class, (taken, given)) = match called.name {
@@ -116,7 +116,7 @@ fn moved((called, args): (&Spec, Args<'_>), all: &[Left<'_>], emit: Emit<'_>) {
 }
 
 /// Emits the events for one key of a command that moves nothing between keys.
-fn changed((called, args): (&Spec, Args<'_>), left: &Left<'_>, emit: Emit<'_>) {
+fn changed((called, args): (&Spec, Args<'_>), left: &KeyState<'_>, emit: Emit<'_>) {
     let event = event_of(called, args, left);
     // If the key is gone, commands that remove elements emit their own event before `del`. The others emit only `del`.
     let takes = ["pop", "rem", "trim", "hdel"].iter().any(|part| event.1.contains(part));
@@ -131,7 +131,7 @@ fn changed((called, args): (&Spec, Args<'_>), left: &Left<'_>, emit: Emit<'_>) {
     }
 }
 
-fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &Left<'_>) -> (Events, &'a str) {
+fn event_of<'a>(called: &'a Spec, args: Args<'_>, left: &KeyState<'_>) -> (Events, &'a str) {
     let is = |word: &[u8], name: &str| word.eq_ignore_ascii_case(name.as_bytes());
     // The side of LMPOP and ZMPOP is the last argument, or comes before COUNT and its number.
     let has_count = args.len() > 2 && args.get(args.len() - 2).is_some_and(|w| is(w, "count"));

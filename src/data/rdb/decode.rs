@@ -13,7 +13,7 @@ use std::io::{self, BufRead};
 use super::{
     decoder::{Decoder, Unfit},
     input::Input,
-    layout::{Part, skip},
+    layout::{SkippedPart, skip},
     packed::{Item, Packing},
     streams,
     value::{Strings, Value},
@@ -35,7 +35,7 @@ pub(super) fn value<R: BufRead>(
         2 => Value::Set(plain(from, 1)?),
         3 | 5 => plain_sorted_set(from, code == 5)?,
         4 => Value::Hash(plain(from, 2)?),
-        7 => return skipped(from, "module", &[Part::Numbers(1), Part::Module]),
+        7 => return skipped(from, "module", &[SkippedPart::Numbers(1), SkippedPart::Module]),
         9 => Value::Hash(packed(from, Packing::Zipmap, 2)?),
         10 => Value::List(packed(from, Packing::Ziplist, 1)?),
         11 => Value::Set(packed(from, Packing::Intset, 1)?),
@@ -51,11 +51,11 @@ pub(super) fn value<R: BufRead>(
         _ if valkey => return Ok(None),
         22..=25 => Value::Hash(expiring_hash(from, code)?),
         26 | 27 => Value::Stream(Box::new(streams::read(from, code)?)),
-        28 => return skipped(from, "array", &[Part::Array]),
+        28 => return skipped(from, "array", &[SkippedPart::Array]),
         _ => return Ok(None),
     };
     let is_empty = value.count() == 0 && !matches!(value, Value::Stream(_));
-    Ok(Some(from.unfit.or_else(|| is_empty.then_some(Unfit::Empty)).map_or(Ok(value), Err)))
+    Ok(Some(from.unsupported.or_else(|| is_empty.then_some(Unfit::Empty)).map_or(Ok(value), Err)))
 }
 
 /// Whether [`value`] can read this type code.
@@ -66,7 +66,7 @@ pub(super) const fn is_known(code: u8, valkey: bool) -> bool {
 fn skipped<R: BufRead>(
     from: &mut Decoder<'_, R>,
     name: &'static str,
-    parts: &[Part],
+    parts: &[SkippedPart],
 ) -> io::Result<Option<Decoded>> {
     skip(from.input, parts).map(|()| Some(Err(Unfit::Type(name))))
 }
@@ -172,7 +172,7 @@ fn expiring_hash<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<
             Some(())
         })?;
     }
-    from.unfit = expires.then_some(Unfit::ExpiringFields).or(from.unfit);
+    from.unsupported = expires.then_some(Unfit::ExpiringFields).or(from.unsupported);
     Ok(all)
 }
 
@@ -182,7 +182,7 @@ fn expiring_hash_of_valkey<R: BufRead>(from: &mut Decoder<'_, R>) -> io::Result<
     from.each(|from| {
         (0..2).try_for_each(|_| from.add_string(&mut all))?;
         if i64::from_le_bytes(from.input.array()?) != -1 {
-            from.unfit = Some(Unfit::ExpiringFields);
+            from.unsupported = Some(Unfit::ExpiringFields);
         }
         Ok(())
     })?;

@@ -42,7 +42,7 @@ pub(super) struct Decoder<'i, R> {
     unpacked: u64,
     /// The last string that was read.
     string: Vec<u8>,
-    pub(super) unfit: Option<Unfit>,
+    pub(super) unsupported: Option<Unfit>,
 }
 
 impl<'i, R: BufRead> Decoder<'i, R> {
@@ -54,7 +54,7 @@ impl<'i, R: BufRead> Decoder<'i, R> {
             size: 0,
             unpacked: 0,
             string: Vec::new(),
-            unfit: None,
+            unsupported: None,
         }
     }
 
@@ -80,7 +80,7 @@ impl<'i, R: BufRead> Decoder<'i, R> {
     /// Reads a string. The result is empty once the value has been found unfit to keep.
     pub(super) fn string(&mut self) -> io::Result<&[u8]> {
         let room = self.size_max.saturating_sub(self.size).min(STRONG_VALUE_SIZE_MAX as u64);
-        let limit = if self.unfit.is_some() { 0 } else { room as usize };
+        let limit = if self.unsupported.is_some() { 0 } else { room as usize };
         let is_whole = self.input.string(limit, &mut self.string)?;
         let is_kept = self.require(is_whole) && self.grow(self.string.len() + STRING_COST);
         Ok(if is_kept { &self.string } else { &[] })
@@ -96,7 +96,7 @@ impl<'i, R: BufRead> Decoder<'i, R> {
     /// Reads a string and adds it to `all`.
     pub(super) fn add_string(&mut self, all: &mut Strings) -> io::Result<()> {
         self.string()?;
-        if self.unfit.is_none() {
+        if self.unsupported.is_none() {
             all.push(&self.string);
         }
         Ok(())
@@ -120,14 +120,15 @@ impl<'i, R: BufRead> Decoder<'i, R> {
     ) -> io::Result<()> {
         let room =
             self.size_max.saturating_mul(2).saturating_sub(self.unpacked).min(PACKED_SIZE_MAX);
-        let (limit, mut bytes) = (if self.unfit.is_some() { 0 } else { room as usize }, Vec::new());
+        let (limit, mut bytes) =
+            (if self.unsupported.is_some() { 0 } else { room as usize }, Vec::new());
         let is_whole = self.input.string(limit, &mut bytes)?;
         if !self.require(is_whole) {
             return Ok(());
         }
         self.unpacked += bytes.len() as u64;
         let mut items = Items::new(packing, &bytes).ok_or_else(|| self.malformed())?;
-        while !items.is_done() && self.unfit.is_none() {
+        while !items.is_done() && self.unsupported.is_none() {
             read(self, &mut items).ok_or_else(|| self.malformed())?;
         }
         Ok(())
@@ -135,8 +136,8 @@ impl<'i, R: BufRead> Decoder<'i, R> {
 
     fn require(&mut self, fits: bool) -> bool {
         if !fits {
-            self.unfit.get_or_insert(Unfit::TooLarge);
+            self.unsupported.get_or_insert(Unfit::TooLarge);
         }
-        self.unfit.is_none()
+        self.unsupported.is_none()
     }
 }

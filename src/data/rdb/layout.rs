@@ -3,11 +3,11 @@
 use std::io::{self, BufRead};
 
 use super::input::Input;
-use Part::{Bytes, Each, Element, Module, Numbers, Text};
+use SkippedPart::{Bytes, Each, Element, Module, Numbers, Text};
 
 /// A part of a value. Each takes at least one byte, so a loop over a declared count stops at the end of the file.
 #[derive(Clone, Copy)]
-pub(super) enum Part {
+pub(super) enum SkippedPart {
     Bytes(u64),
     /// A count, and these parts that many times.
     Each(&'static [Self]),
@@ -21,7 +21,7 @@ pub(super) enum Part {
     Element,
 }
 
-pub(super) fn skip<R: BufRead>(input: &mut Input<R>, parts: &[Part]) -> io::Result<()> {
+pub(super) fn skip<R: BufRead>(input: &mut Input<R>, parts: &[SkippedPart]) -> io::Result<()> {
     parts.iter().try_for_each(|part| match *part {
         Bytes(count) => input.skip(count),
         Each(parts) => (0..input.number()?).try_for_each(|_| skip(input, parts)),
@@ -38,7 +38,7 @@ pub(super) fn skip<R: BufRead>(input: &mut Input<R>, parts: &[Part]) -> io::Resu
             };
             skip(input, &[field])?;
         },
-        Part::Array => {
+        SkippedPart::Array => {
             let (count, has_cursor) = (input.number()?, input.number()? != 0);
             skip(input, &[Numbers(has_cursor.into())])?;
             (0..count).try_for_each(|_| skip(input, &[Numbers(1), Element]))

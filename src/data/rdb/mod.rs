@@ -33,7 +33,7 @@ use std::io::{self, BufRead, Read as _};
 
 use base::record::KEY_SIZE_MAX;
 use input::Input;
-use layout::{Part, skip};
+use layout::{SkippedPart, skip};
 
 /// The magic strings that an RDB file can start with.
 pub const MAGICS: [&[u8]; 2] = [b"REDIS", b"VALKEY"];
@@ -127,7 +127,7 @@ impl<R: BufRead> Reader<R> {
                 EXPIRY_SECONDS => {
                     expiry = Some(1000 * i64::from(i32::from_le_bytes(input.array()?)))
                 }
-                DB_SIZES => skip(input, &[Part::Numbers(2)])?,
+                DB_SIZES => skip(input, &[SkippedPart::Numbers(2)])?,
                 PROPERTY => {
                     let mut value = Vec::new();
                     input.string(PROPERTY_SIZE_MAX, &mut self.name)?;
@@ -135,15 +135,18 @@ impl<R: BufRead> Reader<R> {
                     self.is_aof_base |= self.name == b"aof-base" && value != b"0";
                 }
                 FREQUENCY => input.skip(1)?,
-                IDLE_TIME => skip(input, &[Part::Numbers(1)])?,
-                MODULE_DATA => skip(input, &[Part::Numbers(1), Part::Module])?,
-                SLOT_SIZES => skip(input, &[Part::Numbers(3)])?,
+                IDLE_TIME => skip(input, &[SkippedPart::Numbers(1)])?,
+                MODULE_DATA => skip(input, &[SkippedPart::Numbers(1), SkippedPart::Module])?,
+                SLOT_SIZES => skip(input, &[SkippedPart::Numbers(3)])?,
                 FUNCTIONS => {
                     self.libraries += 1;
-                    skip(input, &[Part::Text])?;
+                    skip(input, &[SkippedPart::Text])?;
                 }
                 KEY_METADATA if !self.valkey => {
-                    skip(input, &[Part::Each(&[Part::Bytes(4), Part::Module])])?;
+                    skip(
+                        input,
+                        &[SkippedPart::Each(&[SkippedPart::Bytes(4), SkippedPart::Module])],
+                    )?;
                 }
                 code => return self.key(code, expiry.map(|ms| ms.max(0) as u64)).map(Some),
             }

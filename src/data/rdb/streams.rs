@@ -19,7 +19,7 @@ use std::io::{self, BufRead};
 use super::{
     decoder::Decoder,
     input::Input,
-    layout::{Part, skip},
+    layout::{SkippedPart, skip},
     packed::{Item, Items, Packing},
     value::{Consumer, Group, Id, PART_COST, Pending, Stream},
 };
@@ -28,7 +28,10 @@ const DELETED: i64 = 1;
 pub(super) const SAME_FIELDS: i64 = 2;
 /// The placeholder for the consumer of a pending entry, until the entry is found in a consumer's list.
 const NOBODY: usize = usize::MAX;
-const PRODUCERS: Part = Part::Each(&[Part::Text, Part::Each(&[Part::Text, Part::Numbers(2)])]);
+const PRODUCERS: SkippedPart = SkippedPart::Each(&[
+    SkippedPart::Text,
+    SkippedPart::Each(&[SkippedPart::Text, SkippedPart::Numbers(2)]),
+]);
 
 pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Stream> {
     let mut stream = Stream::default();
@@ -50,13 +53,13 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
         (stream.deleted_max, stream.added) = (id(from.input)?, from.input.number()?.max(len));
     }
     let newest = stream.entries.last().map_or((0, 0), |(id, _)| *id);
-    if len != stream.entries.len() as u64 && from.unfit.is_none() {
+    if len != stream.entries.len() as u64 && from.unsupported.is_none() {
         return Err(from
             .input
             .invalid("damaged: a stream's length is not the number of its entries"));
     }
     let fits = newest <= stream.last && i64::try_from(stream.added).is_ok();
-    if !fits && from.unfit.is_none() {
+    if !fits && from.unsupported.is_none() {
         return Err(from.malformed());
     }
     from.each(|from| {
@@ -68,7 +71,7 @@ pub(super) fn read<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Resul
         Ok(())
     })?;
     if code >= 26 {
-        skip(from.input, &[Part::Numbers(2), PRODUCERS, Part::Numbers(2)])?;
+        skip(from.input, &[SkippedPart::Numbers(2), PRODUCERS, SkippedPart::Numbers(2)])?;
     }
     Ok(stream)
 }
@@ -94,7 +97,7 @@ fn node<R: BufRead>(
     let (shared, names) = (items.integer()?, items.clone());
     (0..shared).try_for_each(|_| items.item().map(drop))?;
     (items.item()? == Item::Integer(0)).then_some(())?;
-    while !items.is_done() && from.unfit.is_none() {
+    while !items.is_done() && from.unsupported.is_none() {
         let (flags, ms, number) = (items.integer()?, items.integer()?, items.integer()?);
         let id = (base.0.wrapping_add_signed(ms), base.1.wrapping_add_signed(number));
         let mut names = (flags & SAME_FIELDS != 0).then(|| names.clone());
@@ -114,7 +117,7 @@ fn node<R: BufRead>(
             stream.entries.push((id, start..stream.fields.len()));
         }
     }
-    (from.unfit.is_some() || living == (stream.entries.len() - before) as i64).then_some(())
+    (from.unsupported.is_some() || living == (stream.entries.len() - before) as i64).then_some(())
 }
 
 fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
@@ -155,7 +158,8 @@ fn group<R: BufRead>(from: &mut Decoder<'_, R>, code: u8) -> io::Result<Group> {
             group.consumers.push(Consumer::default());
         }
     }
-    if from.unfit.is_none() && group.pending.iter().any(|pending| pending.consumer == NOBODY) {
+    if from.unsupported.is_none() && group.pending.iter().any(|pending| pending.consumer == NOBODY)
+    {
         return Err(from.malformed());
     }
     Ok(group)
@@ -172,7 +176,7 @@ fn claim<R: BufRead>(
         let found = all.binary_search_by_key(&id, |pending| pending.id).ok();
         match found.and_then(|at| all.get_mut(at)).filter(|pending| pending.consumer == NOBODY) {
             Some(pending) => pending.consumer = consumer,
-            None if from.unfit.is_none() => return Err(from.malformed()),
+            None if from.unsupported.is_none() => return Err(from.malformed()),
             None => {}
         }
         Ok(())

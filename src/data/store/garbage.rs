@@ -21,15 +21,15 @@ const FREED_PART: usize = 1024;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Garbage {
     tables: Vec<Table>,
-    chunks: Dead<Vec<u8>>,
-    large: Dead<Large>,
-    trees: Dead<Tree>,
+    chunks: DeadSlabs<Vec<u8>>,
+    large: DeadSlabs<Large>,
+    trees: DeadSlabs<Tree>,
     pub(super) pruned: Pruned,
 }
 
 /// Whole slabs whose items are waiting to be freed. No slab in the list is empty.
 #[derive(Debug)]
-struct Dead<T>(Vec<slab::IntoIter<T>>);
+struct DeadSlabs<T>(Vec<slab::IntoIter<T>>);
 
 /// Hashes nothing: garbage does not count as part of a store's state.
 impl Hash for Garbage {
@@ -73,7 +73,7 @@ fn part_of(waiting: usize) -> usize {
     FREED_MIN.max(waiting / FREED_PART)
 }
 
-impl<T> Dead<T> {
+impl<T> DeadSlabs<T> {
     fn add(&mut self, slab: Slab<T>) {
         if !slab.is_empty() {
             self.0.push(slab.into_iter());
@@ -87,14 +87,14 @@ impl<T> Dead<T> {
     }
 }
 
-impl<T> Default for Dead<T> {
+impl<T> Default for DeadSlabs<T> {
     fn default() -> Self {
         Self(Vec::new())
     }
 }
 
 /// Returns an empty list: a clone of a store has no use for copies of dead records.
-impl<T> Clone for Dead<T> {
+impl<T> Clone for DeadSlabs<T> {
     fn clone(&self) -> Self {
         Self::default()
     }
@@ -141,7 +141,7 @@ mod tests {
 
     #[test]
     fn each_step_frees_a_bounded_part_of_several_slabs() {
-        let (mut dead, mut freed) = (Dead::default(), Vec::new());
+        let (mut dead, mut freed) = (DeadSlabs::default(), Vec::new());
         for count in [FREED_MIN + 1, 0, FREED_MIN + 2] {
             dead.add((0..count).enumerate().collect());
         }

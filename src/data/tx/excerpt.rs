@@ -12,7 +12,7 @@ use std::{
 
 use crate::store::{
     sequence::{Elements, Sequence, Tree},
-    strong::{Collection, Head, Tables},
+    strong::{Collection, CollectionHeader, Tables},
 };
 use base::{
     buffer::OutBuf,
@@ -27,7 +27,7 @@ pub(crate) type Ranks = (Range<usize>, bool);
 
 #[derive(Clone, Debug)]
 pub struct Excerpt {
-    head: Head,
+    head: CollectionHeader,
     tree: Tree,
     /// The ranks of the elements that are not written yet.
     left: Ranks,

@@ -13,7 +13,7 @@ use crate::lua::{
 const INTEGER_MAX: usize = 32;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FieldType {
     /// A string of fixed size, or of any size if the format gives size 0.
     Bytes,
     Float,
@@ -25,7 +25,7 @@ enum Kind {
 }
 
 struct Field {
-    kind: Kind,
+    kind: FieldType,
     /// The field's offset, after alignment.
     start: usize,
     size: usize,
@@ -53,19 +53,24 @@ impl<'a> Format<'a> {
     fn next(&mut self, at: usize) -> Result<Option<Field>> {
         while let Some(&letter) = self.rest.split_off_first() {
             budget::charge(self.args.lua, 2)?;
-            let integer = if letter.is_ascii_lowercase() { Kind::Signed } else { Kind::Unsigned };
+            let integer =
+                if letter.is_ascii_lowercase() { FieldType::Signed } else { FieldType::Unsigned };
             let (kind, size) = match letter {
                 b'b' | b'B' => (integer, 1),
                 b'h' | b'H' => (integer, 2),
                 b'l' | b'L' | b'T' => (integer, 8),
                 b'i' | b'I' => (integer, self.count(4)?),
-                b'f' => (Kind::Float, 4),
-                b'd' => (Kind::Float, 8),
-                b'x' => (Kind::Padding, 1),
+                b'f' => (FieldType::Float, 4),
+                b'd' => (FieldType::Float, 8),
+                b'x' => (FieldType::Padding, 1),
                 b'c' => {
-                    return Ok(Some(Field { kind: Kind::Bytes, start: at, size: self.count(1)? }));
+                    return Ok(Some(Field {
+                        kind: FieldType::Bytes,
+                        start: at,
+                        size: self.count(1)?,
+                    }));
                 }
-                b's' => (Kind::Text, 0),
+                b's' => (FieldType::Text, 0),
                 _ => {
                     self.option(letter)?;
                     continue;
@@ -118,19 +123,19 @@ fn pack(mut format: Format<'_>) -> Result<Value> {
     let (args, mut out, mut at) = (format.args, Vec::new(), 1);
     while let Some(Field { kind, start, size }) = format.next(out.len())? {
         out.resize(start, 0);
-        at += usize::from(kind != Kind::Padding);
+        at += usize::from(kind != FieldType::Padding);
         let bits = match kind {
-            Kind::Bytes | Kind::Text => {
+            FieldType::Bytes | FieldType::Text => {
                 let text = args.string(at)?.as_bytes();
                 let text = if size == 0 { Some(&text[..]) } else { text.get(..size) };
                 append(args.lua, &mut out, text.ok_or_else(|| args.bad(at, "string too short"))?)?;
-                out.extend((kind == Kind::Text).then_some(0));
+                out.extend((kind == FieldType::Text).then_some(0));
                 continue;
             }
-            Kind::Float if size == 4 => u64::from((args.number(at)? as f32).to_bits()),
-            Kind::Float => args.number(at)?.to_bits(),
-            Kind::Padding => 0,
-            Kind::Signed | Kind::Unsigned => integer_bits(args.number(at)?),
+            FieldType::Float if size == 4 => u64::from((args.number(at)? as f32).to_bits()),
+            FieldType::Float => args.number(at)?.to_bits(),
+            FieldType::Padding => 0,
+            FieldType::Signed | FieldType::Unsigned => integer_bits(args.number(at)?),
         };
         out.extend(bits.to_le_bytes());
         out.resize(start + size, 0);
@@ -159,22 +164,24 @@ fn unpack(mut format: Format<'_>) -> Result<MultiValue> {
     data.get(at..).ok_or_else(too_short)?;
     while let Some(Field { kind, start, mut size }) = format.next(at)? {
         let rest = data.get(start..).ok_or_else(too_short)?;
-        if kind == Kind::Text {
+        if kind == FieldType::Text {
             let Some(end) = memchr::memchr(0, rest) else {
                 return fail("unfinished string in data");
             };
             size = end;
-        } else if (kind, size) == (Kind::Bytes, 0) {
+        } else if (kind, size) == (FieldType::Bytes, 0) {
             let before = args.lua.coerce_number(values.pop_back().unwrap_or(Value::Nil))?;
             let Some(before) = before else { return fail("format 'c0' needs a previous size") };
             size = before as i64 as usize;
         }
         let bytes = rest.get(..size).ok_or_else(too_short)?;
-        at = start + size + usize::from(kind == Kind::Text);
+        at = start + size + usize::from(kind == FieldType::Text);
         match kind {
             _ if values.len() == RESULTS_MAX => return fail("too many results"),
-            Kind::Padding => {}
-            Kind::Bytes | Kind::Text => values.push_back(native::string(args.lua, bytes)?),
+            FieldType::Padding => {}
+            FieldType::Bytes | FieldType::Text => {
+                values.push_back(native::string(args.lua, bytes)?)
+            }
             _ => values.push_back(Value::Number(number(&format, kind, bytes))),
         }
     }
@@ -182,16 +189,16 @@ fn unpack(mut format: Format<'_>) -> Result<MultiValue> {
     Ok(values)
 }
 
-fn number(format: &Format<'_>, kind: Kind, bytes: &[u8]) -> f64 {
+fn number(format: &Format<'_>, kind: FieldType, bytes: &[u8]) -> f64 {
     let (mut buffer, size) = ([0; INTEGER_MAX], bytes.len());
     buffer[..size].copy_from_slice(bytes);
     format.reorder(&mut buffer[..size]);
     let bits = buffer.first_chunk().map_or(0, |low| u64::from_le_bytes(*low));
     let unused = 64 - 8 * size.clamp(1, 8);
     match kind {
-        Kind::Float if size == 4 => f32::from_bits(bits as u32).into(),
-        Kind::Float => f64::from_bits(bits),
-        Kind::Signed => ((bits << unused) as i64 >> unused) as f64,
+        FieldType::Float if size == 4 => f32::from_bits(bits as u32).into(),
+        FieldType::Float => f64::from_bits(bits),
+        FieldType::Signed => ((bits << unused) as i64 >> unused) as f64,
         _ => bits as f64,
     }
 }
@@ -200,8 +207,8 @@ fn size(mut format: Format<'_>) -> Result<usize> {
     let mut end = 0;
     while let Some(Field { kind, start, size }) = format.next(end)? {
         end = match (kind, size) {
-            (Kind::Text, _) => Err(format.args.bad(1, "option 's' has no fixed size"))?,
-            (Kind::Bytes, 0) => Err(format.args.bad(1, "option 'c0' has no fixed size"))?,
+            (FieldType::Text, _) => Err(format.args.bad(1, "option 's' has no fixed size"))?,
+            (FieldType::Bytes, 0) => Err(format.args.bad(1, "option 'c0' has no fixed size"))?,
             _ => start + size,
         };
     }

@@ -21,7 +21,7 @@ const INSERT: u8 = 1;
 const REPLACE: u8 = 2;
 const REMOVE: u8 = 3;
 /// Initial capacity of an edit in bytes, which is enough for a typical command.
-const USUAL_SIZE: usize = 256;
+const TYPICAL_SIZE: usize = 256;
 /// Maximum number of bytes that an edit keeps allocated after `release`.
 const KEPT_SIZE_MAX: usize = 1024 * 1024;
 /// The inverse of a step holds at most this many elements, each of at most `INVERTED_SIZE_MAX` bytes.
@@ -57,7 +57,7 @@ impl Edit {
     #[inline]
     #[must_use]
     pub fn new() -> Self {
-        Self(Vec::with_capacity(USUAL_SIZE))
+        Self(Vec::with_capacity(TYPICAL_SIZE))
     }
 
     #[must_use]

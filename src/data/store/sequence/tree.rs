@@ -102,7 +102,7 @@ impl Tree {
             match node {
                 Node::Leaf(leaf) => return (leaf, first),
                 Node::Branch(children, _) => {
-                    let at = holder(children, rank - first);
+                    let at = child_with(children, rank - first);
                     (node, first) = (&children[at].node, first + start(children, at));
                 }
             }
@@ -277,17 +277,17 @@ impl Node {
             }
         };
         *size += element.len() + ELEMENT_COST;
-        let place = holder(children, at.saturating_sub(1));
-        let (own, child) = (at - start(children, place), &mut children[place]);
+        let child_index = child_with(children, at.saturating_sub(1));
+        let (own, child) = (at - start(children, child_index), &mut children[child_index]);
         let more = child.node.insert(own, element, is_at_an_end);
         if own == 0 {
             child.prefix = prefix(element);
         }
-        children[place..].iter_mut().for_each(|child| child.end += 1);
+        children[child_index..].iter_mut().for_each(|child| child.end += 1);
         if more.is_empty() {
             return more;
         }
-        let rest = adopt(children, place, more, is_at_an_end.then_some(at == 0));
+        let rest = adopt(children, child_index, more, is_at_an_end.then_some(at == 0));
         *size -= rest.iter().map(Self::size).sum::<usize>();
         rest
     }
@@ -298,8 +298,8 @@ impl Node {
         match self {
             Self::Branch(children, _) => {
                 let children = Arc::make_mut(children);
-                let place = holder(children, at);
-                let (own, child) = (at - start(children, place), &mut children[place]);
+                let child_index = child_with(children, at);
+                let (own, child) = (at - start(children, child_index), &mut children[child_index]);
                 let fits = child.node.overwrite(own, element);
                 if own == 0 && fits {
                     child.prefix = prefix(element);
@@ -318,23 +318,23 @@ impl Node {
         };
         let mut size = 0;
         while !some.is_empty() {
-            let place = holder(children, some.start);
-            let (begins, child) = (start(children, place), &mut children[place]);
+            let child_index = child_with(children, some.start);
+            let (begins, child) = (start(children, child_index), &mut children[child_index]);
             let (own, len) = (some.start - begins, child.end - begins);
             let count = some.len().min(len - own);
             some.end -= count;
-            children[place..].iter_mut().for_each(|child| child.end -= count);
+            children[child_index..].iter_mut().for_each(|child| child.end -= count);
             if count == len {
-                size += pruned.take(children, place);
+                size += pruned.take(children, child_index);
                 continue;
             }
-            let child = &mut children[place];
+            let child = &mut children[child_index];
             size += child.node.remove(own..own + count, pruned);
             if own == 0 {
                 child.prefix = child.node.prefix();
             }
             if child.node.is_sparse() {
-                merge_if_possible(children, place);
+                merge_if_possible(children, child_index);
             }
         }
         *whole -= size;
@@ -386,7 +386,7 @@ impl Child {
 /// Returns the index of the child that contains `rank`. Lists are used at their ends, so the first and last child are
 /// tried first. Otherwise the search starts where the rank would be if all children were equally long.
 #[inline(always)]
-fn holder(children: &[Child], rank: usize) -> usize {
+fn child_with(children: &[Child], rank: usize) -> usize {
     match children {
         [] => 0,
         [first, ..] if rank < first.end => 0,

@@ -31,7 +31,7 @@ pub enum Kind {
 
 /// The properties of a collection that no edit changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct Head {
+pub struct CollectionHeader {
     pub kind: Kind,
     /// The hash seed of a collection that is ordered by hashes. The leader chooses it at random, so it is secret and
     /// the same on all members.
@@ -40,13 +40,13 @@ pub struct Head {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Collection<'a> {
-    pub head: Head,
+    pub head: CollectionHeader,
     pub elements: Sequence<'a>,
 }
 
 /// Where a collection's elements are stored: inline in its record, or in a tree of its database.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Form<'a> {
+pub(super) enum Storage<'a> {
     Packed(&'a [u8]),
     Tree { number: usize, size: u64 },
 }
@@ -58,7 +58,7 @@ impl Kind {
     #[inline]
     #[must_use]
     pub fn of(record: &Record<'_>) -> Option<Self> {
-        Head::of(record).map(|(head, _)| head.kind)
+        CollectionHeader::of(record).map(|(head, _)| head.kind)
     }
 
     /// Returns the name that TYPE replies with. `None` stands for a string.
@@ -75,7 +75,7 @@ impl Kind {
     }
 }
 
-impl Head {
+impl CollectionHeader {
     /// Returns a head without a seed.
     #[must_use]
     pub const fn plain(kind: Kind) -> Self {
@@ -84,32 +84,32 @@ impl Head {
 
     /// Decodes the value of a collection's record. Returns `None` for a string.
     #[inline(always)]
-    pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Form<'a>)> {
+    pub(super) fn of<'a>(record: &Record<'a>) -> Option<(Self, Storage<'a>)> {
         let mut fields = Fields::of(record.value.filter(|_| record.is_collection)?);
         let first = fields.u8()?;
         let kind = *Kind::ALL.get(usize::from(first & !(SEEDED | TREE)).checked_sub(1)?)?;
         let seed = if first & SEEDED == 0 { None } else { Some(fields.u64()?) };
-        let form = match first & TREE {
-            0 => Form::Packed(fields.rest()?),
-            _ => Form::Tree { number: fields.u32()? as usize, size: fields.u64()? },
+        let storage = match first & TREE {
+            0 => Storage::Packed(fields.rest()?),
+            _ => Storage::Tree { number: fields.u32()? as usize, size: fields.u64()? },
         };
-        Some((Self { kind, seed }, form))
+        Some((Self { kind, seed }, storage))
     }
 
     /// Encodes the value of a collection's record into `out`. Callers choose `N` large enough to hold it.
     #[inline]
-    pub(super) fn value<const N: usize>(self, form: Form<'_>, out: &mut SmallVec<[u8; N]>)
+    pub(super) fn value<const N: usize>(self, storage: Storage<'_>, out: &mut SmallVec<[u8; N]>)
     where
         [u8; N]: smallvec::Array<Item = u8>,
     {
-        let is_tree = matches!(form, Form::Tree { .. });
+        let is_tree = matches!(storage, Storage::Tree { .. });
         out.push(
             self.kind as u8 | self.seed.map_or(0, |_| SEEDED) | if is_tree { TREE } else { 0 },
         );
         self.seed.iter().for_each(|seed| out.extend_from_slice(&seed.to_le_bytes()));
-        match form {
-            Form::Packed(pack) => out.extend_from_slice(pack),
-            Form::Tree { number, size } => {
+        match storage {
+            Storage::Packed(pack) => out.extend_from_slice(pack),
+            Storage::Tree { number, size } => {
                 out.extend_from_slice(&(number as u32).to_le_bytes());
                 out.extend_from_slice(&size.to_le_bytes());
             }
@@ -126,27 +126,39 @@ pub(super) fn set_tree_size(record: &mut [u8], size: u64) {
 /// Whether a record from outside this node is a string or a valid packed collection.
 #[inline]
 pub(super) fn is_portable(record: &Record<'_>) -> bool {
-    let is_packed = |form| matches!(form, Form::Packed(pack) if pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack));
+    let is_packed = |storage| match storage {
+        Storage::Packed(pack) => pack.len() <= PACKED_SIZE_MAX && Pack::is_valid(pack),
+        Storage::Tree { .. } => false,
+    };
     record.value.is_some()
-        && (!record.is_collection || Head::of(record).is_some_and(|(_, form)| is_packed(form)))
+        && (!record.is_collection
+            || CollectionHeader::of(record).is_some_and(|(_, storage)| is_packed(storage)))
 }
 
 /// Whether a record is a collection without elements, which is what the first change of a large collection stores.
 #[must_use]
 pub fn is_empty_collection(record: &Record<'_>) -> bool {
-    matches!(Head::of(record), Some((_, Form::Packed([]))))
+    matches!(CollectionHeader::of(record), Some((_, Storage::Packed([]))))
 }
 
 /// Returns the number of the tree that a record refers to, if any.
 #[inline(always)]
 pub(super) fn tree_of(record: &Record<'_>) -> Option<usize> {
-    if let Some((_, Form::Tree { number, .. })) = Head::of(record) { Some(number) } else { None }
+    if let Some((_, Storage::Tree { number, .. })) = CollectionHeader::of(record) {
+        Some(number)
+    } else {
+        None
+    }
 }
 
 /// Returns the size in bytes of a record, including its tree.
 #[inline(always)]
 #[must_use]
 pub fn stored_size(record: &Record<'_>) -> u64 {
-    let tree = if let Some((_, Form::Tree { size, .. })) = Head::of(record) { size } else { 0 };
+    let tree = if let Some((_, Storage::Tree { size, .. })) = CollectionHeader::of(record) {
+        size
+    } else {
+        0
+    };
     record.encoded_size() as u64 + tree
 }

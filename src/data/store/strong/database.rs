@@ -4,7 +4,7 @@ use slab::Slab;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128_with_seed};
 
 use super::{
-    collection::{Collection, Form, Head, set_tree_size, stored_size, tree_of},
+    collection::{Collection, CollectionHeader, Storage, set_tree_size, stored_size, tree_of},
     expiry::ExpiryBounds,
     patch::Patch,
 };
@@ -88,9 +88,9 @@ impl Database {
     #[inline(always)]
     pub(super) fn find_encoded(&self, key: Key<'_>) -> Option<(Found, Encoded<'_>)> {
         for (bucket, handle) in self.slots.get(key.slot.index())?.candidates(key.hash) {
-            let held = self.arena.get(handle);
-            if held.key() == key.bytes {
-                return Some((Found { bucket, handle }, held));
+            let current = self.arena.get(handle);
+            if current.key() == key.bytes {
+                return Some((Found { bucket, handle }, current));
             }
         }
         None
@@ -104,30 +104,30 @@ impl Database {
     /// Returns the collection that a record holds, or `None` for a string.
     #[inline(always)]
     pub(super) fn collection<'a>(&'a self, record: &Record<'a>) -> Option<Collection<'a>> {
-        let (head, form) = Head::of(record)?;
+        let (head, form) = CollectionHeader::of(record)?;
         let elements = match form {
-            Form::Packed(pack) => Sequence::Packed(Pack::of(pack)),
-            Form::Tree { number, .. } => Sequence::Tree(&self.trees[number]),
+            Storage::Packed(pack) => Sequence::Packed(Pack::of(pack)),
+            Storage::Tree { number, .. } => Sequence::Tree(&self.trees[number]),
         };
         Some(Collection { head, elements })
     }
 
     /// Returns the number of bytes that [`Database::digest`] would hash.
-    pub(super) fn digest_cost(&self, held: Encoded<'_>, elements_max: usize) -> usize {
-        match self.collection(&held.record()) {
+    pub(super) fn digest_cost(&self, current: Encoded<'_>, elements_max: usize) -> usize {
+        match self.collection(&current.record()) {
             Some(Collection { elements, .. }) => {
                 elements.range(0..elements_max).map(<[u8]>::len).sum()
             }
-            None => held.bytes().len(),
+            None => current.bytes().len(),
         }
     }
 
     /// Returns the digest of a record, which is the same whether a collection is packed or a tree. For a collection it
     /// covers the size and at most `elements_max` elements.
-    pub(super) fn digest(&self, held: Encoded<'_>, seed: u64, elements_max: usize) -> u128 {
-        let record = held.record();
+    pub(super) fn digest(&self, current: Encoded<'_>, seed: u64, elements_max: usize) -> u128 {
+        let record = current.record();
         let Some(Collection { head, elements }) = self.collection(&record) else {
-            return xxh3_128_with_seed(held.bytes(), seed);
+            return xxh3_128_with_seed(current.bytes(), seed);
         };
         let numbers = [
             seed,
@@ -138,7 +138,9 @@ impl Database {
         ];
         let first = xxh3_64(numbers.map(u64::to_le_bytes).as_flattened());
         let add = |sum, element: &[u8]| xxh3_128_with_seed(element, sum as u64);
-        elements.range(0..elements_max).fold(xxh3_128_with_seed(held.version_and_key(), first), add)
+        elements
+            .range(0..elements_max)
+            .fold(xxh3_128_with_seed(current.version_and_key(), first), add)
     }
 
     pub(super) fn large(&self, found: Found) -> Option<&Large> {
@@ -212,10 +214,10 @@ impl Database {
     #[inline(always)]
     pub(super) fn renew(&mut self, found: Found, version: Version, (old, new): (u64, u64)) {
         let bytes = self.arena.bytes_from_mut(found.handle);
-        let held = Encoded::at_start_of(bytes);
-        let size = held.bytes().len();
+        let current = Encoded::at_start_of(bytes);
+        let size = current.bytes().len();
         let version_at =
-            size - held.record().value.map_or(0, <[u8]>::len) - held.version_and_key().len();
+            size - current.record().value.map_or(0, <[u8]>::len) - current.version_and_key().len();
         bytes[version_at..][..size_of::<Version>()]
             .copy_from_slice(&version.to_bits().to_le_bytes());
         set_tree_size(&mut bytes[..size], new);
@@ -252,8 +254,8 @@ impl Database {
     pub(super) fn move_back(&mut self, key: Key<'_>, to: (u64, usize)) {
         let (Some(found), slot) = (self.find(key), key.slot.index()) else { return };
         self.slots[slot].move_back(found.bucket, to);
-        if let Some((moved, held)) = self.find_encoded(key)
-            && let Some(end) = held.record().expires_at_ms
+        if let Some((moved, current)) = self.find_encoded(key)
+            && let Some(end) = current.record().expires_at_ms
         {
             self.expiry.note((slot, &self.slots[slot]), moved.bucket, end);
         }
@@ -350,10 +352,10 @@ impl Database {
             *budget = budget.checked_sub(1)?;
             let (group, mut earliest) = (table.group(first), u64::MAX);
             group.clone().for_each(|(_, handle)| self.arena.prefetch(handle));
-            for held in group.map(|(_, handle)| self.arena.get(handle)) {
-                let end = held.record().expires_at_ms.unwrap_or(u64::MAX);
+            for current in group.map(|(_, handle)| self.arena.get(handle)) {
+                let end = current.record().expires_at_ms.unwrap_or(u64::MAX);
                 if end <= wall_ms {
-                    found(held.key());
+                    found(current.key());
                 } else {
                     earliest = earliest.min(end);
                 }
@@ -376,9 +378,9 @@ impl Database {
     /// If the counts don't match the tables, or a record has leaked.
     pub(super) fn check(&self) {
         let mut counts = Counts::default();
-        self.records().for_each(|held| counts.change(&held.record(), 1));
+        self.records().for_each(|current| counts.change(&current.record(), 1));
         assert_eq!((self.counts, self.arena.len() as u64), (counts, counts.keys));
-        let trees = self.records().filter_map(|held| tree_of(&held.record()));
+        let trees = self.records().filter_map(|current| tree_of(&current.record()));
         assert_eq!(trees.inspect(|number| self.trees[*number].check()).count(), self.trees.len());
     }
 }

@@ -37,7 +37,7 @@ impl Deletions {
     }
 
     /// Records that another shard owned `slot` until `version`, and may have deleted any key in it.
-    pub(super) fn note_arrival(&mut self, slot: u32, version: Version, slots: u32) {
+    pub(super) fn record_arrival(&mut self, slot: u32, version: Version, slots: u32) {
         self.by_slot.resize(slots as usize, Version::NONE);
         if let Some(bound) = self.by_slot.get_mut(slot as usize) {
             (*bound, self.forgotten) = (version.max(*bound), version.max(self.forgotten));

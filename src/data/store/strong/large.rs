@@ -104,14 +104,14 @@ const fn steps_size_max(value_size_max: usize) -> usize {
 
 /// The large changes of a snapshot that its reader has not taken yet.
 #[derive(Clone, Debug)]
-pub(super) struct SetAside {
+pub(super) struct PendingLargeChanges {
     pub(super) value_size_max: usize,
     /// The number of slots and the seed of the tables.
     pub(super) hashing: (u32, u64),
     pub(super) changes: VecDeque<LargeChange>,
 }
 
-impl SetAside {
+impl PendingLargeChanges {
     /// Returns an instance that sets no change aside.
     pub(super) const fn nothing() -> Self {
         Self { value_size_max: usize::MAX, hashing: (1, 0), changes: VecDeque::new() }
@@ -128,11 +128,11 @@ impl SetAside {
 
     /// Adds the `Put` of a record that `database` holds.
     #[cold]
-    pub(super) fn add_record(&mut self, db: StrongDb, database: &Database, held: Encoded<'_>) {
-        let found = database.find(Key::new(held.key(), self.hashing.0, self.hashing.1));
+    pub(super) fn add_record(&mut self, db: StrongDb, database: &Database, current: Encoded<'_>) {
+        let found = database.find(Key::new(current.key(), self.hashing.0, self.hashing.1));
         self.changes.push_back(match found.and_then(|found| database.large(found)) {
             Some(record) => LargeChange::putting(db, record),
-            None => LargeChange::copy_of(&Change::Put { db, record: held.record() }),
+            None => LargeChange::copy_of(&Change::Put { db, record: current.record() }),
         });
     }
 }

@@ -1,7 +1,7 @@
 //! Tests that small changes to large values and elements don't copy them, by checking that their addresses stay the
 //! same.
 
-use super::{Base, Change, Head, Kind, StrongDb, Tables};
+use super::{Base, Change, CollectionHeader, Kind, StrongDb, Tables};
 use crate::store::sequence::Edit;
 use base::record::{Db, Record, Version};
 
@@ -55,15 +55,18 @@ fn undo_and_images_keep_a_string_that_is_overwritten_or_deleted_without_a_copy()
     for new_size in [None, Some(1), Some(SIZE)] {
         let mut tables = with_string(None);
         let (savepoint, place, digest) = (tables.savepoint(), address(&tables), tables.digest());
-        let (image, version) = (tables.begin_image(), next(&tables));
+        let (snapshot, version) = (tables.begin_image(), next(&tables));
         match new_size {
             Some(size) => put(&mut tables, version, None, &vec![8; size]),
             None => tables.apply_at(Change::Delete { db: DB, version, key: KEY }, None),
         }
         let mut shown = Vec::new();
-        while !tables.list_image(image, 100, |_, held| shown.push(held.value.unwrap().as_ptr())) {}
+        while !tables
+            .list_image(snapshot, 100, |_, current| shown.push(current.value.unwrap().as_ptr()))
+        {
+        }
         assert_eq!(shown, [place]);
-        tables.end_image(image);
+        tables.end_image(snapshot);
         tables.undo_to(savepoint);
         assert_eq!((address(&tables), tables.digest()), (place, digest));
         tables.check();
@@ -93,7 +96,12 @@ fn undo_keeps_a_large_element_without_a_copy() {
         let (mut tables, mut edit) = (Tables::new(1, 1), Edit::new());
         [&b"a"[..], &[7; SIZE], b"c"].into_iter().for_each(|element| edit.push(&[element]));
         let stamp = (next(&tables), None);
-        tables.create((DB, tables.key(KEY)), Head::plain(Kind::List), stamp, edit.steps());
+        tables.create(
+            (DB, tables.key(KEY)),
+            CollectionHeader::plain(Kind::List),
+            stamp,
+            edit.steps(),
+        );
         apply(&mut tables, &edit);
         tables.keep_undo(true);
         let (savepoint, place, digest) = (tables.savepoint(), second(&tables), tables.digest());

@@ -32,11 +32,11 @@ mod undo;
 mod unfold;
 
 pub use change::{Base, Change, StrongDb};
-pub use collection::{Collection, Head, Kind, is_empty_collection, stored_size};
+pub use collection::{Collection, CollectionHeader, Kind, is_empty_collection, stored_size};
 pub use database::{Counts, Found};
 pub use large::LargeChange;
 pub use snapshot::ImageId;
-pub(crate) use tables::Edited;
+pub(crate) use tables::EditTarget;
 pub use tables::{Prefetched, Savepoint, Tables, Watch};
 
 #[cfg(test)]

@@ -19,13 +19,13 @@ impl<'a> Patch<'a> {
         self.part.encoded_size() - self.bytes().len() + self.size
     }
 
-    /// Returns the patch that restores `held` after this patch, which must not shorten the value.
-    pub(super) fn inverse<'h>(&self, held: Record<'h>) -> Patch<'h> {
-        let value = held.value.unwrap_or_default();
+    /// Returns the patch that restores `current` after this patch, which must not shorten the value.
+    pub(super) fn inverse<'h>(&self, current: Record<'h>) -> Patch<'h> {
+        let value = current.value.unwrap_or_default();
         let [offset, end] =
             [self.offset, self.offset + self.bytes().len()].map(|at| at.min(value.len()));
         Patch {
-            part: Record { value: Some(&value[offset..end]), ..held },
+            part: Record { value: Some(&value[offset..end]), ..current },
             offset,
             size: value.len(),
         }

@@ -45,11 +45,11 @@ impl QuietEdits {
         self.runs.insert_unique(hash, Run { hash, before: from, last: to }, |run| run.hash);
     }
 
-    /// Returns the version of the last change that WATCH must see, for a key whose record has the version `held`.
-    pub(super) fn watched_version(&self, key: (u8, Key<'_>), held: Version) -> Version {
+    /// Returns the version of the last change that WATCH must see, for a key whose record has the version `current`.
+    pub(super) fn watched_version(&self, key: (u8, Key<'_>), current: Version) -> Version {
         let hash = hash_of(key);
-        let run = self.runs.find(hash, |run| run.hash == hash && run.last == held);
-        run.map_or(held, |run| run.before)
+        let run = self.runs.find(hash, |run| run.hash == hash && run.last == current);
+        run.map_or(current, |run| run.before)
     }
 
     /// Forgets the runs that end after version `kept`. Their changes were undone, and other changes will reuse their

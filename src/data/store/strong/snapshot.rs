@@ -1,4 +1,4 @@
-//! An `Image` is a snapshot of all keys as they were at one version, taken without a fork and without a pause.
+//! A `Snapshot` shows all keys as they were at one version, taken without a fork and without a pause.
 //!
 //! Its reader goes through the tables in slices, and skips records that are newer than the snapshot. The first change
 //! to a key that the reader has not reached saves the old record in the snapshot. A key may be emitted twice, with the
@@ -13,8 +13,8 @@ use super::{
     change::{Change, StrongDb},
     collection::tree_of,
     database::{Database, Found},
-    large::{LargeChange, SetAside},
-    undo::Logged,
+    large::{LargeChange, PendingLargeChanges},
+    undo::VersionedLayout,
     unfold::Unfolding,
 };
 use crate::store::{cursor::PageCursor, large::Large, sequence::Pruned};
@@ -33,15 +33,15 @@ const TREES_MAX: usize = 16;
 pub struct ImageId(pub(super) usize);
 
 #[derive(Clone, Debug)]
-pub(super) struct Image {
+pub(super) struct Snapshot {
     version: Version,
     /// For each database number, the index of the `Database` that it mapped to when the snapshot started. A flush or
     /// swap does not change these.
-    pub(super) places: [usize; StrongDb::COUNT],
+    pub(super) slab_keys: [usize; StrongDb::COUNT],
     /// The slots whose keys the snapshot contains.
     slots: Slots,
     /// The shard state, until it is emitted, which happens before all keys.
-    layout: Option<Logged>,
+    layout: Option<VersionedLayout>,
     /// The reader's position, as (database, slot). `cursor` holds the bucket.
     at: (usize, u32),
     cursor: PageCursor,
@@ -53,18 +53,18 @@ pub(super) struct Image {
     kept_size: usize,
     /// Trees that are waiting to be emitted, because the reader has reached them or they were saved before a change.
     pub(super) trees: VecDeque<Unfolding>,
-    pub(super) aside: SetAside,
+    pub(super) aside: PendingLargeChanges,
 }
 
-impl Image {
+impl Snapshot {
     pub(super) fn new(
         version: Version,
-        places: [usize; StrongDb::COUNT],
-        layout: Option<Logged>,
+        slab_keys: [usize; StrongDb::COUNT],
+        layout: Option<VersionedLayout>,
     ) -> Self {
         Self {
             version,
-            places,
+            slab_keys,
             slots: 0..u32::MAX,
             layout,
             at: (0, 0),
@@ -73,13 +73,13 @@ impl Image {
             kept: VecDeque::new(),
             kept_size: 0,
             trees: VecDeque::new(),
-            aside: SetAside::nothing(),
+            aside: PendingLargeChanges::nothing(),
         }
     }
 
     /// Restricts the snapshot to the keys of `slots`, and removes and returns its shard state. Must be called before
     /// anything is read or changed.
-    pub(super) fn narrow(&mut self, slots: Slots) -> Option<Logged> {
+    pub(super) fn narrow(&mut self, slots: Slots) -> Option<VersionedLayout> {
         (self.at.1, self.slots) = (slots.start, slots);
         self.layout.take()
     }
@@ -91,27 +91,27 @@ impl Image {
     /// Saves a record that is about to change, if the snapshot still needs it.
     pub(super) fn on_change(
         &mut self,
-        (place, slot): (usize, u32),
+        (slab_key, slot): (usize, u32),
         database: &Database,
         found: Found,
     ) {
-        let held = database.encoded(found);
+        let current = database.encoded(found);
         let db = StrongDb::all()
-            .find(|db| self.places[db.index()] == place && self.slots.contains(&slot));
-        if let Some(db) =
-            db.filter(|db| (db.index(), slot) >= self.at && held.record().version <= self.version)
+            .find(|db| self.slab_keys[db.index()] == slab_key && self.slots.contains(&slot));
+        if let Some(db) = db
+            .filter(|db| (db.index(), slot) >= self.at && current.record().version <= self.version)
         {
-            match (tree_of(&held.record()), database.large(found)) {
+            match (tree_of(&current.record()), database.large(found)) {
                 (Some(number), _) => self.trees.push_back(Unfolding::new(
                     db,
-                    &held.record(),
+                    &current.record(),
                     database.trees[number].clone(),
                 )),
                 (None, Some(large)) => {
                     self.kept.push_back((db, large.clone()));
                     self.kept_size += large.bytes().len();
                 }
-                (None, None) => Change::encode_put(db, held.bytes(), self.handed.tail()),
+                (None, None) => Change::encode_put(db, current.bytes(), self.handed.tail()),
             }
         }
     }
@@ -168,11 +168,11 @@ impl Image {
             && self.trees.len() < TREES_MAX
             && let Some(db) = StrongDb::new(self.at.0 as u8)
         {
-            let (database, slot) = (&databases[self.places[db.index()]], self.at.1);
+            let (database, slot) = (&databases[self.slab_keys[db.index()]], self.at.1);
             budget = budget.saturating_sub(SLOT_COST);
-            let rest = database.page(slot, self.cursor, |held| {
-                budget = budget.saturating_sub(held.bytes().len());
-                match (held.record(), tree_of(&held.record())) {
+            let rest = database.page(slot, self.cursor, |current| {
+                budget = budget.saturating_sub(current.bytes().len());
+                match (current.record(), tree_of(&current.record())) {
                     (record, tree)
                         if record.version > self.version
                             && !(tree.is_some() && planted(Mutant::ImageSeesEdits)) => {}
@@ -182,7 +182,7 @@ impl Image {
                         database.trees[number].clone(),
                     )),
                     (record, None) if self.aside.wants(&record) => {
-                        self.aside.add_record(db, database, held)
+                        self.aside.add_record(db, database, current)
                     }
                     (record, None) => show(Change::Put { db, record }),
                 }

@@ -58,7 +58,7 @@ fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
             };
             *model = std::mem::take(model)
                 .into_iter()
-                .map(|((of, key), held)| ((swapped(of), key), held))
+                .map(|((of, key), current)| ((swapped(of), key), current))
                 .collect();
             Change::Swap { db, version, other }
         }
@@ -66,15 +66,15 @@ fn any_change(rng: &mut Rng, model: &mut Model, last: Version) -> Vec<u8> {
             model.remove(&place);
             Change::Delete { db, version, key }
         }
-        (30..40, Some(held)) => {
-            (held.1, held.2) = (at_ms, version);
+        (30..40, Some(current)) => {
+            (current.1, current.2) = (at_ms, version);
             Change::Expire { db, version, key, at_ms }
         }
         (40..50, _) => {
-            let (held, offset) = (model.entry(place).or_default(), rng.below(50) as usize);
-            held.0.resize(held.0.len().max(offset + bytes.len()), 0);
-            held.0[offset..][..bytes.len()].copy_from_slice(bytes);
-            held.2 = version;
+            let (current, offset) = (model.entry(place).or_default(), rng.below(50) as usize);
+            current.0.resize(current.0.len().max(offset + bytes.len()), 0);
+            current.0[offset..][..bytes.len()].copy_from_slice(bytes);
+            current.2 = version;
             Change::Splice { db, version, key, offset: offset as u32, bytes }
         }
         _ => {
@@ -141,8 +141,8 @@ fn images_are_exact() -> bool {
             (&mut Rng::new(seed), Tables::new(4, seed), Model::new());
         change_some(rng, 200, &mut tables, &mut model);
         tables.keep_undo(true);
-        let (image, expected, mut shown) = (tables.begin_image(), model.clone(), Model::new());
-        while !tables.list_image(image, 200, |db, record| shown.extend([entry(db, record)])) {
+        let (snapshot, expected, mut shown) = (tables.begin_image(), model.clone(), Model::new());
+        while !tables.list_image(snapshot, 200, |db, record| shown.extend([entry(db, record)])) {
             let before = (tables.savepoint(), model.clone());
             change_some(rng, 6, &mut tables, &mut model);
             if rng.below(3) == 0 {
@@ -151,7 +151,7 @@ fn images_are_exact() -> bool {
             }
             tables.forget_undo(tables.savepoint());
         }
-        tables.end_image(image);
+        tables.end_image(snapshot);
         assert_eq!(contents(&tables), model);
         shown == expected
     })
@@ -200,7 +200,8 @@ fn the_sweep_finds_exactly_what_is_over() {
             let mut found = Vec::new();
             while !tables.find_expired(wall_ms, 7, &mut found) {}
             found.sort();
-            let over = model.extract_if(.., |_, held| held.1.is_some_and(|end| end <= wall_ms));
+            let over =
+                model.extract_if(.., |_, current| current.1.is_some_and(|end| end <= wall_ms));
             assert_eq!(found, over.map(|(place, _)| place).collect::<Vec<_>>(), "seed {seed}");
             for (db, key) in &found {
                 tables.apply_at(Change::Delete { db: *db, version: tables.version(), key }, None);

@@ -36,24 +36,24 @@ pub(super) struct Undo {
     /// Number of bytes that have been dropped from the front of `steps`.
     forgotten: u64,
     /// Flushes and swaps, each with the position of its step.
-    arrangements: VecDeque<(u64, Arrangement)>,
+    old_bindings: VecDeque<(u64, OldBindings)>,
     /// Large records, each with the position of its step. `kept_size` is the sum of their sizes.
     kept: VecDeque<(u64, Large)>,
     kept_size: usize,
     /// Trees, each with the position of its step.
     trees: VecDeque<(u64, Tree)>,
     /// Earlier shard states, each with the position of its step.
-    layouts: VecDeque<(u64, Option<Logged>)>,
+    layouts: VecDeque<(u64, Option<VersionedLayout>)>,
 }
 
 /// The shard state, with the version of the change that set it.
-pub(super) type Logged = (Version, Arc<Layout>);
+pub(super) type VersionedLayout = (Version, Arc<Layout>);
 
 /// Maps a database number to the `Database` that holds its records, and says when that mapping last changed.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Binding {
     /// Index into `Tables::databases`.
-    pub(super) place: usize,
+    pub(super) slab_key: usize,
     /// The version of the last flush or swap.
     pub(super) replaced: Version,
     /// No key that was created after this version has been removed by a flush or swap.
@@ -62,13 +62,13 @@ pub(super) struct Binding {
 
 /// The bindings before a flush or swap.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Arrangement {
+pub(super) enum OldBindings {
     /// The old binding keeps the flushed records alive.
     Flush(StrongDb, Binding),
     Swap([(StrongDb, Binding); 2]),
 }
 
-pub(super) enum Step {
+pub(super) enum UndoEntry {
     /// Undoes an edit. Holds the key, its earlier (version, expiry time), and the inverse steps, which must be applied
     /// in reverse order.
     Edit(StrongDb, Vec<u8>, (Version, Option<u64>), Vec<u8>),
@@ -76,7 +76,7 @@ pub(super) enum Step {
     MoveBack(StrongDb, Vec<u8>, (u64, usize)),
     /// Applies an encoded patch.
     Patch(StrongDb, Vec<u8>),
-    Rearrange(Arrangement),
+    Rearrange(OldBindings),
     /// Removes a key that did not exist before.
     Remove(StrongDb, Vec<u8>),
     /// Restores an encoded record.
@@ -84,7 +84,7 @@ pub(super) enum Step {
     RestoreLarge(StrongDb, Large),
     /// Restores an encoded record, and the tree that it referred to.
     RestoreTree(StrongDb, Vec<u8>, Tree),
-    RestoreLayout(Option<Logged>),
+    RestoreLayout(Option<VersionedLayout>),
 }
 
 impl Undo {
@@ -97,27 +97,27 @@ impl Undo {
         self.steps.len() + self.kept_size
     }
 
-    /// Records undo for a key that is about to change. `held` is its encoded record, or `None` if it does not exist.
+    /// Records undo for a key that is about to change. `current` is its encoded record, or `None` if it does not exist.
     #[inline]
-    pub(super) fn note(&mut self, db: StrongDb, key: &[u8], held: Option<&[u8]>) {
-        self.push(held.unwrap_or(key), db, if held.is_some() { RESTORE } else { REMOVE });
+    pub(super) fn note(&mut self, db: StrongDb, key: &[u8], current: Option<&[u8]>) {
+        self.push(current.unwrap_or(key), db, if current.is_some() { RESTORE } else { REMOVE });
     }
 
     /// Records undo for a large record that is about to be replaced or removed, without copying it.
-    pub(super) fn keep(&mut self, db: StrongDb, held: &Large) {
-        self.kept.push_back((self.end(), held.clone()));
-        self.kept_size += held.bytes().len();
+    pub(super) fn keep(&mut self, db: StrongDb, current: &Large) {
+        self.kept.push_back((self.end(), current.clone()));
+        self.kept_size += current.bytes().len();
         self.push(&[], db, RESTORE_KEPT);
     }
 
     /// Records undo for a record that refers to a tree, and keeps the tree.
-    pub(super) fn keep_tree(&mut self, db: StrongDb, held: &[u8], tree: Tree) {
+    pub(super) fn keep_tree(&mut self, db: StrongDb, current: &[u8], tree: Tree) {
         self.trees.push_back((self.end(), tree));
-        self.push(held, db, RESTORE_TREE);
+        self.push(current, db, RESTORE_TREE);
     }
 
     #[inline]
-    pub(super) fn note_edit(
+    pub(super) fn record_edit(
         &mut self,
         db: StrongDb,
         (key, (version, end)): (&[u8], (Version, Option<u64>)),
@@ -129,26 +129,31 @@ impl Undo {
         self.end_step(self.steps.len() - before, db, EDIT);
     }
 
-    pub(super) fn note_patch(&mut self, db: StrongDb, inverse: &Patch<'_>) {
+    pub(super) fn record_patch(&mut self, db: StrongDb, inverse: &Patch<'_>) {
         let before = self.steps.len();
         inverse.encode(self.steps.tail());
         self.end_step(self.steps.len() - before, db, PATCH);
     }
 
     /// Records the table layout and the bucket of a key that is about to be deleted.
-    pub(super) fn note_bucket(&mut self, db: StrongDb, key: &[u8], (layout, bucket): (u64, usize)) {
+    pub(super) fn record_bucket(
+        &mut self,
+        db: StrongDb,
+        key: &[u8],
+        (layout, bucket): (u64, usize),
+    ) {
         let before = self.steps.len();
         Body::of(self.steps.tail()).u64(layout).u32(bucket as u32).rest(key);
         self.end_step(self.steps.len() - before, db, MOVE_BACK);
     }
 
-    pub(super) fn keep_layout(&mut self, held: Option<Logged>) {
-        self.layouts.push_back((self.end(), held));
+    pub(super) fn keep_layout(&mut self, current: Option<VersionedLayout>) {
+        self.layouts.push_back((self.end(), current));
         self.push(&[], StrongDb::FIRST, RESTORE_LAYOUT);
     }
 
-    pub(super) fn note_arrangement(&mut self, arrangement: Arrangement) {
-        self.arrangements.push_back((self.end(), arrangement));
+    pub(super) fn record_bindings(&mut self, bindings: OldBindings) {
+        self.old_bindings.push_back((self.end(), bindings));
         self.push(&[], StrongDb::FIRST, REARRANGE);
     }
 
@@ -165,34 +170,39 @@ impl Undo {
     }
 
     /// Removes and returns the newest step.
-    pub(super) fn pop(&mut self) -> Option<Step> {
+    pub(super) fn pop(&mut self) -> Option<UndoEntry> {
         let &[a, b, c, d, db, kind] = self.steps.pending().last_chunk::<TRAILER_SIZE>()?;
         let (all, db) = (self.steps.tail(), StrongDb::new(db)?);
         all.truncate(all.len() - TRAILER_SIZE);
         let bytes = all.split_off(all.len() - u32::from_le_bytes([a, b, c, d]) as usize);
         Some(match kind {
-            RESTORE => Step::Restore(db, bytes),
+            RESTORE => UndoEntry::Restore(db, bytes),
             RESTORE_KEPT => {
-                let (_, held) = self.kept.pop_back()?;
-                self.kept_size -= held.bytes().len();
-                Step::RestoreLarge(db, held)
+                let (_, current) = self.kept.pop_back()?;
+                self.kept_size -= current.bytes().len();
+                UndoEntry::RestoreLarge(db, current)
             }
-            RESTORE_TREE => Step::RestoreTree(db, bytes, self.trees.pop_back()?.1),
+            RESTORE_TREE => UndoEntry::RestoreTree(db, bytes, self.trees.pop_back()?.1),
             EDIT => {
                 let mut fields = Fields::of(&bytes);
                 let (key, version, end) =
                     (fields.sized()?.to_vec(), fields.version()?, fields.u64()?);
-                Step::Edit(db, key, (version, (end > 0).then_some(end)), fields.rest()?.to_vec())
+                UndoEntry::Edit(
+                    db,
+                    key,
+                    (version, (end > 0).then_some(end)),
+                    fields.rest()?.to_vec(),
+                )
             }
-            RESTORE_LAYOUT => Step::RestoreLayout(self.layouts.pop_back()?.1),
-            PATCH => Step::Patch(db, bytes),
+            RESTORE_LAYOUT => UndoEntry::RestoreLayout(self.layouts.pop_back()?.1),
+            PATCH => UndoEntry::Patch(db, bytes),
             MOVE_BACK => {
                 let mut fields = Fields::of(&bytes);
                 let to = (fields.u64()?, fields.u32()? as usize);
-                Step::MoveBack(db, fields.rest()?.to_vec(), to)
+                UndoEntry::MoveBack(db, fields.rest()?.to_vec(), to)
             }
-            REMOVE => Step::Remove(db, bytes),
-            _ => Step::Rearrange(self.arrangements.pop_back()?.1),
+            REMOVE => UndoEntry::Remove(db, bytes),
+            _ => UndoEntry::Rearrange(self.old_bindings.pop_back()?.1),
         })
     }
 
@@ -209,13 +219,13 @@ impl Undo {
         let was_large = self.steps.capacity() > SHRUNK_SIZE_MIN;
         self.steps.consume_of_peer(count as usize);
         self.forgotten += count;
-        while let Some((_, held)) = self.kept.pop_front_if(|(at, _)| *at < until) {
-            self.kept_size -= held.bytes().len();
+        while let Some((_, current)) = self.kept.pop_front_if(|(at, _)| *at < until) {
+            self.kept_size -= current.bytes().len();
         }
         while self.layouts.pop_front_if(|(at, _)| *at < until).is_some() {}
-        while let Some((_, arrangement)) = self.arrangements.pop_front_if(|(at, _)| *at < until) {
-            if let Arrangement::Flush(_, Binding { place, .. }) = arrangement {
-                release(place);
+        while let Some((_, bindings)) = self.old_bindings.pop_front_if(|(at, _)| *at < until) {
+            if let OldBindings::Flush(_, Binding { slab_key, .. }) = bindings {
+                release(slab_key);
             }
         }
         if was_large && self.steps.len() <= self.steps.capacity() / SPARSE_PART {
@@ -246,6 +256,6 @@ mod tests {
         undo.note(StrongDb::FIRST, b"later", None);
         undo.forget(committed, |_| {});
         assert!(undo.steps.capacity() < 1000, "{}", undo.steps.capacity());
-        assert!(matches!(undo.pop(), Some(Step::Remove(_, key)) if key == b"later"));
+        assert!(matches!(undo.pop(), Some(UndoEntry::Remove(_, key)) if key == b"later"));
     }
 }

@@ -5,8 +5,8 @@ use smallvec::SmallVec;
 
 use super::{
     change::{Base, Change, StrongDb},
-    collection::{Form, Head},
-    large::{LargeChange, SetAside},
+    collection::{CollectionHeader, Storage},
+    large::{LargeChange, PendingLargeChanges},
 };
 use crate::store::sequence::{Edit, Sequence, Steps, Tree};
 use base::record::{Encoded, Record};
@@ -28,9 +28,9 @@ impl Unfolding {
     /// `record` is the record that refers to `tree`.
     pub(super) fn new(db: StrongDb, record: &Record<'_>, tree: Tree) -> Self {
         let (mut value, mut empty) = (SmallVec::<[u8; 32]>::new(), Vec::new());
-        Head::of(record)
+        CollectionHeader::of(record)
             .into_iter()
-            .for_each(|(head, _)| head.value(Form::Packed(&[]), &mut value));
+            .for_each(|(head, _)| head.value(Storage::Packed(&[]), &mut value));
         Record { value: Some(&value), ..*record }.encode(&mut empty);
         Self { db, empty, tree, next: None }
     }
@@ -44,7 +44,7 @@ impl Unfolding {
     pub(super) fn step(
         &mut self,
         size: usize,
-        aside: &mut SetAside,
+        aside: &mut PendingLargeChanges,
         show: impl FnOnce(Change<'_>),
     ) -> usize {
         let (db, record) = (self.db, Encoded::at_start_of(&self.empty).record());

@@ -6,7 +6,9 @@ use crate::{
     store::{
         Key,
         sequence::{Edit, Steps},
-        strong::{Base, Change, Collection, Edited, Found, Head, Kind, StrongDb, Tables},
+        strong::{
+            Base, Change, Collection, CollectionHeader, EditTarget, Found, Kind, StrongDb, Tables,
+        },
     },
     tx::{
         excerpt::{Excerpt, Ranks, Show},
@@ -149,7 +151,7 @@ impl Tx<'_> {
     /// # Panics
     /// If the key holds a string, or a rank is out of range.
     #[inline]
-    pub(crate) fn edit(&mut self, key: Key<'_>, head: Head, edit: &mut Edit) {
+    pub(crate) fn edit(&mut self, key: Key<'_>, head: CollectionHeader, edit: &mut Edit) {
         match self.tables.edited(self.db, key) {
             _ if edit.is_empty() => {}
             // On a node other than the leader, the command may have treated a key as absent that has only expired.
@@ -175,7 +177,7 @@ impl Tx<'_> {
         let waiters = self.waiters.take();
         self.use_up((key, held), held.stamp.1, edit);
         self.waiters = waiters;
-        self.tables.note_quiet_edit((self.db, key), held.stamp.0);
+        self.tables.record_quiet_edit((self.db, key), held.stamp.0);
     }
 
     /// Replaces whatever a key holds with a new collection that has the expiry time `end`, and the elements that `edit`
@@ -183,7 +185,7 @@ impl Tx<'_> {
     pub(crate) fn put_collection(
         &mut self,
         key: Key<'_>,
-        (head, end): (Head, Option<u64>),
+        (head, end): (CollectionHeader, Option<u64>),
         edit: &mut Edit,
     ) {
         if edit.steps().effect_on(0).expect("its ranks are in the collection").len == 0 {
@@ -227,7 +229,7 @@ impl Tx<'_> {
     #[inline]
     pub(super) fn edit_at(
         &mut self,
-        target: (Key<'_>, Edited),
+        target: (Key<'_>, EditTarget),
         end: Option<u64>,
         steps: Steps<'_>,
     ) {
@@ -239,7 +241,7 @@ impl Tx<'_> {
     /// Like [`Tx::edit_at`], but frees a large edit before the collection grows, which saves the memory of one copy of
     /// its elements.
     #[inline]
-    fn use_up(&mut self, target: (Key<'_>, Edited), end: Option<u64>, edit: &mut Edit) {
+    fn use_up(&mut self, target: (Key<'_>, EditTarget), end: Option<u64>, edit: &mut Edit) {
         if let Some(logged) = self.log_edit(target, end, edit.steps()) {
             edit.release();
             self.apply_logged(target, logged);
@@ -251,7 +253,7 @@ impl Tx<'_> {
     #[inline(always)]
     fn log_edit(
         &mut self,
-        (key, held): (Key<'_>, Edited),
+        (key, held): (Key<'_>, EditTarget),
         expires_at_ms: Option<u64>,
         steps: Steps<'_>,
     ) -> Option<LoggedEdit> {
@@ -269,7 +271,7 @@ impl Tx<'_> {
     }
 
     #[inline(always)]
-    fn apply_logged(&mut self, (key, held): (Key<'_>, Edited), logged: LoggedEdit) {
+    fn apply_logged(&mut self, (key, held): (Key<'_>, EditTarget), logged: LoggedEdit) {
         let steps = Steps(&self.changes[logged.steps_at..]);
         self.tables.edit((self.db, key), held, logged.stamp, (steps.iter(), logged.removed));
         self.on_change(key);

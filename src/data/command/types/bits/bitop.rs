@@ -31,7 +31,7 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let (target, mut size, mut sources) = (key(tx, args, 2)?, 0, BTreeMap::new());
     for at in 3..args.len() {
         let source = key(tx, args, at)?;
-        size = size.max(tx.read_part(source)?.map_or(0, |held| held.value.len()));
+        size = size.max(tx.read_part(source)?.map_or(0, |current| current.value.len()));
         // Each source is read at most once: a repeat changes nothing in AND and OR, and cancels the source in XOR.
         let counts: &mut bool = sources.entry(source.bytes).or_default();
         *counts = !*counts || operator != Operator::Xor;
@@ -39,7 +39,7 @@ pub(super) fn bitop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     sources.retain(|_, counts| *counts);
     let mut result = Vec::with_capacity(size);
     for (at, source) in sources.into_keys().enumerate() {
-        let source = tx.get(tx.key(source))?.map_or(&[][..], |held| held.value);
+        let source = tx.get(tx.key(source))?.map_or(&[][..], |current| current.value);
         operator.combine(&mut result, source, at == 0);
     }
     result.resize(size, 0);
@@ -54,8 +54,9 @@ fn store(tx: &mut Tx<'_>, key: Key<'_>, new: &[u8]) {
         tx.delete(key);
         return;
     }
-    let held = tx.get(key).ok().flatten().filter(|held| held.expires_at_ms.is_none());
-    let changed = held.and_then(|held| Some((held.value.len(), difference(held.value, new)?)));
+    let current = tx.get(key).ok().flatten().filter(|current| current.expires_at_ms.is_none());
+    let changed =
+        current.and_then(|current| Some((current.value.len(), difference(current.value, new)?)));
     match changed.filter(|(_, part)| part.len() <= new.len() / 2) {
         Some((size, part)) => tx.splice((key, size), part.start, &new[part]),
         None => tx.put(key, new, None),
@@ -117,7 +118,7 @@ pub(super) fn bitpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
         _ => 8,
     };
     let end = (args.len() > 4).then(|| number(args, 4)).transpose()?;
-    let Some(value) = tx.read_part(key(tx, args, 1)?)?.map(|held| held.value) else {
+    let Some(value) = tx.read_part(key(tx, args, 1)?)?.map(|current| current.value) else {
         reply.integer(if wants_one { -1 } else { 0 });
         return Ok(());
     };

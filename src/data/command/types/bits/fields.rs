@@ -46,7 +46,7 @@ enum Overflow {
 
 /// A string, and the bytes that have been written over it.
 #[derive(Debug)]
-struct Draft<'v> {
+struct PatchedString<'v> {
     old: &'v [u8],
     new: BTreeMap<usize, u8>,
 }
@@ -60,7 +60,7 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
 ) -> Done<'a> {
     let (operations, key) = (parse(args)?, key(tx, args, 1)?);
     let (end, size_max) = (written_end(&operations), tx.limits.value_size_max);
-    let held = match end {
+    let current = match end {
         Some(_) if !MAY_WRITE => {
             return Err(Fixed("ERR BITFIELD_RO only supports the GET subcommand"));
         }
@@ -70,7 +70,8 @@ pub(super) fn bitfield<'a, const MAY_WRITE: bool>(
     if end > Some(size_max) {
         return Err(Fixed(TOO_LONG));
     }
-    let mut draft = Draft { old: held.map_or(&[], |held| held.value), new: BTreeMap::new() };
+    let mut draft =
+        PatchedString { old: current.map_or(&[], |current| current.value), new: BTreeMap::new() };
     let mut size = draft.old.len();
     // As in Redis, the string grows even for an operation that overflows and fails.
     draft.new.extend(end.filter(|end| *end > size).map(|end| (end - 1, 0)));
@@ -167,17 +168,17 @@ impl Field {
         (1 << self.bits) - 1
     }
 
-    const fn least(self) -> i128 {
+    const fn min(self) -> i128 {
         if self.is_signed { -(1 << (self.bits - 1)) } else { 0 }
     }
 
     /// Wraps `number` into the field's range by keeping its lowest bits.
     const fn wrap(self, number: i128) -> i128 {
-        ((number - self.least()) & self.mask()) + self.least()
+        ((number - self.min()) & self.mask()) + self.min()
     }
 
     fn fit(self, number: i128, overflow: Overflow) -> Option<i128> {
-        let nearest = number.clamp(self.least(), self.least() + self.mask());
+        let nearest = number.clamp(self.min(), self.min() + self.mask());
         match overflow {
             Overflow::Fail => (nearest == number).then_some(number),
             Overflow::Saturate => Some(nearest),
@@ -186,7 +187,7 @@ impl Field {
     }
 }
 
-impl Draft<'_> {
+impl PatchedString<'_> {
     /// Applies one operation and returns its result, or `None` if it overflows under OVERFLOW FAIL.
     fn run(&mut self, field: Field, operation: Operation) -> Option<i128> {
         let around = field.bytes().fold(0, |bits, at| bits << 8 | i128::from(self.byte(at)));

@@ -9,7 +9,7 @@ use crate::{
     rdb::{Consumer, Group, Id, Pending, Stream, Value},
     store::{
         sequence::Edit,
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
 };
 use base::rng::Rng;
@@ -33,19 +33,19 @@ pub fn value_of(collection: Collection<'_>) -> Value {
 }
 
 /// Builds a new collection from `value`. Returns `None` for a string, and for an inconsistent stream.
-pub(super) fn build(rng: &mut Rng, value: &Value) -> Option<(Head, Edit)> {
+pub(super) fn build(rng: &mut Rng, value: &Value) -> Option<(CollectionHeader, Edit)> {
     Some(match value {
         Value::Hash(all) => hashes::build(rng, all.pairs(0..all.len()).collect()),
         Value::List(all) => {
             let mut edit = Edit::new();
             all.iter().for_each(|element| edit.push(&[element]));
-            (Head::plain(Kind::List), edit)
+            (CollectionHeader::plain(Kind::List), edit)
         }
         Value::Set(all) => sets::build(rng, all.iter().collect()),
         Value::SortedSet(members, scores) => {
             sorted_sets::build(rng, members.iter().zip(scores.iter().copied()).collect())
         }
-        Value::Stream(stream) => streams::build(&whole_of(stream))?,
+        Value::Stream(stream) => streams::build(&owned_stream_of(stream))?,
         Value::String(_) => return None,
     })
 }
@@ -88,7 +88,7 @@ fn group_of(WholeGroup { name, last_id, entries_read, consumers }: WholeGroup) -
     group
 }
 
-fn whole_of(stream: &Stream) -> Whole {
+fn owned_stream_of(stream: &Stream) -> Whole {
     let entries = stream.entries.iter().map(|(at, some)| {
         let fields =
             stream.fields.pairs(some.clone()).map(|(name, value)| (name.to_vec(), value.to_vec()));
@@ -99,11 +99,11 @@ fn whole_of(stream: &Stream) -> Whole {
         last_id: id(stream.last),
         max_deleted_id: id(stream.deleted_max),
         entries_added: stream.added,
-        groups: stream.groups.iter().map(whole_group_of).collect(),
+        groups: stream.groups.iter().map(owned_group_of).collect(),
     }
 }
 
-fn whole_group_of(group: &Group) -> WholeGroup {
+fn owned_group_of(group: &Group) -> WholeGroup {
     let mut consumers = Vec::from_iter(group.consumers.iter().cloned().map(
         |Consumer { name, seen_ms, active_ms }| WholeConsumer {
             name,

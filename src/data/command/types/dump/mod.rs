@@ -43,11 +43,11 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
     let value = match tx.read_any(key) {
         None => None,
-        Some((None, held)) => Some(Value::String(held.value.to_vec())),
+        Some((None, current)) => Some(Value::String(current.value.to_vec())),
         Some((Some(_), _)) => {
-            let held = tx.peek(key);
-            held.map_or(Ok(()), |held| check_size(tx.reply_room(), held))?;
-            held.map(convert::value_of)
+            let current = tx.peek(key);
+            current.map_or(Ok(()), |current| check_size(tx.reply_room(), current))?;
+            current.map(convert::value_of)
         }
     };
     // The copy of the value is freed before the reply is written.
@@ -56,18 +56,18 @@ fn dump<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
 }
 
 /// Checks that the payload of a collection fits into a reply.
-fn check_size(mut room: Room, held: Collection<'_>) -> Done<'static> {
-    let total = held.elements.size();
-    match held.head.kind {
+fn check_size(mut room: Room, current: Collection<'_>) -> Done<'static> {
+    let total = current.elements.size();
+    match current.head.kind {
         Kind::Hash | Kind::List | Kind::Set => {
-            room.check(total, held.elements.iter().map(<[u8]>::len))
+            room.check(total, current.elements.iter().map(<[u8]>::len))
         }
         // The stored size is misleading for these types: a sorted set may store a member twice, and a stream stores its
         // field names only once.
         Kind::SortedSet => {
-            room.check(total, sorted_sets::members(held).map(|(member, _)| member.len()))
+            room.check(total, sorted_sets::members(current).map(|(member, _)| member.len()))
         }
-        Kind::Stream => room.take_all(streams::entry_sizes(held)),
+        Kind::Stream => room.take_all(streams::entry_sizes(current)),
     }
 }
 

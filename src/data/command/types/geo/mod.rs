@@ -15,11 +15,11 @@ mod query;
 mod search;
 
 use crate::command::spec::{Spec, rows};
-use query::Form;
+use query::SearchCommand;
 use search::search;
 
-const RADIUS: Form = Form::Radius { may_store: true };
-const MEMBER: Form = Form::Member { may_store: true };
+const RADIUS: SearchCommand = SearchCommand::Radius { may_store: true };
+const MEMBER: SearchCommand = SearchCommand::Member { may_store: true };
 
 pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
     "geoadd" -5 [1 0 1 Change] "write denyoom" "geo"
@@ -36,21 +36,21 @@ pub(in crate::command) const ROWS: &[Spec] = rows! { Geo
         locations::geodist;
     "geosearch" -7 [1 0 1 Read] "readonly" "geo"
         "GEOSEARCH key centre shape [options]" "Find places around FROMMEMBER or FROMLONLAT, BYRADIUS or BYBOX"
-        |tx, args, reply| search(tx, args, Form::Search, reply);
+        |tx, args, reply| search(tx, args, SearchCommand::Search, reply);
     "geosearchstore" -8 [1 0 1 Overwrite, 2 0 1 Read] "write denyoom" "geo"
         "GEOSEARCHSTORE to from centre shape ..." "Like GEOSEARCH, but store the places or, with STOREDIST, distances"
-        |tx, args, reply| search(tx, args, Form::SearchStore, reply);
+        |tx, args, reply| search(tx, args, SearchCommand::SearchStore, reply);
     "georadius" -6 [1 0 1 Read, 6 0 1 Overwrite "STORE", 6 0 1 Overwrite "STOREDIST"] "write denyoom movablekeys" "geo"
         "GEORADIUS key lon lat radius unit ..." "Find the places around a point, and perhaps STORE them"
         |tx, args, reply| search(tx, args, RADIUS, reply), |args| RADIUS.keys(args);
     "georadius_ro" -6 [1 0 1 Read] "readonly" "geo"
         "GEORADIUS_RO key lon lat radius unit ..." "Like GEORADIUS, but without STORE"
-        |tx, args, reply| search(tx, args, Form::Radius { may_store: false }, reply);
+        |tx, args, reply| search(tx, args, SearchCommand::Radius { may_store: false }, reply);
     "georadiusbymember" -5 [1 0 1 Read, 5 0 1 Overwrite "STORE", 5 0 1 Overwrite "STOREDIST"]
         "write denyoom movablekeys" "geo"
         "GEORADIUSBYMEMBER key member radius unit" "Like GEORADIUS, but around a member"
         |tx, args, reply| search(tx, args, MEMBER, reply), |args| MEMBER.keys(args);
     "georadiusbymember_ro" -5 [1 0 1 Read] "readonly" "geo"
         "GEORADIUSBYMEMBER_RO key member r unit" "Like GEORADIUSBYMEMBER, but without STORE"
-        |tx, args, reply| search(tx, args, Form::Member { may_store: false }, reply);
+        |tx, args, reply| search(tx, args, SearchCommand::Member { may_store: false }, reply);
 };

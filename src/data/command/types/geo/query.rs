@@ -17,7 +17,7 @@ use base::proto::Args;
 
 /// Which search command is being parsed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum SearchCommand {
     /// GEORADIUSBYMEMBER.
     Member {
         may_store: bool,
@@ -55,7 +55,7 @@ pub(super) struct Query {
     shape: Option<Shape>,
 }
 
-impl Form {
+impl SearchCommand {
     /// Returns the argument index of the key that is searched.
     pub(super) fn source(self) -> usize {
         1 + usize::from(self == Self::SearchStore)
@@ -96,34 +96,34 @@ impl Form {
 impl Query {
     /// Parses the arguments of a search in `set`. The returned area is meaningless if the set does not exist.
     pub(super) fn parse<'a>(
-        form: Form,
+        form: SearchCommand,
         args: Args<'a>,
         set: SortedSet<'_>,
     ) -> Checked<'a, (Self, Area)> {
         let mut query =
-            Self { target: (form == Form::SearchStore).then_some(1), ..Self::default() };
+            Self { target: (form == SearchCommand::SearchStore).then_some(1), ..Self::default() };
         match form {
             // If the key does not exist, Redis does not validate the radius.
-            Form::Member { .. } if set.is_empty() => {
+            SearchCommand::Member { .. } if set.is_empty() => {
                 (query.centre, query.shape) =
                     (Some(Point::default()), Some(Shape::Circle { radius_m: 0.0 }));
             }
-            Form::Member { .. } => {
-                query.centre = Some(place_of(set, word(args, 2))?);
+            SearchCommand::Member { .. } => {
+                query.centre = Some(location_of(set, word(args, 2))?);
                 query.take_circle(args.from(3))?;
             }
-            Form::Radius { .. } => {
+            SearchCommand::Radius { .. } => {
                 query.centre = Some(point(args.from(2))?);
                 query.take_circle(args.from(4))?;
             }
-            Form::Search | Form::SearchStore => {}
+            SearchCommand::Search | SearchCommand::SearchStore => {}
         }
         let mut at = form.first_option();
         while at < args.len() {
             at += 1 + query.take_option(form, (args, at), set)?;
         }
         if query.target.is_some() && query.details() > 0 {
-            let name = if form == Form::SearchStore {
+            let name = if form == SearchCommand::SearchStore {
                 "GEOSEARCHSTORE"
             } else {
                 "STORE option in GEORADIUS"
@@ -154,7 +154,7 @@ impl Query {
     /// Parses the option at index `at`, and returns the number of its arguments.
     fn take_option<'a>(
         &mut self,
-        form: Form,
+        form: SearchCommand,
         (args, at): (Args<'a>, usize),
         set: SortedSet<'_>,
     ) -> Checked<'a, usize> {
@@ -165,7 +165,7 @@ impl Query {
             option if is(option, "any") => self.takes_any = true,
             option if is(option, "asc") => self.order = Some(Order::Nearest),
             option if is(option, "desc") => self.order = Some(Order::Farthest),
-            option if is(option, "storedist") && form == Form::SearchStore => {
+            option if is(option, "storedist") && form == SearchCommand::SearchStore => {
                 self.stores_distance = true
             }
             option if is(option, "count") && at + 1 < args.len() => {
@@ -177,7 +177,7 @@ impl Query {
                 (self.target, self.stores_distance) = (Some(at + 1), is(option, "storedist"));
                 return Ok(1);
             }
-            option if matches!(form, Form::Search | Form::SearchStore) => {
+            option if matches!(form, SearchCommand::Search | SearchCommand::SearchStore) => {
                 return self.take_area(option, args.from(at + 1), set);
             }
             _ => return Err(CommandError::Syntax),
@@ -195,8 +195,11 @@ impl Query {
     ) -> Checked<'static, usize> {
         let is_given = |name, words| is(option, name) && rest.len() >= words;
         if is_given("frommember", 1) && (self.centre.is_none() || self.is_from_member) {
-            self.centre =
-                Some(if set.is_empty() { Point::default() } else { place_of(set, word(rest, 0))? });
+            self.centre = Some(if set.is_empty() {
+                Point::default()
+            } else {
+                location_of(set, word(rest, 0))?
+            });
             self.is_from_member = true;
             Ok(1)
         } else if is_given("fromlonlat", 2) && !self.is_from_member {
@@ -234,6 +237,6 @@ impl Query {
     }
 }
 
-fn place_of(set: SortedSet<'_>, member: &[u8]) -> Checked<'static, Point> {
+fn location_of(set: SortedSet<'_>, member: &[u8]) -> Checked<'static, Point> {
     set.score(member).map(Point::of).ok_or(Fixed("ERR could not decode requested zset member"))
 }

@@ -8,7 +8,7 @@ use super::{
     area::Area,
     grid::Point,
     locations::{write_distance, write_point},
-    query::{Form, Order, Query},
+    query::{Order, Query, SearchCommand},
 };
 use crate::{
     command::types::{
@@ -30,7 +30,7 @@ struct Hit {
 pub(super) fn search<'a>(
     tx: &mut Tx<'_>,
     args: Args<'a>,
-    form: Form,
+    form: SearchCommand,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let source = key(tx, args, form.source())?;

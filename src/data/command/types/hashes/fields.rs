@@ -82,8 +82,8 @@ pub(super) fn hget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(super) fn hmget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, fields, mut room) = (key(tx, args, 1)?, args.from(2), tx.reply_room());
-    let held = Members::of(tx.read_collection(key, Hash)?, Hash);
-    let values: SmallVec<[_; 16]> = fields.iter().map(|field| held.value(field)).collect();
+    let current = Members::of(tx.read_collection(key, Hash)?, Hash);
+    let values: SmallVec<[_; 16]> = fields.iter().map(|field| current.value(field)).collect();
     room.take_all(values.iter().flatten().map(|value| value.len()))?;
     reply.array(values.len());
     values.into_iter().for_each(|value| value_or_null(value, reply));
@@ -133,7 +133,9 @@ pub(super) fn hscan<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 #[inline(always)]
 fn value_to_read<'a, 't>(tx: &'t mut Tx<'_>, args: Args<'a>) -> Checked<'a, Option<&'t [u8]>> {
     let key = key(tx, args, 1)?;
-    Ok(tx.read_collection(key, Hash)?.and_then(|held| Members::from(held).value(word(args, 2))))
+    Ok(tx
+        .read_collection(key, Hash)?
+        .and_then(|current| Members::from(current).value(word(args, 2))))
 }
 
 fn value_to_change<'a, 't>(
@@ -141,5 +143,5 @@ fn value_to_change<'a, 't>(
     key: Key<'_>,
     field: &[u8],
 ) -> Checked<'a, Option<&'t [u8]>> {
-    Ok(tx.collection(key, Hash)?.and_then(|held| Members::from(held).value(field)))
+    Ok(tx.collection(key, Hash)?.and_then(|current| Members::from(current).value(field)))
 }

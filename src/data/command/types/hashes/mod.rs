@@ -12,7 +12,7 @@ use crate::{
     command::spec::{Spec, rows},
     store::{
         sequence::Edit,
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
 };
 use base::rng::Rng;
@@ -79,7 +79,7 @@ pub(crate) fn field<'a>(hash: Collection<'a>, field: &[u8]) -> Option<&'a [u8]> 
 }
 
 /// Builds a new hash. A repeated field gets its last value.
-pub(crate) fn build(rng: &mut Rng, pairs: Vec<(&[u8], &[u8])>) -> (Head, Edit) {
+pub(crate) fn build(rng: &mut Rng, pairs: Vec<(&[u8], &[u8])>) -> (CollectionHeader, Edit) {
     members::build(rng.bits(), Kind::Hash, pairs.into_iter())
 }
 

@@ -23,9 +23,9 @@ const PATCHES_MAX: usize = 64;
 
 pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let key = key(tx, args, 1)?;
-    let held = tx.get_part(key)?;
-    let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
-    let (is_new, end) = (held.is_none(), held.and_then(|held| held.expires_at_ms));
+    let current = tx.get_part(key)?;
+    let sketch = current.map_or(Ok(Sketch::EMPTY), |current| Sketch::of(current.value))?;
+    let (is_new, end) = (current.is_none(), current.and_then(|current| current.expires_at_ms));
     let seen = args.from(2).iter().map(estimate::observe);
     let mut wanted: SmallVec<[_; 16]> =
         seen.filter(|seen| !sketch.is_dense() || sketch.patch(*seen).is_some()).collect();
@@ -53,8 +53,8 @@ pub(super) fn pfadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 /// index and value.
 fn patch<'a>(tx: &mut Tx<'_>, key: Key<'_>, wanted: &[(usize, u8)]) -> Done<'a> {
     for seen in wanted {
-        let Some(held) = tx.get_part(key)? else { break };
-        let sketch = Sketch::of(held.value)?;
+        let Some(current) = tx.get_part(key)? else { break };
+        let sketch = Sketch::of(current.value)?;
         let (mark, patch) = (sketch.bytes()[STALE_AT], sketch.patch(*seen));
         if mark & STALE == 0 {
             tx.splice((key, DENSE_SIZE), STALE_AT, &[mark | STALE]);
@@ -68,7 +68,7 @@ pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
     let estimate = if args.len() == 2 {
         tx.charge(0, REGISTERS);
         let key = key(tx, args, 1)?;
-        tx.read_part(key)?.map_or(Ok(0), |held| Sketch::of(held.value)?.count())?
+        tx.read_part(key)?.map_or(Ok(0), |current| Sketch::of(current.value)?.count())?
     } else {
         let (registers, mut histogram) = (&mut [0; REGISTERS], [0; 64]);
         merge(tx, args.from(1), registers)?;
@@ -82,15 +82,15 @@ pub(super) fn pfcount<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 pub(super) fn pfmerge<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (target, registers) = (key(tx, args, 1)?, &mut [0; REGISTERS]);
     let is_dense = merge(tx, args.from(1), registers)?;
-    let held = tx.get_part(target)?;
-    let sketch = held.map_or(Ok(Sketch::EMPTY), |held| Sketch::of(held.value))?;
+    let current = tx.get_part(target)?;
+    let sketch = current.map_or(Ok(Sketch::EMPTY), |current| Sketch::of(current.value))?;
     let bytes = if is_dense {
         sketch.dense_with(registers)
     } else {
         let runs = registers.chunk_by(u8::eq).map(|same| Run { value: same[0], len: same.len() });
         sketch.with_runs(&Vec::from_iter(runs))
     };
-    let end = held.and_then(|held| held.expires_at_ms);
+    let end = current.and_then(|current| current.expires_at_ms);
     tx.put(target, &bytes, end);
     reply.ok();
     Ok(())
@@ -101,10 +101,10 @@ fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Chec
     let (mut is_dense, mut met) = (false, BTreeSet::new());
     tx.charge(0, keys.len() * REGISTERS);
     for key in keys.iter() {
-        if let Some(held) = tx.read_part(tx.key(checked_key(key)?))?
+        if let Some(current) = tx.read_part(tx.key(checked_key(key)?))?
             && met.insert(key)
         {
-            let sketch = Sketch::of(held.value)?;
+            let sketch = Sketch::of(current.value)?;
             sketch.merge_into(registers)?;
             is_dense |= sketch.is_dense();
         }
@@ -115,8 +115,8 @@ fn merge<'a>(tx: &mut Tx<'_>, keys: Args<'a>, registers: &mut Registers) -> Chec
 pub(super) fn pfdebug<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (what, key) = (word(args, 1), key(tx, args, 2)?);
     tx.charge(0, REGISTERS);
-    let held = tx.get_part(key)?.ok_or(Fixed("ERR The specified key does not exist"))?;
-    let (sketch, end) = (Sketch::of(held.value)?, held.expires_at_ms);
+    let current = tx.get_part(key)?.ok_or(Fixed("ERR The specified key does not exist"))?;
+    let (sketch, end) = (Sketch::of(current.value)?, current.expires_at_ms);
     let is_dense = sketch.is_dense();
     if is(what, "encoding") {
         reply.simple(if is_dense { "dense" } else { "sparse" });

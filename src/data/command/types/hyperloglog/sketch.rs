@@ -79,7 +79,9 @@ impl<'a> Sketch<'a> {
         let mut at = 0;
         for Run { value, len } in self.runs()? {
             if value > 0 {
-                registers[at..at + len].iter_mut().for_each(|held| *held = value.max(*held));
+                registers[at..at + len]
+                    .iter_mut()
+                    .for_each(|current| *current = value.max(*current));
             }
             at += len;
         }

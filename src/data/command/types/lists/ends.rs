@@ -14,7 +14,7 @@ use crate::{
     store::{
         Key,
         sequence::Edit,
-        strong::{Head, Kind},
+        strong::{CollectionHeader, Kind},
     },
     tx::Tx,
 };
@@ -22,7 +22,7 @@ use base::proto::Args;
 
 pub(super) const LEFT: bool = true;
 pub(super) const RIGHT: bool = false;
-pub(super) const LIST: Head = Head::plain(Kind::List);
+pub(super) const LIST: CollectionHeader = CollectionHeader::plain(Kind::List);
 
 pub(super) fn push<'a, const IS_LEFT: bool, const CREATES: bool>(
     tx: &mut Tx<'_>,
@@ -51,41 +51,41 @@ pub(super) fn pop<'a, const IS_LEFT: bool>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let most = match args.len() {
+    let count_max = match args.len() {
         2 => None,
         3 => Some(at_least(args, 2, 0, NOT_POSITIVE)?),
         _ => return Err(wrong_count(args)),
     };
-    if !take(tx, (key(tx, args, 1)?, false), IS_LEFT, most, reply)? {
-        if most.is_some() { reply.null_list() } else { reply.null() }
+    if !take(tx, (key(tx, args, 1)?, false), IS_LEFT, count_max, reply)? {
+        if count_max.is_some() { reply.null_list() } else { reply.null() }
     }
     Ok(())
 }
 
-/// Pops one element and replies with it, or with an array of up to `most` elements if that is given. If `is_named` is
-/// set, the key precedes them in the reply. Returns false if the list does not exist.
+/// Pops one element and replies with it, or with an array of up to `count_max` elements if that is given. If `is_named`
+/// is set, the key precedes them in the reply. Returns false if the list does not exist.
 #[inline(always)]
 fn take<'a>(
     tx: &mut Tx<'_>,
     (key, is_named): (Key<'_>, bool),
     is_left: bool,
-    most: Option<usize>,
+    count_max: Option<usize>,
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
     let room = tx.reply_room();
     let Some(all) = tx.collection(key, Kind::List)?.map(|list| list.elements) else {
         return Ok(false);
     };
-    let (taken, edit) = (most.unwrap_or(1).min(all.len()), &mut Edit::new());
+    let (taken, edit) = (count_max.unwrap_or(1).min(all.len()), &mut Edit::new());
     let some = if is_left { 0..taken } else { all.len() - taken..all.len() };
-    if most.is_some() {
+    if count_max.is_some() {
         room.check(all.size(), all.range(some.clone()).map(<[u8]>::len))?;
     }
     if is_named {
         reply.array(2);
         reply.bulk(key.bytes);
     }
-    most.iter().for_each(|_| reply.array(taken));
+    count_max.iter().for_each(|_| reply.array(taken));
     if is_left {
         all.range(some.clone()).for_each(|element| reply.bulk(element));
     } else {
@@ -100,13 +100,13 @@ fn take<'a>(
 fn take_first<'a>(
     tx: &mut Tx<'_>,
     keys: Args<'a>,
-    (is_left, most): (bool, Option<usize>),
+    (is_left, count_max): (bool, Option<usize>),
     wait: Option<Option<u64>>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     if !tx.is_rerun_in_vain(keys.iter(), Kind::List) {
         for key in keys.iter() {
-            if take(tx, (tx.key(checked_key(key)?), true), is_left, most, reply)? {
+            if take(tx, (tx.key(checked_key(key)?), true), is_left, count_max, reply)? {
                 return Ok(());
             }
         }
@@ -132,10 +132,10 @@ pub(super) fn pop_several<'a, const BLOCKS: bool>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (keys, is_left, most) =
+    let (keys, is_left, count_max) =
         several_to_pop(args.from(1 + usize::from(BLOCKS)), ["left", "right"])?;
     let wait = BLOCKS.then(|| timeout(tx, word(args, 1))).transpose()?;
-    take_first(tx, keys, (is_left, Some(most)), wait, reply)
+    take_first(tx, keys, (is_left, Some(count_max)), wait, reply)
 }
 
 pub(super) fn lmove<'a, const BLOCKS: bool>(

@@ -42,18 +42,18 @@ fn rank(index: i64, len: usize) -> Option<usize> {
         .filter(|rank| *rank < len)
 }
 
-/// Returns the ranks of the elements that equal `wanted`, among the first `most` from one end. Skips the first
+/// Returns the ranks of the elements that equal `wanted`, among the first `count_max` from one end. Skips the first
 /// `skipped` matches, and returns at most `count`.
 fn search(
     tx: &mut Tx<'_>,
     (key, wanted): (Key<'_>, &[u8]),
-    (is_backwards, most): (bool, usize),
+    (is_backwards, count_max): (bool, usize),
     (skipped, count): (usize, usize),
 ) -> Vec<usize> {
     let (mut all, mut compared) = (again(tx, key).iter().enumerate(), 0);
     let each = std::iter::from_fn(|| if is_backwards { all.next_back() } else { all.next() });
     let equal =
-        each.take(most).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
+        each.take(count_max).inspect(|_| compared += 1).filter(|(_, element)| *element == wanted);
     let found: Vec<_> = equal.map(|(rank, _)| rank).skip(skipped).take(count).collect();
     // Each comparison costs about as much as reading a few bytes of a string.
     tx.charge(0, compared * 16);
@@ -89,7 +89,7 @@ pub(super) fn lindex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (mut nth, mut wanted, mut most) = (1, None, 0);
+    let (mut nth, mut wanted, mut count_max) = (1, None, 0);
     for at in (3..args.len()).step_by(2) {
         match word(args, at) {
             _ if at + 1 == args.len() => return Err(CommandError::Syntax),
@@ -97,7 +97,7 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
                 wanted = Some(at_least(args, at + 1, 0, "ERR COUNT can't be negative")?)
             }
             option if is(option, "maxlen") => {
-                most = at_least(args, at + 1, 0, "ERR MAXLEN can't be negative")?
+                count_max = at_least(args, at + 1, 0, "ERR MAXLEN can't be negative")?
             }
             option if is(option, "rank") => {
                 nth = match signed(args, at + 1)? {
@@ -109,10 +109,10 @@ pub(super) fn lpos<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
         }
     }
     let (key, all_if_zero) =
-        (key(tx, args, 1)?, |most: usize| if most == 0 { usize::MAX } else { most });
+        (key(tx, args, 1)?, |count_max: usize| if count_max == 0 { usize::MAX } else { count_max });
     read(tx, key)?;
     let taken = (nth.unsigned_abs() as usize - 1, wanted.map_or(1, all_if_zero));
-    let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(most)), taken);
+    let found = search(tx, (key, word(args, 2)), (nth < 0, all_if_zero(count_max)), taken);
     match wanted {
         Some(_) => reply.array(found.len()),
         None if found.is_empty() => reply.null(),
@@ -148,10 +148,10 @@ pub(super) fn linsert<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>)
 }
 
 pub(super) fn lrem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (most, key, mut edit) = (signed(args, 2)?, key(tx, args, 1)?, Edit::new());
+    let (count_max, key, mut edit) = (signed(args, 2)?, key(tx, args, 1)?, Edit::new());
     let len = to_change(tx, key)?.len();
-    let taken = (0, if most == 0 { len } else { most.unsigned_abs() as usize });
-    let mut found = search(tx, (key, word(args, 3)), (most < 0, len), taken);
+    let taken = (0, if count_max == 0 { len } else { count_max.unsigned_abs() as usize });
+    let mut found = search(tx, (key, word(args, 3)), (count_max < 0, len), taken);
     found.sort_unstable();
     // Remove from the right, so that the remaining ranks stay valid.
     for run in found.chunk_by(|a, b| a + 1 == *b).rev() {

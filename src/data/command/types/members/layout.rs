@@ -6,7 +6,7 @@ use crate::{
     command::types::hashed::{HASH_SIZE, hash},
     store::{
         sequence::{Sequence, split_varint, write_varint},
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
 };
 use base::proto::integer;
@@ -17,13 +17,13 @@ pub(in crate::command::types) type Pair<'a> = (&'a [u8], &'a [u8]);
 /// A set or a hash. A missing key is represented as an empty collection in the small layout.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::command::types) struct Members<'a> {
-    pub(in crate::command::types) head: Head,
+    pub(in crate::command::types) head: CollectionHeader,
     pub(in crate::command::types) elements: Sequence<'a>,
 }
 
 /// The position of a member, or the position at which it would be inserted.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Spot<'a> {
+pub(super) struct Position<'a> {
     pub(super) rank: usize,
     /// The member's value, or `None` if the member is absent.
     pub(super) value: Option<&'a [u8]>,
@@ -38,9 +38,9 @@ impl<'a> From<Collection<'a>> for Members<'a> {
 
 impl<'a> Members<'a> {
     #[inline(always)]
-    pub(in crate::command::types) fn of(held: Option<Collection<'a>>, kind: Kind) -> Self {
-        held.map_or_else(
-            || Self { head: Head::plain(kind), elements: Sequence::default() },
+    pub(in crate::command::types) fn of(current: Option<Collection<'a>>, kind: Kind) -> Self {
+        current.map_or_else(
+            || Self { head: CollectionHeader::plain(kind), elements: Sequence::default() },
             Self::from,
         )
     }
@@ -74,13 +74,13 @@ impl<'a> Members<'a> {
     /// Whether this is a set in the small layout that contains only integers.
     #[inline]
     pub(in crate::command::types) fn is_of_integers(self) -> bool {
-        self.head == Head::plain(Kind::Set)
+        self.head == CollectionHeader::plain(Kind::Set)
             && self.elements.iter().next_back().is_none_or(|last| integer(last).is_some())
     }
 
     /// Finds `member`. `hash` must be what [`hash_in`] returns for it.
     #[inline]
-    pub(super) fn find(self, hash: u32, member: &[u8]) -> Spot<'a> {
+    pub(super) fn find(self, hash: u32, member: &[u8]) -> Position<'a> {
         if self.head.seed.is_some() {
             return self.find_hashed(hash.to_be_bytes(), member);
         }
@@ -92,43 +92,43 @@ impl<'a> Members<'a> {
         // Members often differ only at their ends, and comparing the last byte first needs no function call.
         let is_it = |own: &[u8]| own.last() == member.last() && own == member;
         match self.pairs().enumerate().find(|(_, (own, _))| is_it(own)) {
-            Some((rank, (_, value))) => Spot { rank, value: Some(value) },
-            None => Spot { rank: self.len(), value: None },
+            Some((rank, (_, value))) => Position { rank, value: Some(value) },
+            None => Position { rank: self.len(), value: None },
         }
     }
 
     #[inline]
-    fn find_hashed(self, hash: [u8; HASH_SIZE], member: &[u8]) -> Spot<'a> {
+    fn find_hashed(self, hash: [u8; HASH_SIZE], member: &[u8]) -> Position<'a> {
         let rest = self.elements.seek(&hash);
         let mut rank = rest.rank();
         for element in rest.take_while(|element| element.first_chunk() == Some(&hash)) {
             let (own, value) = split(self.head, element);
             match order(self.head.kind, own, member) {
                 Ordering::Less => rank += 1,
-                Ordering::Equal => return Spot { rank, value: Some(value) },
+                Ordering::Equal => return Position { rank, value: Some(value) },
                 Ordering::Greater => break,
             }
         }
-        Spot { rank, value: None }
+        Position { rank, value: None }
     }
 
-    fn find_integer(self, number: i64) -> Spot<'a> {
+    fn find_integer(self, number: i64) -> Position<'a> {
         let (mut low, mut high) = (0, self.len());
         while low < high {
             let middle = low.midpoint(high);
             match self.elements.get(middle).and_then(integer).map(|own| own.cmp(&number)) {
                 Some(Ordering::Less) => low = middle + 1,
-                Some(Ordering::Equal) => return Spot { rank: middle, value: Some(&[]) },
+                Some(Ordering::Equal) => return Position { rank: middle, value: Some(&[]) },
                 Some(Ordering::Greater) | None => high = middle,
             }
         }
-        Spot { rank: low, value: None }
+        Position { rank: low, value: None }
     }
 }
 
 /// The hash of a member, or 0 in the small layout.
 #[inline(always)]
-pub(super) fn hash_in(head: Head, member: &[u8]) -> u32 {
+pub(super) fn hash_in(head: CollectionHeader, member: &[u8]) -> u32 {
     head.seed.map_or(0, |seed| u32::from_be_bytes(hash(seed, member)))
 }
 
@@ -149,7 +149,7 @@ impl Deref for Prefix {
 }
 
 #[inline(always)]
-pub(super) fn prefix(head: Head, hash: u32, member: &[u8]) -> Prefix {
+pub(super) fn prefix(head: CollectionHeader, hash: u32, member: &[u8]) -> Prefix {
     let (mut bytes, mut size) = ([0; 16], head.seed.map_or(0, |_| HASH_SIZE));
     bytes[..HASH_SIZE].copy_from_slice(&hash.to_be_bytes());
     if head.kind == Kind::Hash {
@@ -159,7 +159,7 @@ pub(super) fn prefix(head: Head, hash: u32, member: &[u8]) -> Prefix {
 }
 
 #[inline(always)]
-pub(super) fn split(head: Head, element: &[u8]) -> Pair<'_> {
+pub(super) fn split(head: CollectionHeader, element: &[u8]) -> Pair<'_> {
     let rest = element.get(head.seed.map_or(0, |_| HASH_SIZE)..).unwrap_or_default();
     if head.kind != Kind::Hash {
         return (rest, &[]);
@@ -173,7 +173,11 @@ pub(super) fn split(head: Head, element: &[u8]) -> Pair<'_> {
 #[inline]
 pub(super) fn order(kind: Kind, member: &[u8], other: &[u8]) -> Ordering {
     if kind == Kind::Hash && member.len() != other.len() {
-        prefix(Head::plain(kind), 0, member).cmp(&prefix(Head::plain(kind), 0, other))
+        prefix(CollectionHeader::plain(kind), 0, member).cmp(&prefix(
+            CollectionHeader::plain(kind),
+            0,
+            other,
+        ))
     } else {
         member.cmp(other)
     }

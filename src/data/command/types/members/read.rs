@@ -29,8 +29,8 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
 ) -> Done<'a> {
     let key = key(tx, args, 1)?;
     let (room, whole_size_max) = (tx.reply_room(), tx.whole_size_max);
-    let held = Members::of(tx.read_collection(key, kind)?, kind);
-    let (len, size) = (held.len(), held.elements.size());
+    let current = Members::of(tx.read_collection(key, kind)?, kind);
+    let (len, size) = (current.len(), current.elements.size());
     let begin = |reply: Reply<'_, '_>| match kind {
         Kind::Set => reply.set(len),
         _ if MEMBERS && VALUES => reply.map(len),
@@ -38,13 +38,15 @@ pub(in crate::command::types) fn all<'a, const MEMBERS: bool, const VALUES: bool
     };
     if size > whole_size_max {
         begin(reply);
-        return tx.answer_in_slices((key, (0..len, false)), reply, |held, slice| {
-            slice.each(|element, reply| show::<MEMBERS, VALUES>(split(held.head, element), reply));
+        return tx.answer_in_slices((key, (0..len, false)), reply, |current, slice| {
+            slice.each(|element, reply| {
+                show::<MEMBERS, VALUES>(split(current.head, element), reply)
+            });
         });
     }
-    room.check(size, held.pairs().map(|pair| reply_size(pair, MEMBERS, VALUES)))?;
+    room.check(size, current.pairs().map(|pair| reply_size(pair, MEMBERS, VALUES)))?;
     begin(reply);
-    held.pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
+    current.pairs().for_each(|pair| show::<MEMBERS, VALUES>(pair, reply));
     Ok(())
 }
 
@@ -65,11 +67,11 @@ pub(in crate::command::types) fn random_one<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let bits = tx.rng.bits();
-    let Some(held) = tx.read_collection(key, kind)?.map(Members::from) else {
+    let Some(current) = tx.read_collection(key, kind)?.map(Members::from) else {
         reply.null();
         return Ok(());
     };
-    reply.bulk(held.at(held.rank_by(bits)).0);
+    reply.bulk(current.at(current.rank_by(bits)).0);
     Ok(())
 }
 
@@ -82,9 +84,9 @@ pub(in crate::command::types) fn random<'a>(
 ) -> Done<'a> {
     let len = Members::of(tx.read_collection(key, kind)?, kind).len();
     let ranks = RandomRanks::draw(tx.rng, len, count);
-    let (held, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
-    ranks.check(tx.reply_room(), held.elements.size(), |rank| {
-        reply_size(held.at(rank), true, with_values)
+    let (current, is_nested) = (Members::of(tx.peek(key), kind), reply.style() == Style::Resp3);
+    ranks.check(tx.reply_room(), current.elements.size(), |rank| {
+        reply_size(current.at(rank), true, with_values)
     })?;
     let wanted = ranks.len();
     reply.array(if with_values && !is_nested { 2 * wanted } else { wanted });
@@ -92,7 +94,7 @@ pub(in crate::command::types) fn random<'a>(
         if with_values && is_nested {
             reply.array(2);
         }
-        write(held.at(rank), with_values, reply);
+        write(current.at(rank), with_values, reply);
     }
     Ok(())
 }
@@ -105,17 +107,17 @@ pub(in crate::command::types) fn scan<'a>(
 ) -> Done<'a> {
     let (mut scan, key) = (Scan::new(args)?, key(tx, args, 1)?);
     let (mut limit, mut room) = (Scan::time_limit(tx, args), tx.reply_room());
-    let held = Members::of(tx.read_collection(key, kind)?, kind);
-    if held.len() > 0 {
+    let current = Members::of(tx.read_collection(key, kind)?, kind);
+    if current.len() > 0 {
         scan = scan.with_options(args)?;
     }
-    let (page, cursor) = match held.head.seed {
-        Some(_) => scan.page(held.elements.seek(&scan.start()), 0),
-        None => (held.elements.iter().collect(), 0),
+    let (page, cursor) = match current.head.seed {
+        Some(_) => scan.page(current.elements.seek(&scan.start()), 0),
+        None => (current.elements.iter().collect(), 0),
     };
     let (seen, size) = (page.len(), page.iter().map(|element| element.len()).sum());
     let (page, with_values) =
-        (page.into_iter().map(|element| split(held.head, element)), kind == Kind::Hash);
+        (page.into_iter().map(|element| split(current.head, element)), kind == Kind::Hash);
     let page = Vec::from_iter(page.filter(|(member, _)| scan.matches(member, &mut limit)));
     if !limit.has_passed() {
         room.take_all(page.iter().map(|pair| reply_size(*pair, true, with_values)))?;

@@ -5,13 +5,13 @@
 
 use smallvec::SmallVec;
 
-use super::layout::{Members, Pair, Spot, hash_in, order, prefix};
+use super::layout::{Members, Pair, Position, hash_in, order, prefix};
 use crate::{
     command::{error::CommandError, types::words::Checked},
     store::{
         Key,
         sequence::Edit,
-        strong::{Head, Kind},
+        strong::{CollectionHeader, Kind},
     },
     tx::Tx,
 };
@@ -44,19 +44,20 @@ pub(in crate::command::types) fn put<'a, 'p>(
     (key, kind): (Key<'_>, Kind),
     pairs: impl ExactSizeIterator<Item = Pair<'p>> + Clone,
 ) -> Checked<'a, usize> {
-    let longest = pairs.clone().fold(0, |most, pair| pair.0.len().max(pair.1.len()).max(most));
+    let longest =
+        pairs.clone().fold(0, |count_max, pair| pair.0.len().max(pair.1.len()).max(count_max));
     if longest > tx.limits.value_size_max {
         return Err(CommandError::ValueSize { size: longest, limit: tx.limits.value_size_max });
     }
-    let held = Members::of(tx.collection(key, kind)?, kind);
-    let (head, len, edit) = (held.head, held.len(), &mut Edit::new());
+    let current = Members::of(tx.collection(key, kind)?, kind);
+    let (head, len, edit) = (current.head, current.len(), &mut Edit::new());
     if head.seed.is_none() && (longest > SMALL_SIZE_MAX || pairs.len() > SMALL_LEN_MAX) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
     let mut added = 0;
     let mut write = |entry: Entry<'_>| {
-        let spot = held.find(entry.hash, entry.member);
-        added += usize::from(step(head, entry, (spot, added), edit));
+        let position = current.find(entry.hash, entry.member);
+        added += usize::from(step(head, entry, (position, added), edit));
     };
     if pairs.len() == 1 {
         entries(head, pairs.clone()).for_each(write);
@@ -65,7 +66,8 @@ pub(in crate::command::types) fn put<'a, 'p>(
         arrange(head, all);
         all.iter().copied().for_each(&mut write);
     }
-    let are_integers = || held.is_of_integers() && are_integers(pairs.clone().map(|pair| pair.0));
+    let are_integers =
+        || current.is_of_integers() && are_integers(pairs.clone().map(|pair| pair.0));
     if head.seed.is_none() && added > 0 && !is_few(kind, len + added, are_integers) {
         return Ok(rewrite(tx, (key, kind), pairs));
     }
@@ -76,15 +78,20 @@ pub(in crate::command::types) fn put<'a, 'p>(
 /// Adds the edit step for one member. `added` is the number of members that the edit has inserted so far. Returns
 /// whether the member is new.
 #[inline(always)]
-fn step(head: Head, entry: Entry<'_>, (spot, added): (Spot<'_>, usize), edit: &mut Edit) -> bool {
+fn step(
+    head: CollectionHeader,
+    entry: Entry<'_>,
+    (position, added): (Position<'_>, usize),
+    edit: &mut Edit,
+) -> bool {
     let parts = [&*prefix(head, entry.hash, entry.member), entry.member, entry.value];
-    match spot.value {
-        None => edit.insert(spot.rank + added, &parts),
+    match position.value {
+        None => edit.insert(position.rank + added, &parts),
         Some(_) if head.kind == Kind::Set => {}
         // A small hash appends its new fields, so the ranks of existing fields don't shift.
-        Some(_) => edit.replace(spot.rank + head.seed.map_or(0, |_| added), &parts),
+        Some(_) => edit.replace(position.rank + head.seed.map_or(0, |_| added), &parts),
     }
-    spot.value.is_none()
+    position.value.is_none()
 }
 
 /// [`put`] for a small collection that may have to become a large one.
@@ -94,12 +101,12 @@ fn rewrite<'p>(
     (key, kind): (Key<'_>, Kind),
     pairs: impl Iterator<Item = Pair<'p>>,
 ) -> usize {
-    let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|(_, held)| held.expires_at_ms));
-    let (held, mut all) = (Members::of(tx.peek(key), kind), Vec::new());
-    all.extend(held.pairs());
+    let (seed, end) = (tx.rng.bits(), tx.meet(key).and_then(|(_, current)| current.expires_at_ms));
+    let (current, mut all) = (Members::of(tx.peek(key), kind), Vec::new());
+    all.extend(current.pairs());
     pairs.for_each(|pair| all.push(pair));
     let (head, all) = laid_out(kind, seed, all.into_iter());
-    let (added, mut edit) = (all.len() - held.len(), pushes(head, &all));
+    let (added, mut edit) = (all.len() - current.len(), pushes(head, &all));
     drop(all);
     // Leave a set that already contains all these members untouched, so that WATCH is not triggered.
     if added > 0 || kind == Kind::Hash {
@@ -114,7 +121,7 @@ pub(in crate::command::types) fn build<'p>(
     seed: u64,
     kind: Kind,
     pairs: impl Iterator<Item = Pair<'p>>,
-) -> (Head, Edit) {
+) -> (CollectionHeader, Edit) {
     let (head, all) = laid_out(kind, seed, pairs);
     (head, pushes(head, &all))
 }
@@ -134,10 +141,11 @@ pub(in crate::command::types) fn remove<'a>(
     (key, kind): (Key<'_>, Kind),
     members: Args<'_>,
 ) -> Checked<'a, usize> {
-    let held = Members::of(tx.collection(key, kind)?, kind);
-    let spots = members.iter().map(|member| held.find(hash_in(held.head, member), member));
+    let current = Members::of(tx.collection(key, kind)?, kind);
+    let positions =
+        members.iter().map(|member| current.find(hash_in(current.head, member), member));
     let mut ranks: SmallVec<[usize; 16]> =
-        spots.filter_map(|spot| spot.value.map(|_| spot.rank)).collect();
+        positions.filter_map(|position| position.value.map(|_| position.rank)).collect();
     ranks.sort_unstable();
     ranks.dedup();
     remove_ranks(tx, (key, kind), &ranks);
@@ -154,12 +162,12 @@ pub(in crate::command::types) fn remove_ranks(
     for run in ranks.chunk_by(|rank, next| rank + 1 == *next).rev() {
         edit.remove(run[0]..run[0] + run.len());
     }
-    tx.edit(key, Head::plain(kind), edit);
+    tx.edit(key, CollectionHeader::plain(kind), edit);
 }
 
 #[inline(always)]
 fn entries<'p>(
-    head: Head,
+    head: CollectionHeader,
     pairs: impl Iterator<Item = Pair<'p>>,
 ) -> impl Iterator<Item = Entry<'p>> {
     pairs.zip(0..).map(move |((member, value), place)| Entry {
@@ -176,8 +184,8 @@ fn laid_out<'p>(
     kind: Kind,
     seed: u64,
     pairs: impl Iterator<Item = Pair<'p>>,
-) -> (Head, Entries<'p>) {
-    let large = Head { kind, seed: Some(seed) };
+) -> (CollectionHeader, Entries<'p>) {
+    let large = CollectionHeader { kind, seed: Some(seed) };
     let mut all = Entries::from_iter(entries(large, pairs));
     arrange(large, &mut all);
     let is_short = |entry: &Entry<'_>| entry.member.len().max(entry.value.len()) <= SMALL_SIZE_MAX;
@@ -186,12 +194,12 @@ fn laid_out<'p>(
         return (large, all);
     }
     sort_small(kind, &mut all);
-    (Head::plain(kind), all)
+    (CollectionHeader::plain(kind), all)
 }
 
 /// Sorts the entries into the order of the layout, and keeps one for each member, with its first position and its last
 /// value.
-fn arrange(head: Head, all: &mut Entries<'_>) {
+fn arrange(head: CollectionHeader, all: &mut Entries<'_>) {
     all.sort_unstable_by(|a, b| {
         let by_member = || order(head.kind, a.member, b.member).then(a.place.cmp(&b.place));
         a.hash.cmp(&b.hash).then_with(by_member)
@@ -216,7 +224,7 @@ fn sort_small(kind: Kind, all: &mut [Entry<'_>]) {
     });
 }
 
-fn pushes(head: Head, all: &[Entry<'_>]) -> Edit {
+fn pushes(head: CollectionHeader, all: &[Entry<'_>]) -> Edit {
     let mut edit = Edit::new();
     for entry in all {
         edit.push(&[&prefix(head, entry.hash, entry.member), entry.member, entry.value]);

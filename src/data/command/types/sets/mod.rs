@@ -15,7 +15,7 @@ use crate::{
     command::spec::{Spec, rows},
     store::{
         sequence::Edit,
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
 };
 use algebra::{DIFFERENCE, INTERSECTION, UNION};
@@ -84,7 +84,7 @@ pub(crate) fn contains(set: Collection<'_>, member: &[u8]) -> bool {
 }
 
 /// Builds a new set. `all` may contain duplicates.
-pub(crate) fn build(rng: &mut Rng, all: Vec<&[u8]>) -> (Head, Edit) {
+pub(crate) fn build(rng: &mut Rng, all: Vec<&[u8]>) -> (CollectionHeader, Edit) {
     members::build(rng.bits(), Kind::Set, all.into_iter().map(|member| (member, &[][..])))
 }
 

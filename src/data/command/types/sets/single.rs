@@ -28,10 +28,10 @@ pub(super) fn srem<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
 
 pub(super) fn smove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (source, target, member) = (key(tx, args, 1)?, key(tx, args, 2)?, word(args, 3));
-    let Some(held) = tx.collection(source, Set)?.map(Members::from) else {
+    let Some(current) = tx.collection(source, Set)?.map(Members::from) else {
         return count(false, reply);
     };
-    let is_member = held.value(member).is_some();
+    let is_member = current.value(member).is_some();
     tx.collection(target, Set)?;
     if is_member && source.bytes != target.bytes {
         members::put(tx, (target, Set), once((member, &[][..])))?;
@@ -41,30 +41,31 @@ pub(super) fn smove<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 }
 
 pub(super) fn spop<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let most = match args.len() {
+    let count_max = match args.len() {
         2 => return pop_one(tx, key(tx, args, 1)?, reply),
         3 => at_least(args, 2, 0, NOT_POSITIVE)?,
         _ => return Err(CommandError::Syntax),
     };
     let key = key(tx, args, 1)?;
     let len = Members::of(tx.collection(key, Set)?, Set).len();
-    let ranks = distinct_ranks(tx.rng, len, most);
-    let held = Members::of(tx.peek(key), Set);
-    tx.reply_room().check(held.elements.size(), ranks.iter().map(|rank| held.at(*rank).0.len()))?;
+    let ranks = distinct_ranks(tx.rng, len, count_max);
+    let current = Members::of(tx.peek(key), Set);
+    tx.reply_room()
+        .check(current.elements.size(), ranks.iter().map(|rank| current.at(*rank).0.len()))?;
     reply.set(ranks.len());
-    ranks.iter().for_each(|rank| reply.bulk(held.at(*rank).0));
+    ranks.iter().for_each(|rank| reply.bulk(current.at(*rank).0));
     members::remove_ranks(tx, (key, Set), &ranks);
     Ok(())
 }
 
 fn pop_one<'a>(tx: &mut Tx<'_>, key: Key<'_>, reply: Reply<'_, '_>) -> Done<'a> {
     let bits = tx.rng.bits();
-    let Some(held) = tx.collection(key, Set)?.map(Members::from) else {
+    let Some(current) = tx.collection(key, Set)?.map(Members::from) else {
         reply.null();
         return Ok(());
     };
-    let rank = held.rank_by(bits);
-    reply.bulk(held.at(rank).0);
+    let rank = current.rank_by(bits);
+    reply.bulk(current.at(rank).0);
     members::remove_ranks(tx, (key, Set), &[rank]);
     Ok(())
 }
@@ -80,9 +81,9 @@ pub(super) fn sismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_
 
 pub(super) fn smismember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let (key, wanted) = (key(tx, args, 1)?, args.from(2));
-    let held = Members::of(tx.read_collection(key, Set)?, Set);
+    let current = Members::of(tx.read_collection(key, Set)?, Set);
     reply.array(wanted.len());
-    wanted.iter().for_each(|member| reply.integer(held.value(member).is_some().into()));
+    wanted.iter().for_each(|member| reply.integer(current.value(member).is_some().into()));
     Ok(())
 }
 

@@ -28,7 +28,7 @@ pub(super) struct Options<'a> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Name {
+enum Keyword {
     Alpha,
     Asc,
     By,
@@ -39,14 +39,14 @@ enum Name {
 }
 
 /// The options by name, each with the number of its arguments.
-const NAMES: [(&str, Name, usize); 7] = [
-    ("alpha", Name::Alpha, 0),
-    ("asc", Name::Asc, 0),
-    ("by", Name::By, 1),
-    ("desc", Name::Desc, 0),
-    ("get", Name::Get, 1),
-    ("limit", Name::Limit, 2),
-    ("store", Name::Store, 1),
+const NAMES: [(&str, Keyword, usize); 7] = [
+    ("alpha", Keyword::Alpha, 0),
+    ("asc", Keyword::Asc, 0),
+    ("by", Keyword::By, 1),
+    ("desc", Keyword::Desc, 0),
+    ("get", Keyword::Get, 1),
+    ("limit", Keyword::Limit, 2),
+    ("store", Keyword::Store, 1),
 ];
 
 fn pattern<'a>(tx: &Tx<'_>, text: &'a [u8]) -> Checked<'a, Pattern<'a>> {
@@ -64,29 +64,29 @@ impl<'a> Options<'a> {
         let reads_all = tx.rights.is_none_or(|rights| rights.reads_all_in(tx.db, args));
         for (name, at) in names(args) {
             match name {
-                Some(Name::Alpha) => options.is_alpha = true,
-                Some(Name::Asc) => options.is_descending = false,
-                Some(Name::By) if !word(args, at).contains(&b'*') => options.keeps_order = true,
-                Some(Name::By) if reads_all => options.by = Some(pattern(tx, word(args, at))?),
-                Some(Name::By) => {
+                Some(Keyword::Alpha) => options.is_alpha = true,
+                Some(Keyword::Asc) => options.is_descending = false,
+                Some(Keyword::By) if !word(args, at).contains(&b'*') => options.keeps_order = true,
+                Some(Keyword::By) if reads_all => options.by = Some(pattern(tx, word(args, at))?),
+                Some(Keyword::By) => {
                     return Err(Fixed(
                         "ERR BY option of SORT denied due to insufficient ACL permissions.",
                     ));
                 }
-                Some(Name::Desc) => options.is_descending = true,
-                Some(Name::Get) if reads_all => options.gets.push(pattern(tx, word(args, at))?),
-                Some(Name::Get) => {
+                Some(Keyword::Desc) => options.is_descending = true,
+                Some(Keyword::Get) if reads_all => options.gets.push(pattern(tx, word(args, at))?),
+                Some(Keyword::Get) => {
                     return Err(Fixed(
                         "ERR GET option of SORT denied due to insufficient ACL permissions.",
                     ));
                 }
-                Some(Name::Limit) => {
+                Some(Keyword::Limit) => {
                     options.limit = Some((number(args, at)?, number(args, at + 1)?))
                 }
-                Some(Name::Store) if may_store => {
+                Some(Keyword::Store) if may_store => {
                     options.store = Some(checked_key(word(args, at))?)
                 }
-                Some(Name::Store) | None => return Err(CommandError::Syntax),
+                Some(Keyword::Store) | None => return Err(CommandError::Syntax),
             }
         }
         Ok(options)
@@ -102,13 +102,13 @@ impl<'a> Options<'a> {
 
 /// Returns the keys that a SORT names. If it has several destinations, the last one counts.
 pub(super) fn keys(args: Args<'_>) -> Vec<(usize, Access)> {
-    let store = names(args).filter(|(name, _)| *name == Some(Name::Store)).last();
+    let store = names(args).filter(|(name, _)| *name == Some(Keyword::Store)).last();
     [(1, Access::Read)].into_iter().chain(store.map(|(_, at)| (at, Access::Overwrite))).collect()
 }
 
 /// Returns the BY and GET patterns that name keys, each with the prefix before its star.
 pub(crate) fn patterns(args: Args<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
-    let given = names(args).filter(|(name, _)| matches!(name, Some(Name::By | Name::Get)));
+    let given = names(args).filter(|(name, _)| matches!(name, Some(Keyword::By | Keyword::Get)));
     given.filter_map(move |(_, at)| match Pattern::of(word(args, at)) {
         Pattern::Key { before, .. } => Some((word(args, at), before)),
         Pattern::Element | Pattern::Nothing => None,
@@ -117,7 +117,7 @@ pub(crate) fn patterns(args: Args<'_>) -> impl Iterator<Item = (&[u8], &[u8])> {
 
 /// Iterates over the options, each with the index of the argument after its name. The option is `None` if it is unknown
 /// or lacks arguments.
-fn names(args: Args<'_>) -> impl Iterator<Item = (Option<Name>, usize)> {
+fn names(args: Args<'_>) -> impl Iterator<Item = (Option<Keyword>, usize)> {
     let mut at = 2;
     std::iter::from_fn(move || {
         let (given, behind) = (args.get(at)?, at + 1);

@@ -81,7 +81,7 @@ impl<'a> Pattern<'a> {
         }
         match self.key(tx, element, name)? {
             (key, Some(field)) => hashes::field(tx.read_collection(key, Kind::Hash).ok()??, field),
-            (key, None) => tx.read(key).ok()?.map(|held| held.value),
+            (key, None) => tx.read(key).ok()?.map(|current| current.value),
         }
     }
 
@@ -91,9 +91,10 @@ impl<'a> Pattern<'a> {
             return Some(element);
         }
         match self.key(tx, element, name)? {
-            (key, Some(field)) => {
-                hashes::field(tx.peek(key).filter(|held| held.head.kind == Kind::Hash)?, field)
-            }
+            (key, Some(field)) => hashes::field(
+                tx.peek(key).filter(|current| current.head.kind == Kind::Hash)?,
+                field,
+            ),
             (key, None) => tx.peek_string(key),
         }
     }

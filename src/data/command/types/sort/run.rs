@@ -17,7 +17,7 @@ use crate::{
     store::{
         Key,
         sequence::Edit,
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
     tx::Tx,
 };
@@ -63,7 +63,7 @@ pub(super) fn sort<'a, const MAY_STORE: bool>(
     };
     let mut edit = Edit::new();
     values.for_each(|value| edit.push(&[value.unwrap_or_default()]));
-    tx.put_collection(target, (Head::plain(Kind::List), None), &mut edit);
+    tx.put_collection(target, (CollectionHeader::plain(Kind::List), None), &mut edit);
     count(len, reply)
 }
 
@@ -74,10 +74,10 @@ fn load<'a>(
     (key, kind): (Key<'_>, Kind),
     options: &Options<'_>,
 ) -> Checked<'a, (Values, Range<usize>)> {
-    let Some(held) = tx.collection(key, kind)? else { return Ok((Values::default(), 0..0)) };
+    let Some(current) = tx.collection(key, kind)? else { return Ok((Values::default(), 0..0)) };
     let len = match kind {
-        Kind::SortedSet => sorted_sets::members(held).len(),
-        Kind::Hash | Kind::List | Kind::Set | Kind::Stream => held.elements.len(),
+        Kind::SortedSet => sorted_sets::members(current).len(),
+        Kind::Hash | Kind::List | Kind::Set | Kind::Stream => current.elements.len(),
     };
     let window = options.window(len);
     let needed = match options.keeps_order {
@@ -86,18 +86,18 @@ fn load<'a>(
         true => window.clone(),
     };
     let mut elements = Values::default();
-    copy(held, needed.clone(), &mut elements);
+    copy(current, needed.clone(), &mut elements);
     tx.charge(needed.end, 0);
     Ok((elements, window))
 }
 
-fn copy(held: Collection<'_>, some: Range<usize>, out: &mut Values) {
+fn copy(current: Collection<'_>, some: Range<usize>, out: &mut Values) {
     let (skipped, taken, push) = (some.start, some.len(), |element| out.push(Some(element)));
-    match held.head.kind {
-        Kind::List => held.elements.range(some).for_each(push),
-        Kind::Set => sets::members(held).skip(skipped).take(taken).for_each(push),
+    match current.head.kind {
+        Kind::List => current.elements.range(some).for_each(push),
+        Kind::Set => sets::members(current).skip(skipped).take(taken).for_each(push),
         Kind::SortedSet => {
-            let members = sorted_sets::members(held).map(|(member, _)| member);
+            let members = sorted_sets::members(current).map(|(member, _)| member);
             members.skip(skipped).take(taken).for_each(push);
         }
         Kind::Hash | Kind::Stream => unreachable!("the type was checked"),

@@ -17,15 +17,15 @@ pub(super) const LEX: By = 2;
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Bounds<'a> {
-    Lex(Cut<&'a [u8]>, Cut<&'a [u8]>),
+    Lex(Boundary<&'a [u8]>, Boundary<&'a [u8]>),
     /// The start and stop ranks, and whether they count from the highest score.
     Rank(i64, i64, bool),
-    Score(Cut<f64>, Cut<f64>),
+    Score(Boundary<f64>, Boundary<f64>),
 }
 
 /// A boundary between two members.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Cut<T> {
+pub(super) enum Boundary<T> {
     After(T),
     Before(T),
     End,
@@ -39,12 +39,12 @@ impl<'a> Bounds<'a> {
         let (min, max) = (word(ends, is_reverse.into()), word(ends, (!is_reverse).into()));
         match by {
             SCORE => {
-                let cuts = Option::zip(score_cut(min, false), score_cut(max, true));
+                let cuts = Option::zip(score_boundary(min, false), score_boundary(max, true));
                 cuts.map(|(min, max)| Self::Score(min, max))
                     .ok_or(Fixed("ERR min or max is not a float"))
             }
             LEX => {
-                let cuts = Option::zip(lex_cut(min, false), lex_cut(max, true));
+                let cuts = Option::zip(lex_boundary(min, false), lex_boundary(max, true));
                 let error = Fixed("ERR min or max not valid string range item");
                 cuts.map(|(min, max)| Self::Lex(min, max)).ok_or(error)
             }
@@ -58,20 +58,20 @@ impl<'a> Bounds<'a> {
         let len = set.len();
         let [start, end] = match self {
             Self::Lex(min, max) => [min, max].map(|cut| match cut {
-                Cut::After(bound) => leading(set, |member| member <= bound),
-                Cut::Before(bound) => leading(set, |member| member < bound),
-                Cut::End => len,
-                Cut::Start => 0,
+                Boundary::After(bound) => leading(set, |member| member <= bound),
+                Boundary::Before(bound) => leading(set, |member| member < bound),
+                Boundary::End => len,
+                Boundary::Start => 0,
             }),
             Self::Rank(start, stop, is_reverse) => {
                 let some = ranks(start, stop, len);
                 if is_reverse { [len - some.end, len - some.start] } else { [some.start, some.end] }
             }
             Self::Score(min, max) => [min, max].map(|cut| match cut {
-                Cut::After(score) => set.up_to(score),
-                Cut::Before(score) => set.below(score),
-                Cut::End => len,
-                Cut::Start => 0,
+                Boundary::After(score) => set.up_to(score),
+                Boundary::Before(score) => set.below(score),
+                Boundary::End => len,
+                Boundary::Start => 0,
             }),
         };
         start..end.max(start)
@@ -80,23 +80,23 @@ impl<'a> Bounds<'a> {
 
 /// Parses a score bound. Unlike a score, a bound may be empty, which means 0, or out of the range of a double. It ends
 /// at the first zero byte.
-fn score_cut(text: &[u8], is_max: bool) -> Option<Cut<f64>> {
+fn score_boundary(text: &[u8], is_max: bool) -> Option<Boundary<f64>> {
     let text = &text[..memchr::memchr(0, text).unwrap_or(text.len())];
     let (is_open, text) = text.strip_prefix(b"(").map_or((false, text), |rest| (true, rest));
     let score = match text {
         [] => 0.0,
         _ => str::from_utf8(text.trim_ascii_start()).ok()?.parse().ok()?,
     };
-    let cut = if is_open == is_max { Cut::Before(score) } else { Cut::After(score) };
+    let cut = if is_open == is_max { Boundary::Before(score) } else { Boundary::After(score) };
     (!f64::is_nan(score)).then_some(cut)
 }
 
-fn lex_cut(text: &[u8], is_max: bool) -> Option<Cut<&[u8]>> {
+fn lex_boundary(text: &[u8], is_max: bool) -> Option<Boundary<&[u8]>> {
     match (text, is_max) {
-        ([b'-'] | [b'-', 0, ..], _) => Some(Cut::Start),
-        ([b'+'] | [b'+', 0, ..], _) => Some(Cut::End),
-        ([b'[', bound @ ..], false) | ([b'(', bound @ ..], true) => Some(Cut::Before(bound)),
-        ([b'(', bound @ ..], false) | ([b'[', bound @ ..], true) => Some(Cut::After(bound)),
+        ([b'-'] | [b'-', 0, ..], _) => Some(Boundary::Start),
+        ([b'+'] | [b'+', 0, ..], _) => Some(Boundary::End),
+        ([b'[', bound @ ..], false) | ([b'(', bound @ ..], true) => Some(Boundary::Before(bound)),
+        ([b'(', bound @ ..], false) | ([b'[', bound @ ..], true) => Some(Boundary::After(bound)),
         _ => None,
     }
 }

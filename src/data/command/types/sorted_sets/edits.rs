@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     command::types::words::{Done, Reply, count},
-    store::{Key, sequence::Edit, strong::Head},
+    store::{Key, sequence::Edit, strong::CollectionHeader},
     tx::Tx,
 };
 use base::rng::Rng;
@@ -51,7 +51,7 @@ impl<'m> Batch<'m> {
     }
 
     /// Builds the large set that replaces the small `set`, with this batch applied.
-    pub(super) fn rebuild(&self, set: SortedSet<'_>, seed: u64) -> (Head, Edit) {
+    pub(super) fn rebuild(&self, set: SortedSet<'_>, seed: u64) -> (CollectionHeader, Edit) {
         let kept =
             set.range(0..set.len()).enumerate().filter(|(rank, _)| !self.removed.contains(rank));
         let added = self.added.iter().map(|(score, member)| (*member, score::decode(*score)));
@@ -159,7 +159,7 @@ pub(super) fn remove_range(set: SortedSet<'_>, some: Range<usize>, edit: &mut Ed
 }
 
 /// Builds a new set. If a member is repeated, its last score counts. No score may be NaN.
-pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Head, Edit) {
+pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (CollectionHeader, Edit) {
     members.reverse();
     members.sort_by_key(|(member, _)| *member);
     members.dedup_by_key(|(member, _)| *member);
@@ -170,7 +170,7 @@ pub(crate) fn build(rng: &mut Rng, mut members: Vec<(&[u8], f64)>) -> (Head, Edi
 pub(crate) fn build_distinct<'m>(
     seed: u64,
     members: impl Iterator<Item = (&'m [u8], f64)>,
-) -> (Head, Edit) {
+) -> (CollectionHeader, Edit) {
     let mut all = Vec::from_iter(members.map(|(member, score)| (score::encode(score), member)));
     all.sort_unstable();
     let seed = (!is_small(all.len(), &all)).then_some(seed);
@@ -193,7 +193,7 @@ pub(crate) fn build_distinct<'m>(
 pub(crate) fn store<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
-    (len, (head, mut edit)): (usize, (Head, Edit)),
+    (len, (head, mut edit)): (usize, (CollectionHeader, Edit)),
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     tx.put_collection(key, (head, None), &mut edit);

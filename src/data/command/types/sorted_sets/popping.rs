@@ -19,7 +19,7 @@ pub(super) const MAX: bool = false;
 
 /// The format of the reply with the popped members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum ReplyFormat {
     /// A flat array in which each member is followed by its score.
     Flat,
     /// The key, the one member, and its score.
@@ -34,13 +34,15 @@ pub(super) fn pop<'a, const IS_MIN: bool>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (most, form) = match args.len() {
-        2 => (1, Form::Flat),
-        3 if reply.style() == Style::Resp3 => (at_least(args, 2, 0, NOT_POSITIVE)?, Form::Pairs),
-        3 => (at_least(args, 2, 0, NOT_POSITIVE)?, Form::Flat),
+    let (count_max, form) = match args.len() {
+        2 => (1, ReplyFormat::Flat),
+        3 if reply.style() == Style::Resp3 => {
+            (at_least(args, 2, 0, NOT_POSITIVE)?, ReplyFormat::Pairs)
+        }
+        3 => (at_least(args, 2, 0, NOT_POSITIVE)?, ReplyFormat::Flat),
         _ => return Err(CommandError::Syntax),
     };
-    if !take(tx, key(tx, args, 1)?, (IS_MIN, most, form), reply)? {
+    if !take(tx, key(tx, args, 1)?, (IS_MIN, count_max, form), reply)? {
         reply.array(0);
     }
     Ok(())
@@ -55,7 +57,7 @@ pub(super) fn blocking_pop<'a, const IS_MIN: bool>(
     take_first(
         tx,
         args.from(1).first(args.len() - 2),
-        (IS_MIN, 1, Form::NamedOne),
+        (IS_MIN, 1, ReplyFormat::NamedOne),
         Some(wait),
         reply,
     )
@@ -67,16 +69,17 @@ pub(super) fn pop_several<'a, const BLOCKS: bool>(
     args: Args<'a>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
-    let (keys, is_min, most) = several_to_pop(args.from(1 + usize::from(BLOCKS)), ["min", "max"])?;
+    let (keys, is_min, count_max) =
+        several_to_pop(args.from(1 + usize::from(BLOCKS)), ["min", "max"])?;
     let wait = BLOCKS.then(|| timeout(tx, word(args, 1))).transpose()?;
-    take_first(tx, keys, (is_min, most, Form::NamedPairs), wait, reply)
+    take_first(tx, keys, (is_min, count_max, ReplyFormat::NamedPairs), wait, reply)
 }
 
 /// Pops from the first of the sets that exists. If none does and `wait` is given, the client blocks with that timeout.
 fn take_first<'a>(
     tx: &mut Tx<'_>,
     keys: Args<'a>,
-    how: (bool, usize, Form),
+    how: (bool, usize, ReplyFormat),
     wait: Option<Option<u64>>,
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
@@ -93,32 +96,32 @@ fn take_first<'a>(
     Ok(())
 }
 
-/// Pops at most `most` members and replies with them. Returns false if the set does not exist.
+/// Pops at most `count_max` members and replies with them. Returns false if the set does not exist.
 #[inline]
 fn take<'a>(
     tx: &mut Tx<'_>,
     key: Key<'_>,
-    (is_min, most, form): (bool, usize, Form),
+    (is_min, count_max, form): (bool, usize, ReplyFormat),
     reply: Reply<'_, '_>,
 ) -> Checked<'a, bool> {
     let (room, set) = (tx.reply_room(), SortedSet::to_change(tx, key)?);
-    let (len, taken) = (set.len(), most.min(set.len()));
+    let (len, taken) = (set.len(), count_max.min(set.len()));
     if len == 0 {
         return Ok(false);
     }
     let some = if is_min { 0..taken } else { len - taken..len };
     set.check_reply(room, some.clone())?;
-    if matches!(form, Form::NamedOne | Form::NamedPairs) {
-        reply.array(if form == Form::NamedOne { 3 } else { 2 });
+    if matches!(form, ReplyFormat::NamedOne | ReplyFormat::NamedPairs) {
+        reply.array(if form == ReplyFormat::NamedOne { 3 } else { 2 });
         reply.bulk(key.bytes);
     }
     match form {
-        Form::Flat => reply.array(2 * taken),
-        Form::NamedOne => {}
-        Form::NamedPairs | Form::Pairs => reply.array(taken),
+        ReplyFormat::Flat => reply.array(2 * taken),
+        ReplyFormat::NamedOne => {}
+        ReplyFormat::NamedPairs | ReplyFormat::Pairs => reply.array(taken),
     }
     let write = |(member, score)| {
-        if matches!(form, Form::NamedPairs | Form::Pairs) {
+        if matches!(form, ReplyFormat::NamedPairs | ReplyFormat::Pairs) {
             reply.array(2);
         }
         reply.bulk(member);

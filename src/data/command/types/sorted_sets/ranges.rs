@@ -97,8 +97,8 @@ impl<'a> Query<'a> {
     }
 }
 
-fn show<'a, const WITH_SCORES: bool>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
-    let set = SortedSet::of(Some(held));
+fn show<'a, const WITH_SCORES: bool>(current: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
+    let set = SortedSet::of(Some(current));
     slice.each(|element, reply| write_member(set.scored(element), WITH_SCORES, reply));
 }
 

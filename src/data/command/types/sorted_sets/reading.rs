@@ -80,9 +80,9 @@ pub(super) fn zrandmember<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, 
         return Ok(());
     }
     let wanted = signed(args, 2)?;
-    let most = wanted.abs();
+    let count_max = wanted.abs();
     let with_scores = ends_with(args, "withscores")?;
-    if with_scores && most > i64::MAX / 2 {
+    if with_scores && count_max > i64::MAX / 2 {
         return Err(Fixed("ERR value is out of range"));
     }
     let len = SortedSet::read(tx, key)?.len();

@@ -75,9 +75,9 @@ pub(super) fn write_member((member, score): (&[u8], f64), with_score: bool, repl
 }
 
 /// A `fmt::Write` target that needs no allocation.
-struct Printed(Text);
+struct TextWriter(Text);
 
-impl fmt::Write for Printed {
+impl fmt::Write for TextWriter {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.extend_from_slice(text.as_bytes());
         Ok(())
@@ -86,7 +86,7 @@ impl fmt::Write for Printed {
 
 /// Formats a score, with an exponent where Redis uses one.
 fn text(score: f64) -> Text {
-    let mut printed = Printed(Text::new());
+    let mut printed = TextWriter(Text::new());
     write!(printed, "{score:e}").expect("a vector takes any text");
     let scientific = &printed.0[..];
     let Some(at) = scientific.iter().position(|byte| *byte == b'e') else {

@@ -14,7 +14,7 @@ use crate::{
     store::{
         Key,
         sequence::Sequence,
-        strong::{Collection, Head, Kind},
+        strong::{Collection, CollectionHeader, Kind},
     },
     tx::Tx,
 };
@@ -65,8 +65,8 @@ impl<'a> SortedSet<'a> {
         Self::of(tx.peek(key))
     }
 
-    pub(super) const fn head(self) -> Head {
-        Head { kind: Kind::SortedSet, seed: self.seed }
+    pub(super) const fn head(self) -> CollectionHeader {
+        CollectionHeader { kind: Kind::SortedSet, seed: self.seed }
     }
 
     #[inline]

@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use super::{
     fields::Writer,
     id::Id,
-    layout::{Consumer, FACTS, Facts, Group, Part, Pending},
+    layout::{Consumer, Group, GroupPart, METADATA, Metadata, Pending},
     stream::{ALL_IDS, Stream},
 };
 use crate::store::sequence::Edit;
@@ -33,8 +33,8 @@ enum Change {
 }
 
 impl Changes {
-    pub(super) fn put_facts(&mut self, facts: Facts) {
-        self.put(&[FACTS], &facts.element()[1..]);
+    pub(super) fn put_metadata(&mut self, metadata: Metadata) {
+        self.put(&[METADATA], &metadata.element()[1..]);
     }
 
     /// Removes an entry. Returns false if these changes already remove it.
@@ -54,8 +54,11 @@ impl Changes {
 
     /// Stores a consumer. Returns false if these changes already store it.
     pub(super) fn put_consumer(&mut self, group: Group, name: &[u8], consumer: Consumer) -> bool {
-        self.put(&group.part(Part::Names).number(consumer.number), &Writer::new().words([name]));
-        self.put(&group.part(Part::Consumers).name(name), &consumer.value())
+        self.put(
+            &group.part(GroupPart::Names).number(consumer.number),
+            &Writer::new().words([name]),
+        );
+        self.put(&group.part(GroupPart::Consumers).name(name), &consumer.value())
     }
 
     /// Removes a consumer and its pending entries.
@@ -65,11 +68,11 @@ impl Changes {
         name: &[u8],
         consumer: Consumer,
     ) {
-        self.set(&group.part(Part::Consumers).name(name), Change::Remove);
-        self.set(&group.part(Part::Names).number(consumer.number), Change::Remove);
+        self.set(&group.part(GroupPart::Consumers).name(name), Change::Remove);
+        self.set(&group.part(GroupPart::Names).number(consumer.number), Change::Remove);
         self.set(&group.owned_by(consumer.number), Change::RemoveAll);
         for pending in stream.pending_in(group, Some(consumer), ALL_IDS) {
-            self.set(&group.part(Part::Pending).id(pending.id), Change::Remove);
+            self.set(&group.part(GroupPart::Pending).id(pending.id), Change::Remove);
         }
     }
 
@@ -82,13 +85,13 @@ impl Changes {
             }
             self.put(&group.owned_by(new.owner).id(new.id), &[]);
         }
-        self.put(&group.part(Part::Pending).id(new.id), &new.value())
+        self.put(&group.part(GroupPart::Pending).id(new.id), &new.value())
     }
 
     /// Removes a pending entry. Returns false if these changes already include its ID.
     pub(super) fn remove_pending(&mut self, group: Group, pending: Pending) -> bool {
         self.set(&group.owned_by(pending.owner).id(pending.id), Change::Remove);
-        self.set(&group.part(Part::Pending).id(pending.id), Change::Remove)
+        self.set(&group.part(GroupPart::Pending).id(pending.id), Change::Remove)
     }
 
     /// Returns the edit that makes these changes. An unchanged element gets no step.

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use super::{
     changes::Changes,
-    delivering::notify_of_visitor,
+    delivering::notify_of_consumer,
     id::Id,
     layout::{Consumer, Group, Pending},
     stream::Stream,
@@ -31,7 +31,7 @@ const BAD_COUNT: &str = "ERR COUNT must be > 0";
 
 /// The options of a claim request, which apply to each entry.
 #[derive(Clone, Copy, Debug, Default)]
-struct Terms {
+struct ClaimOptions {
     wall_ms: u64,
     idle_min_ms: u64,
     delivered_ms: u64,
@@ -47,7 +47,7 @@ struct Terms {
 /// The outcome of a claim request. Nothing changes until it is [applied](Claims::apply).
 #[derive(Debug)]
 struct Claims {
-    terms: Terms,
+    claim_options: ClaimOptions,
     group: Group,
     consumer: Consumer,
     /// The old and the new pending entry for each ID.
@@ -60,10 +60,12 @@ pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
     let stream = Stream::read(tx, key)?;
     let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
-    let terms = Terms::new(args, wall_ms, "ERR Invalid min-idle-time argument for XCLAIM")?;
+    let claim_options =
+        ClaimOptions::new(args, wall_ms, "ERR Invalid min-idle-time argument for XCLAIM")?;
     let ids: Vec<_> = args.from(5).iter().map_while(|id| Id::parse(id).ok()).collect();
-    let terms = terms.with_options(args.from(5 + ids.len()))?;
-    let mut claims = Claims::new(terms, group, stream.visitor(group, name(args, 3)?, wall_ms));
+    let claim_options = claim_options.with_options(args.from(5 + ids.len()))?;
+    let mut claims =
+        Claims::new(claim_options, group, stream.active_consumer(group, name(args, 3)?, wall_ms));
     ids.into_iter().for_each(|id| claims.consider(stream, id, stream.pending(group, id)));
     claims.apply(tx, key, args)?;
     claims.write(Stream::again(tx, key), reply);
@@ -71,15 +73,15 @@ pub(super) fn xclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let mut terms =
-        Terms::new(args, tx.wall_ms, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
-    let (start, mut most, mut at) = (Id::parse_start(word(args, 5))?, DEFAULT_COUNT, 6);
+    let mut claim_options =
+        ClaimOptions::new(args, tx.wall_ms, "ERR Invalid min-idle-time argument for XAUTOCLAIM")?;
+    let (start, mut count_max, mut at) = (Id::parse_start(word(args, 5))?, DEFAULT_COUNT, 6);
     while let Some(option) = args.get(at) {
         if is(option, "count") && at + 1 < args.len() {
             let count = Some(at_least(args, at + 1, 1, BAD_COUNT)?).filter(|n| *n <= COUNT_MAX);
-            (most, at) = (count.ok_or(Fixed(BAD_COUNT))?, at + 2);
+            (count_max, at) = (count.ok_or(Fixed(BAD_COUNT))?, at + 2);
         } else if is(option, "justid") {
-            (terms.wants_ids, at) = (true, at + 1);
+            (claim_options.wants_ids, at) = (true, at + 1);
         } else {
             return Err(CommandError::Syntax);
         }
@@ -87,14 +89,14 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let key = key(tx, args, 1)?;
     let stream = Stream::read(tx, key)?;
     let group = stream.group(name(args, 2)?).ok_or_else(|| no_key_or_group(args))?;
-    let consumer = stream.visitor(group, name(args, 3)?, terms.wall_ms);
-    let mut claims = Claims::new(terms, group, consumer);
+    let consumer = stream.active_consumer(group, name(args, 3)?, claim_options.wall_ms);
+    let mut claims = Claims::new(claim_options, group, consumer);
     let mut rest = stream.pending_in(group, None, start..=Id::MAX);
     let mut tried = 0;
-    for pending in rest.by_ref().take(most * TRIES_PER_CLAIM) {
+    for pending in rest.by_ref().take(count_max * TRIES_PER_CLAIM) {
         tried += 1;
         claims.consider(stream, pending.id, Some(pending));
-        if claims.claimed.len() + claims.dropped.len() == most {
+        if claims.claimed.len() + claims.dropped.len() == count_max {
             break;
         }
     }
@@ -109,7 +111,7 @@ pub(super) fn xautoclaim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     Ok(())
 }
 
-impl Terms {
+impl ClaimOptions {
     /// Parses the minimum idle time. `error` is returned if it is not a number.
     fn new<'a>(args: Args<'_>, wall_ms: u64, error: &'static str) -> Checked<'a, Self> {
         let idle_min_ms = integer(word(args, 4)).ok_or(Fixed(error))?.max(0) as u64;
@@ -148,14 +150,14 @@ impl Terms {
 }
 
 impl Claims {
-    fn new(terms: Terms, group: Group, consumer: Consumer) -> Self {
+    fn new(claim_options: ClaimOptions, group: Group, consumer: Consumer) -> Self {
         let (changed, claimed, dropped) = Default::default();
-        Self { terms, group, consumer, changed, claimed, dropped }
+        Self { claim_options, group, consumer, changed, claimed, dropped }
     }
 
     /// Decides whether to claim, drop or skip the entry `id`. `stored` is the stream's pending entry with this ID.
     fn consider(&mut self, stream: Stream<'_>, id: Id, stored: Option<Pending>) {
-        let Terms { wall_ms, idle_min_ms, delivered_ms, .. } = self.terms;
+        let ClaimOptions { wall_ms, idle_min_ms, delivered_ms, .. } = self.claim_options;
         // XCLAIM may name an id twice.
         let current = self.changed.get(&id).map_or(stored, |(_, new)| *new);
         let new = match (stream.entry(id), current) {
@@ -164,12 +166,13 @@ impl Claims {
                 None
             }
             (Some(_), _)
-                if current
-                    .map_or(self.terms.is_forced, |old| old.idle_ms(wall_ms) >= idle_min_ms) =>
+                if current.map_or(self.claim_options.is_forced, |old| {
+                    old.idle_ms(wall_ms) >= idle_min_ms
+                }) =>
             {
                 let before = current.map_or(1, |old| old.deliveries);
-                let counted = before.saturating_add(u64::from(!self.terms.wants_ids));
-                let deliveries = self.terms.deliveries.unwrap_or(counted);
+                let counted = before.saturating_add(u64::from(!self.claim_options.wants_ids));
+                let deliveries = self.claim_options.deliveries.unwrap_or(counted);
                 self.consumer.active_ms = Some(wall_ms);
                 self.claimed.push(id);
                 Some(Pending { id, owner: self.consumer.number, delivered_ms, deliveries })
@@ -181,13 +184,13 @@ impl Claims {
 
     /// Applies the claims to the stream. `args` contains the names of the group and the consumer.
     fn apply<'a>(&self, tx: &mut Tx<'_>, key: Key<'_>, args: Args<'a>) -> Done<'a> {
-        if !self.terms.wants_ids {
+        if !self.claim_options.wants_ids {
             let stream = Stream::again(tx, key);
             let entries = self.claimed.iter().filter_map(|id| stream.entry(*id));
             stream.shapes().take_room(entries, &mut tx.reply_room())?;
         }
         let (group, mut changes) = (self.group, Changes::default());
-        let last_id = group.last_id.max(self.terms.last_id);
+        let last_id = group.last_id.max(self.claim_options.last_id);
         changes.put_group(word(args, 2), Group { last_id, ..group });
         changes.put_consumer(group, word(args, 3), self.consumer);
         for (old, new) in self.changed.values().copied() {
@@ -198,13 +201,13 @@ impl Claims {
             }
         }
         let mut edit = changes.edit(Stream::again(tx, key));
-        notify_of_visitor(tx, key, (word(args, 2), word(args, 3)));
+        notify_of_consumer(tx, key, (word(args, 2), word(args, 3)));
         tx.edit_quietly(key, &mut edit);
         Ok(())
     }
 
     fn write(&self, stream: Stream<'_>, reply: Reply<'_, '_>) {
-        if self.terms.wants_ids {
+        if self.claim_options.wants_ids {
             return write_ids(&self.claimed, reply);
         }
         let entries = self.claimed.iter().map(|id| stream.entry(*id).unwrap_or_default());

@@ -43,13 +43,13 @@ const NO_DOLLAR: &str = "ERR The $ ID is meaningless in the context of XREADGROU
 struct Delivery<'a> {
     group: &'a [u8],
     consumer: &'a [u8],
-    most: usize,
+    count_max: usize,
     needs_ack: bool,
     wall_ms: u64,
 }
 
 /// Each key with the ID after which pending entries are requested, or `None` if new entries are requested.
-type Asked<'a> = SmallVec<[(Key<'a>, Option<Id>); 2]>;
+type RequestedIds<'a> = SmallVec<[(Key<'a>, Option<Id>); 2]>;
 
 /// The entries that one stream delivers.
 #[derive(Debug)]
@@ -64,13 +64,13 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
     let request = Request::parse(tx, args, true)?;
     let (group, consumer) =
         request.reader.ok_or(Fixed("ERR Missing GROUP option for XREADGROUP"))?;
-    let Request { most, needs_ack, .. } = request;
-    let delivery = Delivery { group, consumer, most, needs_ack, wall_ms: tx.wall_ms };
+    let Request { count_max, needs_ack, .. } = request;
+    let delivery = Delivery { group, consumer, count_max, needs_ack, wall_ms: tx.wall_ms };
     let mut found = SmallVec::<[_; 2]>::new();
     for (key, behind) in delivery.check(tx, request)? {
         let (mut edit, delivered) = delivery.deliver(Stream::again(tx, key), behind);
         if delivered.is_some() || tx.block_state().is_none() {
-            notify_of_visitor(tx, key, (group, consumer));
+            notify_of_consumer(tx, key, (group, consumer));
             tx.edit_quietly(key, &mut edit);
         }
         found.extend(delivered.map(|delivered| (key, delivered)));
@@ -96,15 +96,17 @@ pub(super) fn xreadgroup<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '
 
 /// Whether a blocked consumer of the group `name` would get a reply now: new entries, or an error because the stream or
 /// the group is gone.
-pub(crate) fn wakes_group(held: Option<Collection<'_>>, name: &[u8]) -> bool {
-    let Some(held) = held.filter(|held| held.head.kind == Kind::Stream) else { return true };
-    let stream = Stream { all: held.elements };
+pub(crate) fn wakes_group(current: Option<Collection<'_>>, name: &[u8]) -> bool {
+    let Some(current) = current.filter(|current| current.head.kind == Kind::Stream) else {
+        return true;
+    };
+    let stream = Stream { all: current.elements };
     stream.group(name).is_none_or(|group| stream.top_id() > group.last_id)
 }
 
 /// Publishes the `xgroup-createconsumer` keyspace event if the consumer `name` is new to its group. Call this before
 /// the consumer is stored.
-pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&[u8], &[u8])) {
+pub(super) fn notify_of_consumer(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&[u8], &[u8])) {
     let is_new = |stream: Stream<'_>| {
         stream.group(group).is_some_and(|group| stream.consumer(group, name).is_none())
     };
@@ -114,7 +116,7 @@ pub(super) fn notify_of_visitor(tx: &mut Tx<'_>, key: Key<'_>, (group, name): (&
 }
 
 impl<'a> Delivery<'a> {
-    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, Asked<'a>> {
+    fn check(self, tx: &mut Tx<'_>, request: Request<'a>) -> Checked<'a, RequestedIds<'a>> {
         // The changes to each stream may contain the group's name once and the consumer's name twice.
         tx.changes_room()
             .check_count(request.keys.len(), self.group.len() + 2 * self.consumer.len())?;
@@ -149,17 +151,17 @@ impl<'a> Delivery<'a> {
         let (shapes, new) = (stream.shapes(), stream.entries_behind(group.last_id, usize::MAX));
         let next = new.start + *delivered;
         let Some(behind) = behind else {
-            let len = (new.end - next).min(self.most);
+            let len = (new.end - next).min(self.count_max);
             *delivered += len;
             return shapes.take_room(stream.all.range(next..next + len), room);
         };
-        let consumer = stream.visitor(group, self.consumer, self.wall_ms);
+        let consumer = stream.active_consumer(group, self.consumer, self.wall_ms);
         let pending = self.history((stream, group), consumer, behind);
         shapes
             .take_room(pending.map(|pending| stream.entry(pending.id).unwrap_or_default()), room)?;
         // Count the entries that this request has already delivered too, because they are pending by then.
         let first = stream.entries_behind(behind, usize::MAX).start.clamp(new.start, next);
-        shapes.take_room(stream.all.range(first..next).take(self.most), room)
+        shapes.take_room(stream.all.range(first..next).take(self.count_max), room)
     }
 
     /// Returns the consumer's pending entries after the ID `behind`, up to COUNT.
@@ -170,7 +172,7 @@ impl<'a> Delivery<'a> {
         behind: Id,
     ) -> impl ExactSizeIterator<Item = Pending> + use<'s> {
         let ids = behind.next().unwrap_or(Id::MAX)..=Id::MAX;
-        stream.pending_in(group, Some(consumer), ids).take(self.most)
+        stream.pending_in(group, Some(consumer), ids).take(self.count_max)
     }
 
     /// Returns the edit for one stream and the entries that it delivers. A stream without new entries is left out of
@@ -178,7 +180,7 @@ impl<'a> Delivery<'a> {
     fn deliver(self, stream: Stream<'_>, behind: Option<Id>) -> (Edit, Option<Delivered>) {
         let (mut changes, delivered_ms) = (Changes::default(), self.wall_ms);
         let mut group = stream.group(self.group).expect("the request was checked");
-        let mut consumer = stream.visitor(group, self.consumer, self.wall_ms);
+        let mut consumer = stream.active_consumer(group, self.consumer, self.wall_ms);
         let delivered = if let Some(behind) = behind {
             let ids = self.history((stream, group), consumer, behind).map(|old| {
                 if stream.entry(old.id).is_some() {
@@ -193,7 +195,7 @@ impl<'a> Delivery<'a> {
             });
             Some(Delivered::Again(ids.collect()))
         } else {
-            let some = stream.entries_behind(group.last_id, self.most);
+            let some = stream.entries_behind(group.last_id, self.count_max);
             (!some.is_empty()).then(|| {
                 let (summary, first) = (stream.summary(), stream.entries().start);
                 // New entries can already be pending only after XGROUP SETID or XCLAIM FORCE.

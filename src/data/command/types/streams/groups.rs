@@ -3,7 +3,7 @@
 use super::{
     changes::Changes,
     id::Id,
-    layout::{Facts, Group, STREAM},
+    layout::{Group, Metadata, STREAM},
     stream::Stream,
     words::{name, no_group},
 };
@@ -28,14 +28,14 @@ pub(super) fn create<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if args.len() > 8 {
         return Err(wrong_form(args));
     }
-    let (facts, id) = (stream.facts(), word(args, 4));
-    let last_id = if id == b"$" { facts.last_id } else { Id::parse(id)? };
+    let (metadata, id) = (stream.metadata(), word(args, 4));
+    let last_id = if id == b"$" { metadata.last_id } else { Id::parse(id)? };
     if stream.group(name).is_some() {
         return Err(Fixed("BUSYGROUP Consumer Group name already exists"));
     }
     let entries_read = capped(entries_read, stream);
-    changes.put_facts(Facts { next_group: facts.next_group + 1, ..facts });
-    changes.put_group(name, Group { number: facts.next_group, last_id, entries_read });
+    changes.put_metadata(Metadata { next_group: metadata.next_group + 1, ..metadata });
+    changes.put_group(name, Group { number: metadata.next_group, last_id, entries_read });
     let mut edit = changes.edit(stream);
     if stream.exists() {
         tx.edit_quietly(key, &mut edit);
@@ -54,7 +54,7 @@ pub(super) fn set_id<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     if args.len() > 7 {
         return Err(wrong_form(args));
     }
-    let last_id = if id == b"$" { stream.facts().last_id } else { Id::parse_or_limit(id)? };
+    let last_id = if id == b"$" { stream.metadata().last_id } else { Id::parse_or_limit(id)? };
     changes.put_group(name, Group { last_id, entries_read: capped(entries_read, stream), ..group });
     let mut edit = changes.edit(stream);
     tx.edit_quietly(key, &mut edit);
@@ -84,7 +84,7 @@ pub(super) fn create_consumer<'a>(
     let group = stream.group(name(args, 3)?).ok_or_else(|| no_group(args))?;
     let is_new = stream.consumer(group, consumer).is_none();
     if is_new {
-        changes.put_consumer(group, consumer, stream.visitor(group, consumer, wall_ms));
+        changes.put_consumer(group, consumer, stream.active_consumer(group, consumer, wall_ms));
     }
     let mut edit = changes.edit(stream);
     tx.edit_quietly(key, &mut edit);

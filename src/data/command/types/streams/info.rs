@@ -28,11 +28,11 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let (key, mut room) = (key(tx, args, 2)?, tx.reply_room());
     let stream = existing(tx, key)?;
     let (full, entries) = (full_count(args)?, stream.entries());
-    if let Some(most) = full {
-        stream.shapes().take_room(stream.all.range(entries.clone()).take(most), &mut room)?;
+    if let Some(count_max) = full {
+        stream.shapes().take_room(stream.all.range(entries.clone()).take(count_max), &mut room)?;
         // Each pending entry of a group repeats the name of its consumer.
         for (_, group) in stream.groups() {
-            let listed = stream.pending_in(group, None, ALL_IDS).take(most);
+            let listed = stream.pending_in(group, None, ALL_IDS).take(count_max);
             room.take_all(listed.map(|pending| stream.owner_name(group, pending).len()))?;
         }
     }
@@ -46,16 +46,16 @@ pub(super) fn stream<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     put_id("max-deleted-entry-id", summary.max_deleted_id, reply);
     put_number("entries-added", Some(summary.added as i64), reply);
     put_id("recorded-first-entry-id", summary.first_id, reply);
-    if let Some(most) = full {
+    if let Some(count_max) = full {
         reply.bulk(b"entries");
-        shapes.write(entries.take(most), reply);
+        shapes.write(entries.take(count_max), reply);
         put_list("groups", stream.groups().len(), reply);
         for (name, group) in stream.groups() {
             reply.map(7);
             put_name(&name, reply);
             put_progress(summary, group, reply);
-            put_pending((stream, group), None, most, reply);
-            put_consumers((stream, group), most, reply);
+            put_pending((stream, group), None, count_max, reply);
+            put_consumers((stream, group), count_max, reply);
         }
         return Ok(());
     }
@@ -112,21 +112,21 @@ fn full_count(args: Args<'_>) -> Checked<'_, Option<usize>> {
         3 => Ok(None),
         4 if is(word(args, 3), "full") => Ok(Some(DEFAULT_COUNT)),
         6 if is(word(args, 3), "full") && is(word(args, 4), "count") => {
-            let most = usize::try_from(number(args, 5)?).unwrap_or(DEFAULT_COUNT);
-            Ok(Some(if most == 0 { usize::MAX } else { most }))
+            let count_max = usize::try_from(number(args, 5)?).unwrap_or(DEFAULT_COUNT);
+            Ok(Some(if count_max == 0 { usize::MAX } else { count_max }))
         }
         _ => Err(CommandError::SubcommandForm { command: "XINFO", subcommand: word(args, 1) }),
     }
 }
 
-fn put_consumers((stream, group): (Stream<'_>, Group), most: usize, reply: Reply<'_, '_>) {
+fn put_consumers((stream, group): (Stream<'_>, Group), count_max: usize, reply: Reply<'_, '_>) {
     put_list("consumers", stream.consumers(group).len(), reply);
     for (name, consumer) in stream.consumers(group) {
         reply.map(5);
         put_name(&name, reply);
         put_number("seen-time", Some(consumer.seen_ms as i64), reply);
         put_number("active-time", Some(consumer.active_ms.map_or(-1, |ms| ms as i64)), reply);
-        put_pending((stream, group), Some(consumer), most, reply);
+        put_pending((stream, group), Some(consumer), count_max, reply);
     }
 }
 
@@ -135,13 +135,13 @@ fn put_consumers((stream, group): (Stream<'_>, Group), most: usize, reply: Reply
 fn put_pending(
     (stream, group): (Stream<'_>, Group),
     owner: Option<Consumer>,
-    most: usize,
+    count_max: usize,
     reply: Reply<'_, '_>,
 ) {
     let all = stream.pending_in(group, owner, ALL_IDS);
     put_count("pel-count", all.len(), reply);
-    put_list("pending", all.len().min(most), reply);
-    for pending in all.take(most) {
+    put_list("pending", all.len().min(count_max), reply);
+    for pending in all.take(count_max) {
         reply.array(3 + usize::from(owner.is_none()));
         pending.id.write(reply);
         if owner.is_none() {

@@ -5,11 +5,11 @@ use super::{
     fields::{Reader, Writer},
     id::Id,
 };
-use crate::store::strong::{Head, Kind};
+use crate::store::strong::{CollectionHeader, Kind};
 
-pub(super) const STREAM: Head = Head::plain(Kind::Stream);
+pub(super) const STREAM: CollectionHeader = CollectionHeader::plain(Kind::Stream);
 
-pub(super) const FACTS: u8 = 0;
+pub(super) const METADATA: u8 = 0;
 pub(super) const SHAPE: u8 = 1;
 pub(super) const GROUP: u8 = 2;
 const OF_GROUP: u8 = 3;
@@ -19,7 +19,7 @@ const COUNTED_RIGHT: u8 = 1;
 
 /// The stream's metadata that cannot be derived from its entries. Adding an entry changes none of it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct Metadata {
     /// The stream's last id is this one, or that of its last entry if that is greater.
     pub(super) last_id: Id,
     pub(super) max_deleted_id: Id,
@@ -40,7 +40,7 @@ pub(super) struct Group {
 
 /// The kinds of elements that belong to a group.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Part {
+pub(super) enum GroupPart {
     Consumers = 0,
     Names = 1,
     Pending = 2,
@@ -66,9 +66,9 @@ pub(super) struct Pending {
     pub(super) deliveries: u64,
 }
 
-impl Facts {
+impl Metadata {
     pub(super) fn element(self) -> Writer {
-        let ids = Writer::new().byte(FACTS).id(self.last_id).id(self.max_deleted_id);
+        let ids = Writer::new().byte(METADATA).id(self.last_id).id(self.max_deleted_id);
         ids.number(self.removed).number(self.next_group)
     }
 
@@ -102,13 +102,13 @@ impl Group {
     }
 
     /// Returns the key prefix of this group's elements of one kind.
-    pub(super) fn part(self, part: Part) -> Writer {
+    pub(super) fn part(self, part: GroupPart) -> Writer {
         self.start().byte(part as u8)
     }
 
     /// Returns the key prefix of the IDs that are pending for one consumer.
     pub(super) fn owned_by(self, consumer: u64) -> Writer {
-        self.part(Part::Owned).number(consumer)
+        self.part(GroupPart::Owned).number(consumer)
     }
 }
 

@@ -17,11 +17,11 @@ const EMPTY_SIZE: usize = 13;
 /// without being read.
 const WEIGHED_MAX: usize = 100 * NODE_LEN_MAX;
 
-/// Returns how many of the first `most` entries are in nodes that lie entirely within those entries.
-pub(super) fn in_whole_nodes(stream: Stream<'_>, most: usize) -> usize {
+/// Returns how many of the first `count_max` entries are in nodes that lie entirely within those entries.
+pub(super) fn in_whole_nodes(stream: Stream<'_>, count_max: usize) -> usize {
     let (shapes, ranks) = (stream.shapes(), stream.entries());
-    let mut whole = most.saturating_sub(WEIGHED_MAX) / NODE_LEN_MAX * NODE_LEN_MAX;
-    let weighed = ranks.start + whole..ranks.end.min(ranks.start + most + 1);
+    let mut whole = count_max.saturating_sub(WEIGHED_MAX) / NODE_LEN_MAX * NODE_LEN_MAX;
+    let weighed = ranks.start + whole..ranks.end.min(ranks.start + count_max + 1);
     let mut entries = stream.all.range(weighed).map(|element| shapes.entry(element));
     let Some(mut node) = entries.next().map(Node::new) else { return whole };
     for entry in entries {
@@ -31,7 +31,7 @@ pub(super) fn in_whole_nodes(stream: Stream<'_>, most: usize) -> usize {
             whole += std::mem::replace(&mut node, Node::new(entry)).len;
         }
     }
-    let is_whole = !node.takes(0) && whole + node.len <= most;
+    let is_whole = !node.takes(0) && whole + node.len <= count_max;
     if is_whole { whole + node.len } else { whole }
 }
 

@@ -24,7 +24,7 @@ use base::{proto::Args, record::KEY_SIZE_MAX};
 struct Filter<'a> {
     idle_min_ms: u64,
     ids: RangeInclusive<Id>,
-    most: usize,
+    count_max: usize,
     consumer: Option<&'a [u8]>,
 }
 
@@ -88,10 +88,10 @@ fn list<'a>(
 ) -> Done<'a> {
     let (stream, mut tried) = (Stream::again(tx, key), 0);
     let owner = filter.consumer.and_then(|name| stream.consumer(group, name));
-    let most = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.most };
+    let count_max = if filter.consumer.is_some() && owner.is_none() { 0 } else { filter.count_max };
     let all = stream.pending_in(group, owner, filter.ids).inspect(|_| tried += 1);
     let found = Vec::from_iter(
-        all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms).take(most),
+        all.filter(|pending| pending.idle_ms(tx.wall_ms) >= filter.idle_min_ms).take(count_max),
     );
     // Each pending entry repeats the name of its consumer.
     let names = found.iter().map(|pending| stream.owner_name(group, *pending).len());
@@ -119,9 +119,9 @@ impl<'a> Filter<'a> {
         if rest.len() < 3 {
             return Err(CommandError::Syntax);
         }
-        let most = not_negative(rest, 2)?;
+        let count_max = not_negative(rest, 2)?;
         let ids = Id::parse_start(word(rest, 0))?..=Id::parse_end(word(rest, 1))?;
         let consumer = (rest.len() > 3).then(|| name(rest, 3)).transpose()?;
-        Ok(Self { idle_min_ms, ids, most, consumer })
+        Ok(Self { idle_min_ms, ids, count_max, consumer })
     }
 }

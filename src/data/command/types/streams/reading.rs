@@ -34,21 +34,21 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
 ) -> Done<'a> {
     let (start, end) = if IS_REVERSED { (3, 2) } else { (2, 3) };
     let ids = Id::parse_start(word(args, start))?..=Id::parse_end(word(args, end))?;
-    let mut most = usize::MAX;
+    let mut count_max = usize::MAX;
     for at in (4..args.len()).step_by(2) {
         if at + 1 == args.len() || !is(word(args, at), "count") {
             return Err(CommandError::Syntax);
         }
-        most = not_negative(args, at + 1)?;
+        count_max = not_negative(args, at + 1)?;
     }
     let (key, mut room) = (key(tx, args, 1)?, tx.reply_room());
     let (whole_size_max, stream) = (tx.whole_size_max, Stream::read(tx, key)?);
-    if most == 0 && stream.exists() {
+    if count_max == 0 && stream.exists() {
         reply.null_list();
         return Ok(());
     }
     let all = stream.entries_in(ids);
-    let len = all.len().min(most);
+    let len = all.len().min(count_max);
     let some = if IS_REVERSED { all.end - len..all.end } else { all.start..all.start + len };
     if share_of(stream.all, len) > whole_size_max {
         reply.array(len);
@@ -64,8 +64,8 @@ pub(super) fn xrange<'a, const IS_REVERSED: bool>(
     Ok(())
 }
 
-fn show<'a>(held: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
-    let shapes = Shapes::of(held.elements);
+fn show<'a>(current: Collection<'a>, slice: &mut Slice<'a, '_, '_>) {
+    let shapes = Shapes::of(current.elements);
     slice.each(|element, reply| shapes.entry(element).write(reply));
 }
 
@@ -88,14 +88,14 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
         };
         let last = match id {
             b"$" => {
-                let last = resolved.as_mut().map_or_else(|| stream.facts().last_id, Reader::id);
+                let last = resolved.as_mut().map_or_else(|| stream.metadata().last_id, Reader::id);
                 memo = memo.id(last);
                 last
             }
             b">" => return Err(Fixed(NEEDS_GROUP)),
             id => Id::parse(id)?,
         };
-        let some = stream.entries_behind(last, request.most);
+        let some = stream.entries_behind(last, request.count_max);
         needs.extend(request.wait.map(|_| (key.bytes, Need::EntryAfter(last.ms, last.seq))));
         if share_of(stream.all, some.len()) > whole_size_max {
             // Of a large reply that is written in slices, only the last entry is written immediately.
@@ -129,7 +129,8 @@ pub(super) fn xread<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 }
 
 /// Whether an XREAD that is blocked on entries after this ID would get a reply now.
-pub(crate) fn wakes_reader(held: Option<Collection<'_>>, after: Id) -> bool {
-    held.filter(|held| held.head.kind == Kind::Stream)
-        .is_some_and(|held| Stream { all: held.elements }.top_id() > after)
+pub(crate) fn wakes_reader(current: Option<Collection<'_>>, after: Id) -> bool {
+    current
+        .filter(|current| current.head.kind == Kind::Stream)
+        .is_some_and(|current| Stream { all: current.elements }.top_id() > after)
 }

@@ -28,7 +28,7 @@ pub(super) struct Request<'a> {
     pub(super) keys: Args<'a>,
     pub(super) ids: Args<'a>,
     /// COUNT: the maximum number of entries from each stream.
-    pub(super) most: usize,
+    pub(super) count_max: usize,
     /// BLOCK: the timeout in milliseconds if the request may block. `Some(None)` means no limit.
     pub(super) wait: Option<Option<u64>>,
     /// GROUP: the names of the group and of the consumer.
@@ -47,13 +47,15 @@ enum Keyword {
 
 impl<'a> Request<'a> {
     pub(super) fn parse(tx: &Tx<'_>, args: Args<'a>, has_group: bool) -> Checked<'a, Self> {
-        let (keys, most) = (args.first(0), usize::MAX);
-        let mut request = Self { keys, ids: keys, most, wait: None, reader: None, needs_ack: true };
+        let (keys, count_max) = (args.first(0), usize::MAX);
+        let mut request =
+            Self { keys, ids: keys, count_max, wait: None, reader: None, needs_ack: true };
         for (keyword, at) in options(args) {
             match keyword {
                 Keyword::Block => request.wait = Some(timeout(tx, word(args, at))?),
                 Keyword::Count => {
-                    request.most = Some(not_negative(args, at)?).filter(|n| *n > 0).unwrap_or(most);
+                    request.count_max =
+                        Some(not_negative(args, at)?).filter(|n| *n > 0).unwrap_or(count_max);
                 }
                 Keyword::Group if !has_group => return Err(Fixed(NO_GROUP_HERE)),
                 Keyword::Group => request.reader = Some((name(args, at)?, name(args, at + 1)?)),

@@ -7,7 +7,7 @@ use super::{
     entries::Shapes,
     fields::{ID_START, Reader, Writer},
     id::Id,
-    layout::{Consumer, Facts, GROUP, Group, Part, Pending},
+    layout::{Consumer, GROUP, Group, GroupPart, Metadata, Pending},
     progress::Summary,
 };
 use crate::{
@@ -29,20 +29,20 @@ impl<'a> Stream<'a> {
     /// Looks up the stream for a read, which counts as a keyspace hit or miss, as in Redis.
     #[inline]
     pub(super) fn read<'e>(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'e, Self> {
-        let held = tx.read_collection(key, Kind::Stream)?;
-        Ok(Self { all: held.map(|held| held.elements).unwrap_or_default() })
+        let current = tx.read_collection(key, Kind::Stream)?;
+        Ok(Self { all: current.map(|current| current.elements).unwrap_or_default() })
     }
 
     #[inline]
     pub(super) fn to_change<'e>(tx: &'a mut Tx<'_>, key: Key<'_>) -> Checked<'e, Self> {
-        let held = tx.collection(key, Kind::Stream)?;
-        Ok(Self { all: held.map(|held| held.elements).unwrap_or_default() })
+        let current = tx.collection(key, Kind::Stream)?;
+        Ok(Self { all: current.map(|current| current.elements).unwrap_or_default() })
     }
 
     /// Returns the stream of a key that the command has already looked up.
     #[inline]
     pub(super) fn again(tx: &'a Tx<'_>, key: Key<'_>) -> Self {
-        Self { all: tx.peek(key).map(|held| held.elements).unwrap_or_default() }
+        Self { all: tx.peek(key).map(|current| current.elements).unwrap_or_default() }
     }
 
     pub(super) fn exists(self) -> bool {
@@ -51,9 +51,9 @@ impl<'a> Stream<'a> {
 
     /// Returns the stream's metadata, with the last ID brought up to date.
     #[inline]
-    pub(super) fn facts(self) -> Facts {
-        let facts = Facts::read(self.all.get(0).unwrap_or_default());
-        Facts { last_id: facts.last_id.max(self.top_id()), ..facts }
+    pub(super) fn metadata(self) -> Metadata {
+        let metadata = Metadata::read(self.all.get(0).unwrap_or_default());
+        Metadata { last_id: metadata.last_id.max(self.top_id()), ..metadata }
     }
 
     /// Returns the ID of the last entry, or 0-0 if there is none.
@@ -64,8 +64,8 @@ impl<'a> Stream<'a> {
     }
 
     pub(super) fn summary(self) -> Summary {
-        let (Facts { last_id, max_deleted_id, removed, .. }, entries) =
-            (self.facts(), self.entries());
+        let (Metadata { last_id, max_deleted_id, removed, .. }, entries) =
+            (self.metadata(), self.entries());
         let first_id = Reader(self.all.get(entries.start).unwrap_or_default()).id();
         let len = entries.len() as u64;
         Summary { len, added: removed.saturating_add(len), first_id, last_id, max_deleted_id }
@@ -90,10 +90,10 @@ impl<'a> Stream<'a> {
         start..ids.end().next().map_or(self.all.len(), rank).max(start)
     }
 
-    /// The ranks of at most `most` entries after `id`.
-    pub(super) fn entries_behind(self, id: Id, most: usize) -> Range<usize> {
+    /// The ranks of at most `count_max` entries after `id`.
+    pub(super) fn entries_behind(self, id: Id, count_max: usize) -> Range<usize> {
         let all = id.next().map_or(0..0, |first| self.entries_in(first..=Id::MAX));
-        all.start..all.start + all.len().min(most)
+        all.start..all.start + all.len().min(count_max)
     }
 
     pub(super) fn entry(self, id: Id) -> Option<&'a [u8]> {
@@ -146,16 +146,16 @@ impl<'a> Stream<'a> {
     }
 
     pub(super) fn consumer(self, group: Group, name: &[u8]) -> Option<Consumer> {
-        self.value(&group.part(Part::Consumers).name(name)).map(Consumer::read)
+        self.value(&group.part(GroupPart::Consumers).name(name)).map(Consumer::read)
     }
 
     /// Returns the consumer `name` with its seen time set to `seen_ms`, or a new consumer if the group has none of that
     /// name.
-    pub(super) fn visitor(self, group: Group, name: &[u8], seen_ms: u64) -> Consumer {
+    pub(super) fn active_consumer(self, group: Group, name: &[u8], seen_ms: u64) -> Consumer {
         if let Some(consumer) = self.consumer(group, name) {
             return Consumer { seen_ms, ..consumer };
         }
-        let last = self.values(&group.part(Part::Names)).next_back();
+        let last = self.values(&group.part(GroupPart::Names)).next_back();
         Consumer { number: last.map_or(0, |mut last| last.number() + 1), seen_ms, active_ms: None }
     }
 
@@ -164,16 +164,16 @@ impl<'a> Stream<'a> {
         self,
         group: Group,
     ) -> impl ExactSizeIterator<Item = (Vec<u8>, Consumer)> + use<'a> {
-        let all = self.values(&group.part(Part::Consumers));
+        let all = self.values(&group.part(GroupPart::Consumers));
         all.map(|mut fields| (fields.name(), Consumer::read(fields)))
     }
 
     pub(super) fn owner_name(self, group: Group, pending: Pending) -> &'a [u8] {
-        self.value(&group.part(Part::Names).number(pending.owner)).unwrap_or_default().word()
+        self.value(&group.part(GroupPart::Names).number(pending.owner)).unwrap_or_default().word()
     }
 
     pub(super) fn pending(self, group: Group, id: Id) -> Option<Pending> {
-        self.value(&group.part(Part::Pending).id(id)).map(|value| Pending::read(id, value))
+        self.value(&group.part(GroupPart::Pending).id(id)).map(|value| Pending::read(id, value))
     }
 
     /// The pending entries with these ids, of a group or of one of its consumers.
@@ -183,8 +183,8 @@ impl<'a> Stream<'a> {
         owner: Option<Consumer>,
         ids: RangeInclusive<Id>,
     ) -> impl ExactSizeIterator<Item = Pending> + DoubleEndedIterator + use<'a> {
-        let start =
-            owner.map_or_else(|| group.part(Part::Pending), |owner| group.owned_by(owner.number));
+        let start = owner
+            .map_or_else(|| group.part(GroupPart::Pending), |owner| group.owned_by(owner.number));
         let (size, first) = (start.len(), self.all.rank_of(&start.clone().id(*ids.start())));
         let end = self.ranks(&start.id(*ids.end())).end;
         self.all.range(first..end.max(first)).map(move |element| {

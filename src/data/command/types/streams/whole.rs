@@ -5,12 +5,12 @@ use super::{
     entries::Shapes,
     fields::Writer,
     id::Id,
-    layout::{Consumer, Facts, Group, Pending, STREAM},
+    layout::{Consumer, Group, Metadata, Pending, STREAM},
     stream::{ALL_IDS, Stream},
 };
 use crate::store::{
     sequence::Edit,
-    strong::{Collection, Head},
+    strong::{Collection, CollectionHeader},
 };
 use base::record::KEY_SIZE_MAX;
 
@@ -102,12 +102,12 @@ pub(crate) fn entry_sizes(collection: Collection<'_>) -> impl Iterator<Item = us
 /// the last ID or outnumber those added; a group's name, or a consumer's name or a pending ID within a group, occurs
 /// twice; or a name is too long.
 #[must_use]
-pub(crate) fn build(whole: &Whole) -> Option<(Head, Edit)> {
+pub(crate) fn build(whole: &Whole) -> Option<(CollectionHeader, Edit)> {
     let Whole { last_id, max_deleted_id, .. } = *whole;
     let removed = whole.entries_added.checked_sub(whole.entries.len() as u64)?;
     let mut changes = Changes::default();
     let next_group = whole.groups.len() as u64;
-    changes.put_facts(Facts { last_id, max_deleted_id, removed, next_group });
+    changes.put_metadata(Metadata { last_id, max_deleted_id, removed, next_group });
     for (number, group) in (0..).zip(&whole.groups) {
         put_group(number, group, &mut changes)?;
     }

@@ -3,7 +3,7 @@
 use super::{
     changes::Changes,
     id::Id,
-    layout::{Facts, STREAM},
+    layout::{Metadata, STREAM},
     nodes::{NODE_LEN_MAX, in_whole_nodes},
     stream::Stream,
     words::NO_KEY,
@@ -49,7 +49,7 @@ const BELOW_LEN: &str =
 /// The options of XADD and XTRIM.
 #[derive(Clone, Copy, Debug, Default)]
 struct Options {
-    keep: Option<Keep>,
+    keep: Option<TrimLimit>,
     is_rough: bool,
     limit: Option<usize>,
     must_exist: bool,
@@ -59,7 +59,7 @@ struct Options {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum Keep {
+enum TrimLimit {
     From(Id),
     Last(usize),
 }
@@ -94,16 +94,16 @@ pub(super) fn xadd<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
             reply.null();
             return Ok(());
         }
-        edit.push(&[&Facts::default().element()]);
+        edit.push(&[&Metadata::default().element()]);
     }
-    let facts = stream.facts();
-    let id = options.id.behind(facts.last_id, wall_ms)?;
+    let metadata = stream.metadata();
+    let id = options.id.behind(metadata.last_id, wall_ms)?;
     let has_new_shape = stream.shapes().push(id, fields.pairs(), edit).is_some();
     let trimmed = options.trimmed(stream, Some(id)).filter(|(_, removed)| *removed > 0);
     if let Some((first, removed)) = trimmed {
         // The metadata of a new stream and a new shape each shift the entries by one rank.
         let first = first.max(1) + usize::from(has_new_shape);
-        trim((first, removed), Facts { last_id: id, ..facts }, edit);
+        trim((first, removed), Metadata { last_id: id, ..metadata }, edit);
     }
     tx.edit(key, STREAM, edit);
     tx.notify((Events::STREAM, "xadd"), key);
@@ -117,16 +117,16 @@ pub(super) fn xtrim<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
     let stream = Stream::to_change(tx, key)?;
     let (first, removed) = options.trimmed(stream, None).unwrap_or_default();
     if removed > 0 {
-        trim((first, removed), stream.facts(), edit);
+        trim((first, removed), stream.metadata(), edit);
     }
     tx.edit(key, STREAM, edit);
     count(removed, reply)
 }
 
-fn trim((first, count): (usize, usize), facts: Facts, edit: &mut Edit) {
+fn trim((first, count): (usize, usize), metadata: Metadata, edit: &mut Edit) {
     edit.remove(first..first + count);
-    let removed = facts.removed.saturating_add(count as u64);
-    edit.replace(0, &[&Facts { removed, ..facts }.element()]);
+    let removed = metadata.removed.saturating_add(count as u64);
+    edit.replace(0, &[&Metadata { removed, ..metadata }.element()]);
 }
 
 pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -135,17 +135,17 @@ pub(super) fn xdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) ->
     if !stream.exists() {
         return count(deleted, reply);
     }
-    let mut facts = stream.facts();
+    let mut metadata = stream.metadata();
     for id in args.from(2).iter().map(Id::parse) {
         let id = id?;
         if stream.entry(id).is_some() && changes.remove_entry(id) {
-            facts.max_deleted_id = facts.max_deleted_id.max(id);
-            facts.removed = facts.removed.saturating_add(1);
+            metadata.max_deleted_id = metadata.max_deleted_id.max(id);
+            metadata.removed = metadata.removed.saturating_add(1);
             deleted += 1;
         }
     }
     if deleted > 0 {
-        changes.put_facts(facts);
+        changes.put_metadata(metadata);
     }
     let mut edit = changes.edit(stream);
     tx.edit(key, STREAM, &mut edit);
@@ -172,16 +172,16 @@ pub(super) fn xsetid<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
     let (key, edit) = (key(tx, args, 1)?, &mut Edit::new());
     let stream =
         Some(Stream::to_change(tx, key)?).filter(|stream| stream.exists()).ok_or(NO_KEY)?;
-    let (facts, len) = (stream.facts(), stream.entries().len() as u64);
-    if last_id < facts.max_deleted_id {
+    let (metadata, len) = (stream.metadata(), stream.entries().len() as u64);
+    if last_id < metadata.max_deleted_id {
         return Err(Fixed(BELOW_DELETED));
     } else if last_id < stream.top_id() {
         return Err(Fixed(BELOW_TOP));
     }
-    let removed = added.map_or(Some(facts.removed), |added| added.checked_sub(len));
+    let removed = added.map_or(Some(metadata.removed), |added| added.checked_sub(len));
     let removed = removed.ok_or(Fixed(BELOW_LEN))?;
-    let max_deleted_id = if deleted == Id::MIN { facts.max_deleted_id } else { deleted };
-    edit.replace(0, &[&Facts { last_id, max_deleted_id, removed, ..facts }.element()]);
+    let max_deleted_id = if deleted == Id::MIN { metadata.max_deleted_id } else { deleted };
+    edit.replace(0, &[&Metadata { last_id, max_deleted_id, removed, ..metadata }.element()]);
     tx.edit_quietly(key, edit);
     reply.ok();
     Ok(())
@@ -208,9 +208,9 @@ impl Options {
                     (options.is_rough, at) = (word(args, at) == b"~", at + 1);
                 }
                 options.keep = Some(if is(option, "minid") {
-                    Keep::From(Id::parse(word(args, at))?)
+                    TrimLimit::From(Id::parse(word(args, at))?)
                 } else {
-                    Keep::Last(unsigned(args, at, "ERR The MAXLEN argument must be >= 0.")?)
+                    TrimLimit::Last(unsigned(args, at, "ERR The MAXLEN argument must be >= 0.")?)
                 });
                 at += 1;
             } else if has_value && is(option, "limit") {
@@ -240,11 +240,11 @@ impl Options {
         let (keep, entries) = (self.keep?, stream.entries());
         let len = entries.len() + usize::from(added.is_some());
         let excess = match keep {
-            Keep::From(least) => {
+            TrimLimit::From(least) => {
                 let kept = stream.entries_in(least..=Id::MAX).len();
                 len - kept - usize::from(added >= Some(least))
             }
-            Keep::Last(most) => len.saturating_sub(most),
+            TrimLimit::Last(count_max) => len.saturating_sub(count_max),
         };
         let allowed = match self.limit.unwrap_or(DEFAULT_LIMIT) {
             limit @ 1.. if self.is_rough => excess.min(limit),

@@ -12,14 +12,14 @@ use crate::store::{
     sequence::Steps,
     strong::{
         change::{Change, StrongDb},
-        collection::{Head, stored_size, tree_of},
+        collection::{CollectionHeader, stored_size, tree_of},
         database::{Database, EXPIRED_COST, Found},
         deletions::Deletions,
         large::LargeChange,
         patch::Patch,
         quiet::QuietEdits,
-        snapshot::{Image, ImageId},
-        undo::{Arrangement, Binding, Step},
+        snapshot::{ImageId, Snapshot},
+        undo::{Binding, OldBindings, UndoEntry},
     },
 };
 use base::{
@@ -106,7 +106,7 @@ impl Tables {
         self.has_had_collections |= record.is_collection;
         self.save(db, key, found, record.encoded_size());
         self.count_in(record.version, stored_size(record));
-        self.databases[self.bindings[db.index()].place].put(
+        self.databases[self.bindings[db.index()].slab_key].put(
             key,
             found,
             record,
@@ -118,7 +118,7 @@ impl Tables {
     fn put_large(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, record: &Large) {
         self.save(db, key, found, record.bytes().len());
         self.count_in(record.record().version, record.bytes().len() as u64);
-        let database = &mut self.databases[self.bindings[db.index()].place];
+        let database = &mut self.databases[self.bindings[db.index()].slab_key];
         database.put_large(key, found, record, (self.slots, self.seed));
     }
 
@@ -133,7 +133,7 @@ impl Tables {
         let mut budget = most.saturating_mul(EXPIRED_COST);
         let is_served = |slot| self.layout.as_ref().is_none_or(|(_, layout)| layout.serves(slot));
         StrongDb::all().all(|db| {
-            let database = &mut self.databases[self.bindings[db.index()].place];
+            let database = &mut self.databases[self.bindings[db.index()].slab_key];
             database.counts.expiring == 0
                 || database
                     .sweep(wall_ms, (&mut budget, is_served), |key| found.push((db, key.to_vec())))
@@ -147,7 +147,7 @@ impl Tables {
         StrongDb::all().for_each(|db| self.flush(db, version));
         for binding in &mut self.bindings {
             (binding.replaced, binding.lost) = (version, version);
-            let refills = &mut self.databases[binding.place].refills;
+            let refills = &mut self.databases[binding.slab_key].refills;
             *refills = refills.wrapping_add(1);
         }
         (self.deletions, self.keeps_undo, self.layout) =
@@ -174,7 +174,7 @@ impl Tables {
     /// replace it.
     #[inline(always)]
     fn save(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, size: usize) {
-        let database = &self.databases[self.bindings[db.index()].place];
+        let database = &self.databases[self.bindings[db.index()].slab_key];
         if let Some(found) =
             found.filter(|found| tree_of(&database.encoded(*found).record()).is_some())
         {
@@ -182,9 +182,9 @@ impl Tables {
             return self.retire_tree(db, found);
         }
         if self.keeps_undo {
-            let is_kept = |held: &&Large| held.bytes().len() != size || size >= KEPT_SIZE_MIN;
+            let is_kept = |current: &&Large| current.bytes().len() != size || size >= KEPT_SIZE_MIN;
             match found.and_then(|found| database.large(found)).filter(is_kept) {
-                Some(held) => self.undo.keep(db, held),
+                Some(current) => self.undo.keep(db, current),
                 None => self.undo.note(
                     db,
                     key.bytes,
@@ -202,18 +202,18 @@ impl Tables {
     pub(super) fn count_out(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
         let ((keys, bytes), size) = (self.keys_and_bytes, stored_size(&self.record(db, found)));
         self.keys_and_bytes = (keys - 1, bytes - size);
-        self.show_to_images(db, key, found);
+        self.show_to_snapshots(db, key, found);
     }
 
     /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
     #[inline(always)]
-    pub(super) fn show_to_images(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
-        if !self.images.is_empty() && !flawed(Flaw::FuzzyImage) {
-            let place = self.bindings[db.index()].place;
-            let database = &self.databases[place];
-            self.images
-                .iter_mut()
-                .for_each(|(_, image)| image.on_change((place, key.slot.0), database, found));
+    pub(super) fn show_to_snapshots(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
+        if !self.snapshots.is_empty() && !flawed(Flaw::FuzzyImage) {
+            let slab_key = self.bindings[db.index()].slab_key;
+            let database = &self.databases[slab_key];
+            self.snapshots.iter_mut().for_each(|(_, snapshot)| {
+                snapshot.on_change((slab_key, key.slot.0), database, found)
+            });
         }
     }
 
@@ -224,13 +224,13 @@ impl Tables {
     }
 
     fn remove(&mut self, db: StrongDb, key: Key<'_>) {
-        let place = self.bindings[db.index()].place;
-        let Some(found) = self.databases[place].find(key) else { return };
+        let slab_key = self.bindings[db.index()].slab_key;
+        let Some(found) = self.databases[slab_key].find(key) else { return };
         if self.keeps_undo {
-            self.undo.note_bucket(db, key.bytes, self.databases[place].bucket(key, found));
+            self.undo.record_bucket(db, key.bytes, self.databases[slab_key].bucket(key, found));
         }
         self.save(db, key, Some(found), 0);
-        self.databases[place].remove(key, found, self.seed);
+        self.databases[slab_key].remove(key, found, self.seed);
     }
 
     /// Overwrites a part of a string. `end` maps the old expiry time to the new one.
@@ -243,13 +243,15 @@ impl Tables {
         end: impl FnOnce(Option<u64>) -> Option<u64>,
     ) {
         let found = self.find(db, key);
-        let held = found.map(|found| self.record(db, found));
-        if held.is_some_and(|held| held.is_collection) {
+        let current = found.map(|found| self.record(db, found));
+        if current.is_some_and(|current| current.is_collection) {
             return self.skip(version);
         }
-        let expires_at_ms = end(held.and_then(|held| held.expires_at_ms));
-        let size =
-            held.and_then(|held| held.value).map_or(0, <[u8]>::len).max(offset + bytes.len());
+        let expires_at_ms = end(current.and_then(|current| current.expires_at_ms));
+        let size = current
+            .and_then(|current| current.value)
+            .map_or(0, <[u8]>::len)
+            .max(offset + bytes.len());
         self.has_had_large_values |= size > VALUE_SIZE_MAX;
         let part = Record {
             db: Db::STRONG,
@@ -263,21 +265,21 @@ impl Tables {
     }
 
     fn patch(&mut self, db: StrongDb, key: Key<'_>, found: Option<Found>, patch: &Patch<'_>) {
-        let place = self.bindings[db.index()].place;
-        let held = found.map(|found| self.databases[place].encoded(found).record());
-        match found.zip(held) {
-            Some((found, held))
-                if held.encoded_size().min(patch.encoded_size()) > CELL_SIZE_MAX =>
+        let slab_key = self.bindings[db.index()].slab_key;
+        let current = found.map(|found| self.databases[slab_key].encoded(found).record());
+        match found.zip(current) {
+            Some((found, current))
+                if current.encoded_size().min(patch.encoded_size()) > CELL_SIZE_MAX =>
             {
                 if self.keeps_undo {
-                    self.undo.note_patch(db, &patch.inverse(held));
+                    self.undo.record_patch(db, &patch.inverse(current));
                 }
                 self.count_out(db, key, found);
                 self.count_in(patch.part.version, patch.encoded_size() as u64);
-                self.databases[place].patch(key, found, patch);
+                self.databases[slab_key].patch(key, found, patch);
             }
             Some(_) | None => {
-                let old = held.and_then(|held| held.value).unwrap_or_default();
+                let old = current.and_then(|current| current.value).unwrap_or_default();
                 if patch.encoded_size() > CELL_SIZE_MAX && patch.size >= old.len() {
                     return self.put_large(db, key, found, &patch.record_after(old));
                 }
@@ -290,17 +292,17 @@ impl Tables {
     fn flush(&mut self, db: StrongDb, version: Version) {
         let old = self.bindings[db.index()];
         // The newest record may have been undone, so its version may be above the current one.
-        let lost = old.lost.max(self.databases[old.place].newest.min(version));
+        let lost = old.lost.max(self.databases[old.slab_key].newest.min(version));
         let mut empty = Database::new();
         // A shard may put back the keys of slots that the flush does not apply to.
         empty.refills =
-            self.databases[old.place].refills.wrapping_add(self.layout.is_some().into());
+            self.databases[old.slab_key].refills.wrapping_add(self.layout.is_some().into());
         self.bindings[db.index()] =
-            Binding { place: self.databases.insert(empty), replaced: version, lost };
+            Binding { slab_key: self.databases.insert(empty), replaced: version, lost };
         if self.keeps_undo {
-            self.undo.note_arrangement(Arrangement::Flush(db, old));
+            self.undo.record_bindings(OldBindings::Flush(db, old));
         } else {
-            release(&mut self.databases, &mut self.garbage, old.place);
+            release(&mut self.databases, &mut self.garbage, old.slab_key);
         }
         (self.version, self.keys_and_bytes) = (version, self.count_all());
     }
@@ -313,9 +315,9 @@ impl Tables {
         for slot in gained.unwrap_or_default().iter() {
             self.bindings
                 .iter()
-                .for_each(|binding| self.databases[binding.place].void_cursors(slot));
+                .for_each(|binding| self.databases[binding.slab_key].void_cursors(slot));
             if !flawed(Flaw::WatchesOverMoves) {
-                self.deletions.note_arrival(slot, version, self.slots);
+                self.deletions.record_arrival(slot, version, self.slots);
             }
         }
         let old = self.layout.replace((version, Arc::new(layout)));
@@ -327,11 +329,12 @@ impl Tables {
 
     fn swap(&mut self, both: [StrongDb; 2], version: Version) {
         let old @ [(first, a), (second, b)] = both.map(|db| (db, self.bindings[db.index()]));
-        self.bindings[first.index()] = Binding { place: b.place, replaced: version, lost: version };
+        self.bindings[first.index()] =
+            Binding { slab_key: b.slab_key, replaced: version, lost: version };
         self.bindings[second.index()] =
-            Binding { place: a.place, replaced: version, lost: version };
+            Binding { slab_key: a.slab_key, replaced: version, lost: version };
         if self.keeps_undo {
-            self.undo.note_arrangement(Arrangement::Swap(old));
+            self.undo.record_bindings(OldBindings::Swap(old));
         }
         self.version = version;
     }
@@ -357,32 +360,32 @@ impl Tables {
             && let Some(step) = self.undo.pop()
         {
             match step {
-                Step::Rearrange(Arrangement::Flush(db, old)) => {
+                UndoEntry::Rearrange(OldBindings::Flush(db, old)) => {
                     let new = std::mem::replace(&mut self.bindings[db.index()], old);
-                    release(&mut self.databases, &mut self.garbage, new.place);
+                    release(&mut self.databases, &mut self.garbage, new.slab_key);
                     self.keys_and_bytes = self.count_all();
                 }
-                Step::Rearrange(Arrangement::Swap(both)) => {
+                UndoEntry::Rearrange(OldBindings::Swap(both)) => {
                     both.into_iter().for_each(|(db, old)| self.bindings[db.index()] = old);
                 }
-                Step::MoveBack(db, key, to) => {
+                UndoEntry::MoveBack(db, key, to) => {
                     let key = self.key(&key);
-                    self.databases[self.bindings[db.index()].place].move_back(key, to);
+                    self.databases[self.bindings[db.index()].slab_key].move_back(key, to);
                 }
-                Step::Patch(db, bytes) => {
+                UndoEntry::Patch(db, bytes) => {
                     let patch = Patch::decode(&bytes).expect("a patch was written there");
                     let key = self.key(patch.part.key);
                     self.patch(db, key, self.find(db, key), &patch);
                 }
-                Step::Edit(db, key, stamp, inverse) => {
+                UndoEntry::Edit(db, key, stamp, inverse) => {
                     let (key, steps) = (self.key(&key), Vec::from_iter(Steps(&inverse).iter()));
-                    let held = self.edited(db, key).expect("it was edited");
+                    let current = self.edited(db, key).expect("it was edited");
                     let steps = steps.into_iter().rev().filter(|_| !planted(Mutant::EditNotUndone));
-                    self.edit((db, key), held, stamp, (steps, 0));
+                    self.edit((db, key), current, stamp, (steps, 0));
                 }
-                Step::RestoreTree(db, bytes, tree) => {
+                UndoEntry::RestoreTree(db, bytes, tree) => {
                     let record = Encoded::at_start_of(&bytes).record();
-                    let (head, _) = Head::of(&record).expect("it stood for the tree");
+                    let (head, _) = CollectionHeader::of(&record).expect("it stood for the tree");
                     self.put_tree(
                         (db, self.key(record.key)),
                         head,
@@ -390,13 +393,13 @@ impl Tables {
                         tree,
                     );
                 }
-                Step::RestoreLarge(db, record) => {
+                UndoEntry::RestoreLarge(db, record) => {
                     let key = self.key(record.record().key);
                     self.put_large(db, key, self.find(db, key), &record);
                 }
-                Step::RestoreLayout(old) => self.layout = old,
-                Step::Remove(db, key) => self.remove(db, self.key(&key)),
-                Step::Restore(db, bytes) => {
+                UndoEntry::RestoreLayout(old) => self.layout = old,
+                UndoEntry::Remove(db, key) => self.remove(db, self.key(&key)),
+                UndoEntry::Restore(db, bytes) => {
                     let record = Encoded::at_start_of(&bytes).record();
                     self.put(db, self.key(record.key), &record);
                 }
@@ -412,58 +415,63 @@ impl Tables {
         while let Some(tree) = self.undo.forget_tree(until.undo) {
             self.garbage.pruned.add(tree);
         }
-        self.undo
-            .forget(until.undo, |place| release(&mut self.databases, &mut self.garbage, place));
+        self.undo.forget(until.undo, |slab_key| {
+            release(&mut self.databases, &mut self.garbage, slab_key)
+        });
     }
 }
 
-/// Methods for snapshots (`Image`).
+/// Methods for snapshots (`Snapshot`).
 impl Tables {
     /// Starts a snapshot of all keys in their current state. The snapshot holds memory until [`Tables::end_image`], at
     /// most as much as the keys use at its start.
     pub fn begin_image(&mut self) -> ImageId {
-        let places = self.bindings.map(|binding| binding.place);
-        places.iter().for_each(|place| self.databases[*place].holders += 1);
-        ImageId(self.images.insert(Image::new(self.version, places, self.layout.clone())))
+        let slab_keys = self.bindings.map(|binding| binding.slab_key);
+        slab_keys.iter().for_each(|slab_key| self.databases[*slab_key].holders += 1);
+        ImageId(self.snapshots.insert(Snapshot::new(self.version, slab_keys, self.layout.clone())))
     }
 
     /// Restricts a snapshot to the keys of some slots, and returns its shard state instead of emitting it. Nothing may
     /// have changed since the snapshot started.
-    pub fn narrow_image(&mut self, image: ImageId, slots: Slots) -> Option<Arc<Layout>> {
-        self.images[image.0].narrow(slots).map(|(_, layout)| layout)
+    pub fn narrow_image(&mut self, snapshot: ImageId, slots: Slots) -> Option<Arc<Layout>> {
+        self.snapshots[snapshot.0].narrow(slots).map(|(_, layout)| layout)
     }
 
     /// Makes a snapshot set aside the changes that are [large](Change::is_large) for `value_size_max` instead of
     /// emitting them. Its reader must get them from [`Tables::take_large_change`] after each call of
     /// [`Tables::read_image`].
-    pub fn set_large_changes_aside(&mut self, image: ImageId, value_size_max: usize) {
-        let aside = &mut self.images[image.0].aside;
+    pub fn set_large_changes_aside(&mut self, snapshot: ImageId, value_size_max: usize) {
+        let aside = &mut self.snapshots[snapshot.0].aside;
         (aside.value_size_max, aside.hashing) = (value_size_max, (self.slots, self.seed));
     }
 
-    pub fn take_large_change(&mut self, image: ImageId) -> Option<LargeChange> {
-        self.images[image.0].aside.changes.pop_front()
+    pub fn take_large_change(&mut self, snapshot: ImageId) -> Option<LargeChange> {
+        self.snapshots[snapshot.0].aside.changes.pop_front()
     }
 
     /// Passes about `size` more bytes of a snapshot to `show`, as the changes that rebuild its keys: puts, and edits of
     /// large collections. Returns whether the snapshot is complete.
     pub fn read_image(
         &mut self,
-        image: ImageId,
+        snapshot: ImageId,
         size: usize,
         show: impl FnMut(Change<'_>),
     ) -> bool {
-        self.images[image.0].read((&self.databases, &mut self.garbage.pruned), (size, true), show)
+        self.snapshots[snapshot.0].read(
+            (&self.databases, &mut self.garbage.pruned),
+            (size, true),
+            show,
+        )
     }
 
     /// Like `read_image`, but emits only records. The record of a large collection has no elements.
     pub fn list_image(
         &mut self,
-        image: ImageId,
+        snapshot: ImageId,
         size: usize,
         mut show: impl FnMut(StrongDb, Record<'_>),
     ) -> bool {
-        self.images[image.0].read(
+        self.snapshots[snapshot.0].read(
             (&self.databases, &mut self.garbage.pruned),
             (size, false),
             |change| {
@@ -474,18 +482,18 @@ impl Tables {
         )
     }
 
-    pub fn end_image(&mut self, image: ImageId) {
-        let Image { places, trees, .. } = self.images.remove(image.0);
+    pub fn end_image(&mut self, snapshot: ImageId) {
+        let Snapshot { slab_keys, trees, .. } = self.snapshots.remove(snapshot.0);
         self.garbage.add_trees(trees.into_iter().map(|left| left.tree).enumerate().collect());
-        for place in places {
-            release(&mut self.databases, &mut self.garbage, place);
+        for slab_key in slab_keys {
+            release(&mut self.databases, &mut self.garbage, slab_key);
         }
     }
 }
 
-fn release(databases: &mut Slab<Database>, garbage: &mut Garbage, place: usize) {
-    databases[place].holders -= 1;
-    if databases[place].holders == 0 {
-        databases.remove(place).discard(garbage);
+fn release(databases: &mut Slab<Database>, garbage: &mut Garbage, slab_key: usize) {
+    databases[slab_key].holders -= 1;
+    if databases[slab_key].holders == 0 {
+        databases.remove(slab_key).discard(garbage);
     }
 }

@@ -8,7 +8,7 @@ use crate::store::{
     sequence::{INVERTED_MAX, Pack, Sequence, Step, Steps, Tree},
     strong::{
         change::{Base, StrongDb},
-        collection::{Form, Head, PACKED_SIZE_MAX, tree_of},
+        collection::{CollectionHeader, PACKED_SIZE_MAX, Storage, tree_of},
         database::Found,
     },
 };
@@ -28,9 +28,9 @@ pub(crate) type Stamp = (Version, Option<u64>);
 
 /// What an edit needs to know about a collection. Valid only until the next change.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Edited {
+pub(crate) struct EditTarget {
     found: Found,
-    head: Head,
+    head: CollectionHeader,
     /// The number of the collection's tree, if it has one.
     tree: Option<usize>,
     pub(crate) stamp: Stamp,
@@ -54,7 +54,7 @@ impl Tables {
     pub(crate) fn create(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        head: Head,
+        head: CollectionHeader,
         stamp: Stamp,
         steps: Steps<'_>,
     ) -> (&[u8], bool) {
@@ -66,22 +66,22 @@ impl Tables {
         let pack =
             self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX).unwrap_or_default();
         let is_whole = !pack.is_empty();
-        head.value(Form::Packed(pack), value);
+        head.value(Storage::Packed(pack), value);
         (self.put(db, key, &record(key, stamp, value)), is_whole)
     }
 
     /// Looks up a collection for an edit. Returns `None` if the key is absent or holds a string.
     #[inline(always)]
-    pub(crate) fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<Edited> {
+    pub(crate) fn edited(&self, db: StrongDb, key: Key<'_>) -> Option<EditTarget> {
         let database = self.database(db);
-        let (found, held) = database.find_encoded(key)?;
-        let held = held.record();
-        let (head, form) = Head::of(&held)?;
+        let (found, current) = database.find_encoded(key)?;
+        let current = current.record();
+        let (head, form) = CollectionHeader::of(&current)?;
         let (tree, len) = match form {
-            Form::Packed(pack) => (None, Sequence::Packed(Pack::of(pack)).len()),
-            Form::Tree { number, .. } => (Some(number), database.trees[number].len()),
+            Storage::Packed(pack) => (None, Sequence::Packed(Pack::of(pack)).len()),
+            Storage::Tree { number, .. } => (Some(number), database.trees[number].len()),
         };
-        Some(Edited { found, head, tree, stamp: (held.version, held.expires_at_ms), len })
+        Some(EditTarget { found, head, tree, stamp: (current.version, current.expires_at_ms), len })
     }
 
     /// Applies an edit from the log. An edit that was made for a different state of its key is counted as skipped, and
@@ -92,10 +92,10 @@ impl Tables {
         (base, stamp): (Base, Stamp),
         steps: Steps<'_>,
     ) {
-        let held = self.edited(db, key).filter(|held| Base::of(held.stamp.0) == base);
-        match held.and_then(|held| Some((held, steps.effect_on(held.len)?))) {
-            Some((held, effect)) => {
-                self.edit((db, key), held, stamp, (steps.iter(), effect.removed))
+        let current = self.edited(db, key).filter(|current| Base::of(current.stamp.0) == base);
+        match current.and_then(|current| Some((current, steps.effect_on(current.len)?))) {
+            Some((current, effect)) => {
+                self.edit((db, key), current, stamp, (steps.iter(), effect.removed))
             }
             None => self.skip(stamp.0),
         }
@@ -107,26 +107,28 @@ impl Tables {
     pub(crate) fn edit<'s>(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        held: Edited,
+        current: EditTarget,
         stamp: Stamp,
         (steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
-        if let Some(number) = held.tree {
-            return self.edit_tree((db, key), (held, number), stamp, (steps, removed));
+        if let Some(number) = current.tree {
+            return self.edit_tree((db, key), (current, number), stamp, (steps, removed));
         }
-        let database = &self.databases[self.bindings[db.index()].place];
-        let Some((_, Form::Packed(pack))) = Head::of(&database.encoded(held.found).record()) else {
+        let database = &self.databases[self.bindings[db.index()].slab_key];
+        let Some((_, Storage::Packed(pack))) =
+            CollectionHeader::of(&database.encoded(current.found).record())
+        else {
             unreachable!("a collection without a tree has a pack")
         };
         self.scratch.load(pack);
         steps.for_each(|step| step.apply(&mut self.scratch, &mut self.garbage.pruned));
         if let Some(pack) = self.scratch.as_pack().filter(|pack| pack.len() <= PACKED_SIZE_MAX) {
             let value = &mut Packed::new();
-            held.head.value(Form::Packed(pack), value);
-            self.put_at(db, key, Some(held.found), &record(key, stamp, value));
+            current.head.value(Storage::Packed(pack), value);
+            self.put_at(db, key, Some(current.found), &record(key, stamp, value));
         } else {
             let tree = std::mem::take(&mut self.scratch);
-            self.put_tree((db, key), held.head, stamp, tree);
+            self.put_tree((db, key), current.head, stamp, tree);
         }
     }
 
@@ -136,18 +138,18 @@ impl Tables {
     fn edit_tree<'s>(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        (held, number): (Edited, usize),
+        (current, number): (EditTarget, usize),
         stamp: Stamp,
         (mut steps, removed): (impl Iterator<Item = Step<'s>>, usize),
     ) {
-        self.show_to_images(db, key, held.found);
-        let database = &mut self.databases[self.bindings[db.index()].place];
+        self.show_to_snapshots(db, key, current.found);
+        let database = &mut self.databases[self.bindings[db.index()].slab_key];
         let (tree, pruned) = (&mut database.trees[number], &mut self.garbage.pruned);
         let (old, others) = (tree.size() as u64, self.keys_and_bytes.1 - database.counts.bytes);
         let mut copy = None;
         if self.keeps_undo {
-            let removes_many = removed > INVERTED_MAX && removed > held.len / COPIED_PART;
-            self.undo.note_edit(db, (key.bytes, held.stamp), |inverse| {
+            let removes_many = removed > INVERTED_MAX && removed > current.len / COPIED_PART;
+            self.undo.record_edit(db, (key.bytes, current.stamp), |inverse| {
                 let end = if removes_many { 0 } else { inverse.len() + INVERSE_SIZE_MAX };
                 for step in &mut steps {
                     if inverse.len() >= end || !step.invert(Sequence::Tree(tree), inverse) {
@@ -164,16 +166,16 @@ impl Tables {
         if let Some((copy, step)) = copy {
             std::iter::once(step).chain(steps).for_each(|step| step.apply(tree, pruned));
             size = tree.size() as u64;
-            self.undo.keep_tree(db, database.encoded(held.found).bytes(), copy);
+            self.undo.keep_tree(db, database.encoded(current.found).bytes(), copy);
         }
-        if stamp.1 == held.stamp.1 {
-            database.renew(held.found, stamp.0, (old, size));
+        if stamp.1 == current.stamp.1 {
+            database.renew(current.found, stamp.0, (old, size));
         } else {
             let value = &mut SmallVec::<[u8; 32]>::new();
-            held.head.value(Form::Tree { number, size }, value);
+            current.head.value(Storage::Tree { number, size }, value);
             database.put(
                 key,
-                Some(held.found),
+                Some(current.found),
                 &record(key, stamp, value),
                 (self.slots, self.seed),
             );
@@ -190,19 +192,20 @@ impl Tables {
         version: Version,
         (db, key, base): (StrongDb, &[u8], Base),
     ) {
-        let held = self.get(db, key).filter(|held| Base::of(held.version) == base);
-        let Some((held, (head, form))) = held.and_then(|held| Some((held, Head::of(&held)?)))
+        let current = self.get(db, key).filter(|current| Base::of(current.version) == base);
+        let Some((current, (head, form))) =
+            current.and_then(|current| Some((current, CollectionHeader::of(&current)?)))
         else {
             return self.skip(version);
         };
-        let stamp = (version, held.expires_at_ms);
+        let stamp = (version, current.expires_at_ms);
         match form {
-            Form::Tree { number, .. } => {
+            Storage::Tree { number, .. } => {
                 self.put_tree(to, head, stamp, self.database(db).trees[number].clone())
             }
             // The source has shrunk and was then loaded from a snapshot, so it is packed on this node.
-            Form::Packed(_) => {
-                let value = held.value.unwrap_or_default().to_vec();
+            Storage::Packed(_) => {
+                let value = current.value.unwrap_or_default().to_vec();
                 self.put(to.0, to.1, &record(to.1, stamp, &value));
             }
         }
@@ -211,20 +214,20 @@ impl Tables {
     pub(super) fn put_tree(
         &mut self,
         (db, key): (StrongDb, Key<'_>),
-        head: Head,
+        head: CollectionHeader,
         stamp: Stamp,
         tree: Tree,
     ) {
         let (value, size) = (&mut SmallVec::<[u8; 32]>::new(), tree.size() as u64);
-        let number = self.databases[self.bindings[db.index()].place].trees.insert(tree);
-        head.value(Form::Tree { number, size }, value);
+        let number = self.databases[self.bindings[db.index()].slab_key].trees.insert(tree);
+        head.value(Storage::Tree { number, size }, value);
         self.put(db, key, &record(key, stamp, value));
     }
 
     /// Detaches the tree of a record that is about to be replaced or removed. Undo, if it is kept, gets both the record
     /// and the tree.
     pub(super) fn retire_tree(&mut self, db: StrongDb, found: Found) {
-        let database = &mut self.databases[self.bindings[db.index()].place];
+        let database = &mut self.databases[self.bindings[db.index()].slab_key];
         let Some(number) = tree_of(&database.encoded(found).record()) else { return };
         let tree = database.trees.remove(number);
         if self.keeps_undo {

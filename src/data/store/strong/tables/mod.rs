@@ -5,15 +5,15 @@ use std::hash::{Hash, Hasher};
 use slab::Slab;
 use smallvec::SmallVec;
 
-use super::undo::Logged;
+use super::undo::VersionedLayout;
 use super::{
     change::{Change, StrongDb},
     collection::{Collection, tree_of},
     database::{Counts, Database, Found},
     deletions::Deletions,
-    large::SetAside,
+    large::PendingLargeChanges,
     quiet::QuietEdits,
-    snapshot::Image,
+    snapshot::Snapshot,
     undo::{Binding, Undo},
     unfold::Unfolding,
 };
@@ -36,7 +36,7 @@ use xxhash_rust::xxh3::xxh3_128;
 mod apply;
 mod collections;
 
-pub(crate) use collections::Edited;
+pub(crate) use collections::EditTarget;
 
 #[derive(Clone, Debug)]
 pub struct Tables {
@@ -51,7 +51,7 @@ pub struct Tables {
     undo: Undo,
     /// Whether changes record undo so that they can be rolled back, which a leader needs.
     keeps_undo: bool,
-    images: Slab<Image>,
+    snapshots: Slab<Snapshot>,
     garbage: Garbage,
     /// A scratch tree in which small collections are edited.
     scratch: Tree,
@@ -60,7 +60,7 @@ pub struct Tables {
     has_had_collections: bool,
     has_had_large_values: bool,
     /// The shard state. `None` until a shard is added to the cluster.
-    layout: Option<Logged>,
+    layout: Option<VersionedLayout>,
     has_had_layout: bool,
     slots: u32,
     /// The seed of the tables' hash. Each node chooses its own, so that no client can force keys into one bucket.
@@ -90,10 +90,10 @@ impl Tables {
     pub fn new(slots: u32, seed: u64) -> Self {
         let mut databases = Slab::with_capacity(StrongDb::COUNT);
         let bindings = std::array::from_fn(|_| Binding {
-            place: databases.insert(Database::new()),
+            slab_key: databases.insert(Database::new()),
             ..Binding::default()
         });
-        let (deletions, undo, images, garbage) = Default::default();
+        let (deletions, undo, snapshots, garbage) = Default::default();
         let (version, keys_and_bytes) = (Version::NONE, (0, 0));
         Self {
             databases,
@@ -104,7 +104,7 @@ impl Tables {
             quiet_edits: QuietEdits::default(),
             undo,
             keeps_undo: false,
-            images,
+            snapshots,
             garbage,
             scratch: Tree::default(),
             skipped: 0,
@@ -163,7 +163,7 @@ impl Tables {
         let Some(number) = tree_of(&record) else { return show(Change::Put { db, record }) };
         let mut unfolding = Unfolding::new(db, &record, self.database(db).trees[number].clone());
         while !unfolding.is_done() {
-            unfolding.step(usize::MAX, &mut SetAside::nothing(), &mut show);
+            unfolding.step(usize::MAX, &mut PendingLargeChanges::nothing(), &mut show);
         }
     }
 
@@ -230,7 +230,7 @@ impl Tables {
 
     #[inline(always)]
     pub(crate) fn record_of(&self, db: StrongDb, key: Key<'_>) -> Option<Record<'_>> {
-        self.database(db).find_encoded(key).map(|(_, held)| held.record())
+        self.database(db).find_encoded(key).map(|(_, current)| current.record())
     }
 
     /// Returns a value without copying it, if it is large. Later changes don't affect the returned value.
@@ -239,15 +239,15 @@ impl Tables {
         self.database(db).large(found)?.share_value()
     }
 
-    /// Returns the version of the last change that can have affected a key. `held` is the version of the key's record,
-    /// or `None` if the key is absent.
+    /// Returns the version of the last change that can have affected a key. `current` is the version of the key's
+    /// record, or `None` if the key is absent.
     #[inline]
     #[must_use]
-    pub fn last_change(&self, db: StrongDb, key: Key<'_>, held: Option<Version>) -> Version {
+    pub fn last_change(&self, db: StrongDb, key: Key<'_>, current: Option<Version>) -> Version {
         let deleted = || {
             if flawed(Flaw::AbsenceUncommitted) { Version::NONE } else { self.deletions.bound(key) }
         };
-        held.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced).min(self.version)
+        current.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced).min(self.version)
     }
 
     /// Whether a key has changed, or may have, since it was watched.
@@ -256,8 +256,8 @@ impl Tables {
         let Binding { replaced, lost, .. } = self.bindings[db.index()];
         match self.find(db, key) {
             Some(found) => {
-                let held = self.record(db, found).version;
-                let version = self.quiet_edits.watched_version((db.number(), key), held);
+                let current = self.record(db, found).version;
+                let version = self.quiet_edits.watched_version((db.number(), key), current);
                 !existed || version.max(replaced) > since
             }
             None => existed || lost > since || self.deletions.is_since((db.number(), key), since),
@@ -266,7 +266,7 @@ impl Tables {
 
     /// Records that the last change was an edit of this key that WATCH must not see. `from` is the version that the key
     /// had before.
-    pub(crate) fn note_quiet_edit(&mut self, (db, key): (StrongDb, Key<'_>), from: Version) {
+    pub(crate) fn record_quiet_edit(&mut self, (db, key): (StrongDb, Key<'_>), from: Version) {
         self.quiet_edits.note((db.number(), key), (from, self.version));
     }
 
@@ -321,13 +321,14 @@ impl Tables {
     /// Whether any key has an expiry time.
     #[must_use]
     pub fn has_expiring(&self) -> bool {
-        self.bindings.iter().any(|binding| self.databases[binding.place].counts.expiring > 0)
+        self.bindings.iter().any(|binding| self.databases[binding.slab_key].counts.expiring > 0)
     }
 
     /// Returns the number of bytes that undo and snapshots hold.
     #[must_use]
     pub fn overhead(&self) -> usize {
-        self.undo.size() + self.images.iter().map(|(_, image)| image.memory()).sum::<usize>()
+        self.undo.size()
+            + self.snapshots.iter().map(|(_, snapshot)| snapshot.memory()).sum::<usize>()
     }
 
     /// Returns the number of keys in a slot, and the layout (size and rehash count) of its table.
@@ -345,7 +346,7 @@ impl Tables {
         cursor: PageCursor,
         mut visit: impl FnMut(Record<'_>) -> bool,
     ) -> Option<PageCursor> {
-        self.database(db).page(slot, cursor, |held| visit(held.record()))
+        self.database(db).page(slot, cursor, |current| visit(current.record()))
     }
 
     /// All records, in no particular order.
@@ -361,9 +362,9 @@ impl Tables {
     #[must_use]
     pub fn digest(&self) -> u128 {
         let of = |db: StrongDb| {
-            self.database(db)
-                .records()
-                .map(move |held| self.database(db).digest(held, db.number().into(), usize::MAX))
+            self.database(db).records().map(move |current| {
+                self.database(db).digest(current, db.number().into(), usize::MAX)
+            })
         };
         let layout = self.layout().map(|layout| xxh3_128(&layout.encode()));
         StrongDb::all().flat_map(of).chain(layout).fold(self.version.to_bits(), u128::wrapping_add)
@@ -382,13 +383,13 @@ impl Tables {
             return (None, 0);
         }
         let (database, mut sum, mut size) = (self.database(db), Some(0_u128), 0);
-        database.page(slot, PageCursor::default(), |held| {
-            let cost = RECORD_COST + database.digest_cost(held, ELEMENTS_MAX);
+        database.page(slot, PageCursor::default(), |current| {
+            let cost = RECORD_COST + database.digest_cost(current, ELEMENTS_MAX);
             if size + cost > size_max {
                 sum = None;
                 return false;
             }
-            sum = sum.map(|sum| sum.wrapping_add(database.digest(held, 0, ELEMENTS_MAX)));
+            sum = sum.map(|sum| sum.wrapping_add(database.digest(current, 0, ELEMENTS_MAX)));
             size += cost;
             true
         });
@@ -400,13 +401,13 @@ impl Tables {
     pub fn check(&self) {
         self.databases.iter().for_each(|(_, database)| database.check());
         assert_eq!(self.keys_and_bytes, self.count_all());
-        let is_idle = self.images.is_empty() && self.undo.size() == 0;
+        let is_idle = self.snapshots.is_empty() && self.undo.size() == 0;
         assert!(!is_idle || self.databases.len() == StrongDb::COUNT, "a flushed database is kept");
     }
 
     #[inline(always)]
     fn database(&self, db: StrongDb) -> &Database {
-        &self.databases[self.bindings[db.index()].place]
+        &self.databases[self.bindings[db.index()].slab_key]
     }
 
     fn count_all(&self) -> (u64, u64) {
@@ -419,6 +420,6 @@ impl Tables {
 /// Hashes the contents, regardless of their positions in the tables.
 impl Hash for Tables {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        (self.digest(), self.undo.size(), self.images.len()).hash(state);
+        (self.digest(), self.undo.size(), self.snapshots.len()).hash(state);
     }
 }
