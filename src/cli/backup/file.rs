@@ -116,8 +116,10 @@ impl Contents {
         match self.reader.take(part).map_err(invalid)? {
             Piece::AllAreStrong(all_are_strong) => self.all_are_strong = all_are_strong,
             Piece::Begin(version) => {
-                (self.snapshot, self.snapshot_keys) = (Some(version), Default::default());
-                (self.aborted_parts, self.all_are_strong) = (self.parts, false);
+                self.snapshot = Some(version);
+                self.snapshot_keys = Default::default();
+                self.aborted_parts = self.parts;
+                self.all_are_strong = false;
             }
             Piece::End => {}
             Piece::Keys(keys) => keys.iter().for_each(|(db, record)| {

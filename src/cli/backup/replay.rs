@@ -402,11 +402,11 @@ mod tests {
             for step in 1..3000 {
                 let (db, key) = (Db::ALL[rng.below(3) as usize], &rng.below(300).to_le_bytes());
                 let version = Version::at(step + rng.below(500), NodeId(0), step);
-                let held = store.get(db, key).map(|held| held.version);
+                let stored = store.get(db, key).map(|stored| stored.version);
                 let entry = if step == 1500 {
                     store.flush(db, version);
                     Entry::Flush { db, version }
-                } else if let Some(version) = held.filter(|_| step % 4 == 0) {
+                } else if let Some(version) = stored.filter(|_| step % 4 == 0) {
                     store.remove(db, key, version);
                     Entry::Drop { db, key, version }
                 } else {
@@ -527,7 +527,7 @@ mod tests {
                 };
                 let change = match (
                     rng.below(200),
-                    tables.get(db, key).map(|held| Base::of(held.version)),
+                    tables.get(db, key).map(|stored| Base::of(stored.version)),
                 ) {
                     (0, _) if db != other => Change::Swap { db, version, other },
                     (1..5, _) => Change::Delete { db, version, key },

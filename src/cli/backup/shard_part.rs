@@ -62,9 +62,13 @@ impl fmt::Display for ShardPart<'_> {
         if of_levels != owned {
             write!(f, ", and {of_levels} of databases 1 and 2")?;
         }
-        holding.released.iter().try_for_each(|Release { slots, to }| {
+        if let Some(Release { slots, to }) = &holding.released {
             let (count, to) = (slots.end - slots.start, to.shard);
-            write!(f, "; it was moving {count} of them to shard {to}, which may have later writes")
-        })
+            write!(
+                f,
+                "; it was moving {count} of them to shard {to}, which may have later writes"
+            )?;
+        }
+        Ok(())
     }
 }

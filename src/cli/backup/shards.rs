@@ -137,7 +137,8 @@ impl<'a> Shards<'a> {
                         self.failed.insert(address.clone());
                         AttemptError::Snapshot(format!("{address}: {error}"))
                     })?;
-                    (missing, found_at) = (missing.without(&taken), Instant::now());
+                    missing = missing.without(&taken);
+                    found_at = Instant::now();
                 }
             }
             if found_at.elapsed() > self.options.timeout().unwrap_or(BUSY_TIMEOUT) {

@@ -120,7 +120,9 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         let (incarnation, first) = (verified.incarnation, verified.directory_id);
         line("incarnation", &format_args!("{incarnation}; the first was {first}"));
     }
-    strong.sharded().into_iter().for_each(|layout| line("part", &ShardPart(layout)));
+    if let Some(layout) = strong.sharded() {
+        line("part", &ShardPart(layout));
+    }
     if verified.lost {
         line("lost", &"data is missing; at its next start the node recovers it from its peers");
     }
@@ -171,7 +173,9 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         );
     }
     verified.findings.iter().for_each(|finding| line("found", finding));
-    malformed.iter().for_each(|malformed| line("found", malformed));
+    if let Some(malformed) = malformed {
+        line("found", malformed);
+    }
     if verified.findings_more > 0 {
         line("found", &format_args!("{} more", verified.findings_more));
     }

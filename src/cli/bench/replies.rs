@@ -74,16 +74,16 @@ mod tests {
             Reply::Null,
         ];
         for step in 1..stream.len() {
-            let (mut held, mut replies) = (Vec::new(), Vec::new());
+            let (mut stored, mut replies) = (Vec::new(), Vec::new());
             for piece in stream.chunks(step) {
-                held.extend_from_slice(piece);
-                while let Some((reply, size)) = next(&held).expect("replies") {
+                stored.extend_from_slice(piece);
+                while let Some((reply, size)) = next(&stored).expect("replies") {
                     replies.push(reply);
-                    held.drain(..size);
+                    stored.drain(..size);
                 }
             }
             assert_eq!(replies, expected, "cut every {step} bytes");
-            assert!(held.is_empty());
+            assert!(stored.is_empty());
         }
     }
 

@@ -52,9 +52,9 @@ impl KeyAssembler {
 
 fn drain(tables: &mut Tables, visit: &mut Visit<'_>) -> Result<(), Failure> {
     let Some((db, record)) = tables.records().next() else { return Ok(()) };
-    let held =
+    let stored =
         tables.find(db, tables.key(record.key)).and_then(|found| tables.collection(db, found));
-    match held.filter(|held| !held.elements.is_empty()).map(value_of) {
+    match stored.filter(|stored| !stored.elements.is_empty()).map(value_of) {
         Some(value) => visit(Destination::Numbered(db.number()), record, Some(&value))?,
         // All elements of the collection were lost in a repair.
         None => visit(Destination::Numbered(db.number()), Record { value: None, ..record }, None)?,

@@ -130,7 +130,9 @@ impl Session {
     }
 
     fn disconnect(&mut self) {
-        (self.connection, self.transaction, self.all_are_strong) = (None, None, None);
+        self.connection = None;
+        self.transaction = None;
+        self.all_are_strong = None;
         self.listens = false;
     }
 

@@ -116,7 +116,10 @@ impl FreeSpace {
         if !is_full(&outcome) {
             return outcome;
         }
-        self.change(|state| (state.ballast, state.waiting) = (None, state.waiting + 1));
+        self.change(|state| {
+            state.ballast = None;
+            state.waiting += 1;
+        });
         outcome = operation();
         while is_full(&outcome) && !self.lock().is_stopping {
             thread::sleep(RETRY_PAUSE);

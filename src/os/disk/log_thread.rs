@@ -203,7 +203,8 @@ impl LogWriter {
     }
 
     fn begin_sync(&mut self) -> Instant {
-        (self.sync_at, self.unsynced) = (None, 0);
+        self.sync_at = None;
+        self.unsynced = 0;
         Instant::now()
     }
 

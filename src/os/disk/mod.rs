@@ -156,7 +156,8 @@ impl DiskThreads {
 
     pub(super) fn measure(&self, measured: &mut Measured) {
         let syncs = *log_thread::lock(&self.syncs);
-        (measured.log_syncs, measured.running_sync) = (syncs.durations, syncs.running);
+        measured.log_syncs = syncs.durations;
+        measured.running_sync = syncs.running;
         measured.space = self.free_space.measure();
     }
 

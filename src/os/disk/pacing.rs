@@ -55,7 +55,8 @@ mod tests {
             unsynced += 1024 * 1024;
             if pacer.wants_sync(unsynced) {
                 pacer.on_synced(sync);
-                (unsynced, elapsed) = (0, elapsed + sync + pacer.sleep_after(sync));
+                unsynced = 0;
+                elapsed += sync + pacer.sleep_after(sync);
             }
         }
         1024.0 / elapsed.as_secs_f64()

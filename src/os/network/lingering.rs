@@ -77,8 +77,8 @@ impl LingeringCloses {
     /// Extends the deadlines of all links by `span`.
     pub(super) fn postpone(&mut self, span: Millis) {
         for lingering in &mut self.0 {
-            (lingering.deadline, lingering.idle_deadline) =
-                (lingering.deadline + span, lingering.idle_deadline + span);
+            lingering.deadline = lingering.deadline + span;
+            lingering.idle_deadline = lingering.idle_deadline + span;
         }
     }
 

@@ -135,7 +135,8 @@ impl Route {
         let is_fresh = matches!(self.lookup, Lookup::Done(at) if now.since(at) < LOOKUP_TTL);
         let is_new = !is_fresh && self.lookup != Lookup::InProgress;
         if !is_fresh {
-            (self.left, self.lookup) = (0, Lookup::InProgress);
+            self.left = 0;
+            self.lookup = Lookup::InProgress;
         }
         is_new
     }

@@ -158,7 +158,8 @@ impl Socket {
                 ReadOutcome::Bytes(count)
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                (self.unread, self.has_urgent_mark) = (false, false);
+                self.unread = false;
+                self.has_urgent_mark = false;
                 ReadOutcome::Nothing
             }
             Err(error) => ReadOutcome::Failed(error),
@@ -228,7 +229,8 @@ impl Socket {
 
     /// Records that the other side has ended its stream, even though it may not have shut down the socket.
     pub(super) const fn end(&mut self) {
-        (self.unread, self.ended) = (false, true);
+        self.unread = false;
+        self.ended = true;
     }
 
     /// Discards some unread bytes and returns how many, or `None` at the end of the stream.

@@ -76,9 +76,9 @@ mod tests {
             |user: &str| ClientCertificate { user: user.into(), end_s: Some(day(20)) };
         let mut warnings = ExpiryWarnings::default();
         assert_eq!(warnings.on_used(&certificate("joe"), day(5)), None);
-        let said = "the client certificate of the user \"joe\" expires within 14 days \
+        let expected = "the client certificate of the user \"joe\" expires within 14 days \
                     (1970-01-21T00:00:00Z); renew it";
-        assert_eq!(warnings.on_used(&certificate("joe"), day(6)).as_deref(), Some(said));
+        assert_eq!(warnings.on_used(&certificate("joe"), day(6)).as_deref(), Some(expected));
         assert_eq!(warnings.on_used(&certificate("joe"), day(7) - 1), None);
         assert!(warnings.on_used(&certificate("joe"), day(7)).is_some());
         let others =

@@ -122,7 +122,8 @@ impl Link {
         let chain = connection.peer_certificates().filter(|_| !self.is_node);
         self.certificate =
             chain.and_then(|chain| ClientCertificate::of(chain, UnixTime::now().as_secs()));
-        (self.is_open, self.has_rest) = (true, true);
+        self.is_open = true;
+        self.has_rest = true;
         Ok(())
     }
 
@@ -243,7 +244,8 @@ impl Link {
                 return Ok(taken);
             }
             let left = self.ahead.min(plain.len() - taken);
-            (taken, self.ahead) = (taken + left, self.ahead - left);
+            taken += left;
+            self.ahead -= left;
             let State::Begun(connection) = &mut self.state else { return Ok(taken) };
             if taken == plain.len() || !self.is_open {
                 return Ok(taken);

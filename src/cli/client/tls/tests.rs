@@ -61,14 +61,14 @@ impl Authority {
     }
 
     /// Starts a server for one client, and returns its address. Its certificate is for `name` and expires in
-    /// `last_year`. With `asks` it requires a client certificate. It answers each request with OK.
-    fn serve(&self, name: &str, last_year: i32, asks: bool) -> String {
+    /// `last_year`. With `requires_certificate` it requires a client certificate. It answers each request with OK.
+    fn serve(&self, name: &str, last_year: i32, requires_certificate: bool) -> String {
         let provider = provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions().expect("valid");
         let (certificate, key) = self.sign(name, last_year);
         let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).expect("a key");
-        let builder = if asks {
+        let builder = if requires_certificate {
             let mut roots = RootCertStore::empty();
             roots.add(self.certificate.der().clone()).expect("valid");
             let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider);
