@@ -25,7 +25,7 @@ use super::{
         keepalive::{self, Keepalive},
         listener::{ACCEPTS_MAX, Listeners, refuse},
         seeds::Seeds,
-        sockets::{Change, Read, Sockets},
+        sockets::{LinkEvent, Read, Sockets},
     },
     process::{
         clock::{self, Clock},
@@ -146,7 +146,7 @@ impl Reactor {
             links: EarlyLinks::default(),
         };
         let recover = || {
-            let mut on_progress = loading.note_and(report);
+            let mut on_progress = loading.track_progress(report);
             recovery::open(options, &members, SLOTS, now, &mut node, &mut on_progress)
         };
         let (opened, early) = early_clients.serve_while(&stopper, recover)?;
@@ -372,13 +372,13 @@ impl Reactor {
         }
     }
 
-    fn handle_link_event(&mut self, now: Now, change: Change) {
+    fn handle_link_event(&mut self, now: Now, change: LinkEvent) {
         match change {
-            Change::DialFailed(peer) => self.node.handle_dial_failed(now, peer),
-            Change::Gone(link) => self.node.handle_close(now, link),
-            Change::None => {}
-            Change::Opened(link, peer) => self.node.handle_open(now, link, Origin::Dialed(peer)),
-            Change::Writable(link) => self.node.handle_writable(link),
+            LinkEvent::DialFailed(peer) => self.node.handle_dial_failed(now, peer),
+            LinkEvent::Gone(link) => self.node.handle_close(now, link),
+            LinkEvent::None => {}
+            LinkEvent::Opened(link, peer) => self.node.handle_open(now, link, Origin::Dialed(peer)),
+            LinkEvent::Writable(link) => self.node.handle_writable(link),
         }
     }
 

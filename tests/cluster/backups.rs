@@ -291,7 +291,7 @@ fn the_snapshot_of_a_node_that_fails_is_discarded() {
     for (last, why) in [
         (None, "closed the connection"),
         (Some(bulk(b"\x03nonsense")), "a key can't be read"),
-        (Some(bulk(&parts[0])), "out of place"),
+        (Some(bulk(&parts[0])), "unexpected reply to SNAPSHOT"),
         (Some(b"-NOREPLICAS no majority\r\n".to_vec()), "NOREPLICAS"),
     ] {
         let (file, replies) = (path(&nodes, why), [&begun[..], last.as_slice()].concat());
@@ -363,8 +363,16 @@ fn an_interrupted_restore_is_resumed() {
     let mut client = nodes.client(0);
     assert_eq!([client.ask("SELECT 1"), client.ask("SET k0 newer")], ["OK", "OK"]);
     expect_refusal(&restore(&empty, u64::MAX, &["--resume"]), 2, &["lacks a key"]);
-    expect_refusal(&restore(&nodes, u64::MAX, &["--resume", "--db", "1"]), 2, &["of another"]);
-    expect_refusal(&restore(&nodes, u64::MAX, &["--resume-file", &file]), 2, &["no resume file"]);
+    expect_refusal(
+        &restore(&nodes, u64::MAX, &["--resume", "--db", "1"]),
+        2,
+        &["belongs to a different file"],
+    );
+    expect_refusal(
+        &restore(&nodes, u64::MAX, &["--resume-file", &file]),
+        2,
+        &["not a resume file"],
+    );
     let resumed = restore(&nodes, u64::MAX, &["--resume"]);
     assert_eq!(resumed.code, Some(0), "{}", resumed.stderr);
     assert_eq!([client.ask("DBSIZE"), client.ask("GET k0")], ["5000", "newer"]);
@@ -428,7 +436,7 @@ fn the_rules_that_the_manual_and_a_refusal_name_allow_a_backup() {
         let refused = quorate(&["backup", "--from", &from, &file]);
         expect_refusal(&refused, 1, &["NOPERM"]);
         let (_, rules) =
-            refused.stderr.trim_end().split_once("needs these rules: ").expect("advice");
+            refused.stderr.trim_end().split_once("needs these ACL rules: ").expect("advice");
         assert!(
             rules.starts_with("%R~* ") && include_str!("../../docs/backups.md").contains(rules)
         );

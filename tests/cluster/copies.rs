@@ -498,10 +498,10 @@ fn other_files_are_refused() {
     fs::create_dir(place.join("empty")).expect("a place for tests");
     let refused = |args: &[&str], code, part: &str| expect_refusal(&quorate(args), code, &[part]);
     refused(&["verify", &path("none")], 2, "No such file or directory");
-    refused(&["verify", &path("empty")], 2, "is no data directory");
+    refused(&["verify", &path("empty")], 2, "is not a quorate data directory");
     refused(&["backup", &file, &path("new")], 2, "Not a directory");
     refused(&["backup", &path("none"), &path("new")], 2, "No such file or directory");
-    refused(&["backup", &path("empty"), &path("new")], 2, "is no data directory");
+    refused(&["backup", &path("empty"), &path("new")], 2, "is not a quorate data directory");
     refused(&["backup", &directory, &file], 2, "exists; choose another name");
     refused(&["backup", &directory, &path("none/new")], 2, "can't write");
     refused(&["restore", &path("none"), "--data", &path("new")], 2, "No such file");
@@ -515,9 +515,9 @@ fn other_files_are_refused() {
         path(name)
     };
     let text = write("text", b"this is nothing that quorate wrote, but long enough for a header");
-    refused(&["verify", &text], 2, "is no backup");
-    refused(&["restore", &text, "--data", &path("new")], 2, "is no backup");
-    refused(&["restore", &write("nothing", b""), "--data", &path("new")], 2, "is no backup");
+    refused(&["verify", &text], 2, "is not a backup");
+    refused(&["restore", &text, "--data", &path("new")], 2, "is not a backup");
+    refused(&["restore", &write("nothing", b""), "--data", &path("new")], 2, "is not a backup");
     let cut = write("cut", &good[..good.len() - 9]);
     refused(&["restore", &cut, "--data", &path("new")], 2, "byte");
     let to = format!("localhost:{}", nodes.ports[0]);
@@ -531,6 +531,6 @@ fn other_files_are_refused() {
     // A node's own checkpoint is not all of its data.
     assert_eq!(nodes.client(0).ask("SAVE"), "OK");
     let checkpoint = files(&nodes.directory(0), "checkpoint-").remove(0).display().to_string();
-    refused(&["restore", &checkpoint, "--data", &path("new")], 2, "is no backup");
+    refused(&["restore", &checkpoint, "--data", &path("new")], 2, "is not a backup");
     assert!(!place.join("new").exists(), "nothing was made of what was refused");
 }

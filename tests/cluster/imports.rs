@@ -24,7 +24,7 @@ fn a_file_is_checked_and_then_imported() {
         (&changed[..], "checksum does not match; nothing was imported"),
         (&good[..good.len() - 1], "cut off"),
         (b"REDIS0099\x63", "unknown type 99"),
-        (b"", "is no RDB file"),
+        (b"", "is not an RDB file"),
     ] {
         fs::write(&file, bytes).unwrap();
         expect_refusal(&quorate(&["import", &file, "--to", &to]), 2, &[why]);

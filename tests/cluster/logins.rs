@@ -81,7 +81,7 @@ fn logins_can_be_given_in_several_ways() {
     prints(&quorate(&["cli", &url, "PING"]), "PONG\n", "");
     let wrong = "quorate: the password was refused: WRONGPASS";
     prints(&cli(&["--no-auth-warning", "-a", "-x", "PING"]), "", wrong);
-    prints(&cli(&["--pass", PASSWORD, "PING"]), "PONG\n", "quorate: warning: others may see");
+    prints(&cli(&["--pass", PASSWORD, "PING"]), "PONG\n", "quorate: warning: other users may see");
     let ann = ["--no-auth-warning", "--user", "ann", "-a", "p@ss"];
     prints(&cli(&[&ann[..], &["GET", "a"]].concat()), "\n", "");
     let denied = "quorate: NOPERM User ann has no permissions to run the 'set' command";

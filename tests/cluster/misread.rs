@@ -57,7 +57,7 @@ fn empty_values_and_what_only_a_shell_understands_get_a_message() {
         (with_file(folder, "data = '$HOME/q'"), "line 1: data can't be \"$HOME/q\": variables"),
         (run(folder, "config 7", Some(("QUORATE_DATA", "q\r"))), "Windows line end"),
         (run(folder, "config 7", Some(("QUORATE_LOG_FILE", "\"log\""))), "quotes"),
-        (run(folder, "manual ~ann/man", None), "only ~/ is understood"),
+        (run(folder, "manual ~ann/man", None), "only ~/ is expanded"),
         (run(folder, "config 7 --max-memory 1.5gb", None), "like 2gb, or 1536mb"),
     ] {
         assert!(code == Some(2) && text.contains(said), "{said}: {text}");

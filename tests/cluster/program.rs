@@ -46,7 +46,12 @@ fn the_exit_code_shows_whether_a_command_failed() {
         ),
         (&["--json", "NONSENSE"], 1, "{\"error\":\"ERR unknown command", "quorate: ERR"),
         (&["-n", "16", "PING"], 1, "", "quorate: SELECT 16: ERR"),
-        (&["-a", "secret", "PING"], 0, "PONG\n", "quorate: warning: others may see a password"),
+        (
+            &["-a", "secret", "PING"],
+            0,
+            "PONG\n",
+            "quorate: warning: other users may see a password",
+        ),
         (
             &["--no-auth-warning", "-a", "secret", "PING"],
             0,

@@ -21,7 +21,7 @@ fn three_machines_on_a_trusted_network() {
     let mut network = Network::new(3);
     run_faults(&mut network, &format!("{NODE} --trust-network"), "");
     let log = network.machine(1).log();
-    assert!(log.contains("WARN") && log.contains("--trust-network: whoever reaches"), "{log}");
+    assert!(log.contains("WARN") && log.contains("--trust-network: anyone who can reach"), "{log}");
     let status = network.machine(1).run("quorate status").expect("a majority");
     assert!(status.contains("network    trusted (--trust-network)"), "{status}");
 }

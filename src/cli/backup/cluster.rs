@@ -407,7 +407,7 @@ impl Source {
                     }
                 }
                 (Piece::End, Some(snapshot)) => return snapshot.finish(write),
-                _ => return Err(lost("its answer to SNAPSHOT is out of place")),
+                _ => return Err(lost("unexpected reply to SNAPSHOT")),
             }
             sink.show_progress();
         }

@@ -81,6 +81,6 @@ pub(super) fn read_directory(
     }
     let shown = path.display();
     Err(Failure::Refused(format!(
-        "{shown} is no data directory of quorate: it has no identity, checkpoint or log"
+        "{shown} is not a quorate data directory: it has no identity, checkpoint or log"
     )))
 }

@@ -161,7 +161,7 @@ pub(crate) struct Header {
 impl BackupFile {
     /// Opens a backup and checks it by reading it to the end.
     pub(crate) fn check(path: &Path) -> Result<Self, Failure> {
-        let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "backup", ADVICE)?;
+        let input = InputFile::open(path, &[archive::MAGIC, CHECKPOINT_MAGIC], "a backup", ADVICE)?;
         let (mut contents, mut progress) = (Contents::default(), Progress::new("checking"));
         let malformed = |error| Failure::Refused(format!("{}: {error}", input.name));
         let mut record_entry = |entry: Entry<'_>| contents.record_entry(entry).map_err(malformed);
@@ -238,7 +238,7 @@ impl Checkpoint<'_> {
         let name = &self.0.name;
         // The checkpoint of a node is not a backup: the newest data is in the node's log.
         if verified.owner != Some(Owner::NOBODY) {
-            return Err(Failure::Refused(format!("{name} is no backup; {ADVICE}")));
+            return Err(Failure::Refused(format!("{name} is not a backup; {ADVICE}")));
         }
         let Some(found) = verified.findings.first() else { return visited };
         Err(Failure::Refused(format!("{name}, byte {}: {}", found.offset, found.fault)))

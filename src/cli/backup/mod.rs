@@ -181,9 +181,9 @@ impl Backup {
         {
             Ok(shards) => Ok(completeness_of_cluster(&from, shards)),
             // A node reports only the first missing permission, so list them all.
-            Err(Failure::Remote(why)) if why.contains("NOPERM") => Err(Failure::Remote(format!(
-                "{why}\nThe user of a backup needs these rules: {USER_RULES}"
-            ))),
+            Err(Failure::Remote(why)) if why.contains("NOPERM") => {
+                Err(Failure::Remote(format!("{why}\nA backup needs these ACL rules: {USER_RULES}")))
+            }
             Err(failure) => Err(failure),
         }
     }

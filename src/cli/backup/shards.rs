@@ -258,7 +258,7 @@ fn next_part(connection: &mut Connection, request: &[String]) -> io::Result<Vec<
 }
 
 fn unexpected_reply() -> io::Error {
-    io::Error::other("its answer to SNAPSHOT is out of place")
+    io::Error::other("unexpected reply to SNAPSHOT")
 }
 
 fn write(

@@ -51,7 +51,7 @@ impl Login {
         let password = if let Some(password) = &self.password {
             if !self.no_auth_warning {
                 warn(format_args!(
-                    "others may see a password in the arguments; --askpass, --password-file and \
+                    "other users may see a password on the command line; --askpass, --password-file and \
                      {PASSWORD_VARIABLE} hide it"
                 ));
             }

@@ -35,7 +35,7 @@ pub(crate) struct InputFile {
 }
 
 impl InputFile {
-    /// Opens a file that begins with one of `magics`. For any other file, the error says that it is not a `kind`, and
+    /// Opens a file that begins with one of `magics`. For any other file, the error says that it is not `kind`, and
     /// adds `advice`.
     pub(crate) fn open(
         path: &Path,
@@ -55,7 +55,7 @@ impl InputFile {
             |file_type| !file_type.is_file() && !file_type.is_fifo(),
         ) {
             return Err(Failure::Refused(format!(
-                "{name} is no {kind}: it is not a file; {advice}"
+                "{name} is not {kind}: it is not a file; {advice}"
             )));
         }
         let mut bytes: Box<dyn Read> = match &file {
@@ -65,7 +65,7 @@ impl InputFile {
         let mut start = Vec::new();
         bytes.by_ref().take(START_SIZE).read_to_end(&mut start).map_err(open_failed)?;
         if !magics.iter().any(|magic| start.starts_with(magic)) {
-            return Err(Failure::Refused(format!("{name} is no {kind}; {advice}")));
+            return Err(Failure::Refused(format!("{name} is not {kind}; {advice}")));
         }
         let (file, path) = match file
             .filter(|_| file_type.is_some_and(|file_type| file_type.is_file()))

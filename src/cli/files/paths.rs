@@ -39,7 +39,7 @@ pub(crate) fn resolve(path: &Path, base: &Path) -> Result<PathBuf, &'static str>
     let (mut walked, rest) = match path.strip_prefix("~") {
         Ok(rest) => (env::home_dir().ok_or("this user has no home directory for the ~")?, rest),
         Err(_) if path.to_string_lossy().starts_with('~') => {
-            return Err("only ~/ is understood as a home directory; write the whole path");
+            return Err("only ~/ is expanded to a home directory; write the full path");
         }
         Err(_) => (base.to_owned(), path),
     };

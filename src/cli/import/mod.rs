@@ -237,7 +237,7 @@ impl Import {
             "import takes a file that Redis or Valkey saved, or a redis:// URL. For append-only files, {}",
             append_only::ADVICE
         );
-        let input = InputFile::open(path, &rdb::MAGICS, "RDB file", &advice)?;
+        let input = InputFile::open(path, &rdb::MAGICS, "an RDB file", &advice)?;
         let (mut progress, mut total) = (Progress::new("checking"), 0);
         let checked = read_file(&input, |key, offset| {
             progress.bytes(offset, input.size);

@@ -107,12 +107,12 @@ impl Loader {
             |why: &str| Failure::Refused(format!("{}: {why}", escape_controls(path.display())));
         let text = read_resume_file(&path).map_err(|error| refuse(&error.to_string()))?;
         if !text.is_empty() && !text.starts_with(MAGIC) {
-            return Err(refuse("it is no resume file; choose another with --resume-file"));
+            return Err(refuse("it is not a resume file; choose another with --resume-file"));
         }
         if flags.resume && !text.is_empty() {
             let position = text.strip_prefix(&head).and_then(|rest| rest.trim_end().parse().ok());
             self.resumed_at = position.ok_or_else(|| {
-                refuse("it is of another file, --to or --db; to start over, leave out --resume")
+                refuse("it belongs to a different file, --to or --db; to start over, leave out --resume")
             })?;
         }
         self.resume_file = Some((path, head));

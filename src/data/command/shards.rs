@@ -5,10 +5,10 @@
 use super::{
     CommandError::{self, Fixed},
     Spec,
+    parameters::bytes,
     parse::{ends_with, word},
     run::words::Done,
     spec::{Group, Run::Function, specs},
-    tuning::bytes,
 };
 use crate::tx::Tx;
 use base::{

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-pub use super::parameters::bytes;
 use super::parameters::values::{Reason, boolean, integer, size, yes_or_no};
 use base::proto;
 

@@ -94,7 +94,7 @@ impl Encryption {
 
 /// Test helpers: TLS settings for a node, and clients and peers that connect to it.
 #[cfg(test)]
-pub(crate) mod bench {
+pub(crate) mod testing {
     use std::{
         io::{Read as _, Write as _},
         net::TcpStream,

@@ -17,7 +17,7 @@ use super::{access::AccessOptions, loading::Loading};
 use crate::{
     network::{
         listener::{ACCEPTS_MAX, Listeners},
-        sockets::{Change, Read, Sockets},
+        sockets::{LinkEvent, Read, Sockets},
     },
     process::stop::Stopper,
     tls::TLS_BYTE,
@@ -44,7 +44,7 @@ const UNPARSED_MAX: usize = 1024 * 1024;
 /// Maximum number of bytes in the buffers of all clients until the node runs.
 const BUFFERS_MAX: usize = 512 * 1024 * 1024;
 
-fn takes_more(connection: &Connection) -> bool {
+fn can_read_more(connection: &Connection) -> bool {
     connection.wants_read() && connection.unparsed() < UNPARSED_MAX
 }
 
@@ -83,12 +83,12 @@ struct EarlyLink {
 }
 
 /// The links that are still open when the recovery ends, and the identities that TLS has proved for them.
-pub(crate) struct Early {
+pub(crate) struct EarlyConnections {
     connected: Connected,
     proofs: Vec<(LinkId, Proof)>,
 }
 
-impl Early {
+impl EarlyConnections {
     pub(crate) fn hand_over(self, node: &mut Node, now: Now) {
         node.handle_connected(now, self.connected);
         self.proofs.iter().for_each(|(link, proof)| node.handle_proved(*link, proof));
@@ -96,9 +96,9 @@ impl Early {
 }
 
 /// Ends the replying thread when it is dropped, however the recovery ends.
-struct EndsLoading<'a>(&'a Loading, &'a Stopper);
+struct EndLoadingGuard<'a>(&'a Loading, &'a Stopper);
 
-impl Drop for EndsLoading<'_> {
+impl Drop for EndLoadingGuard<'_> {
     fn drop(&mut self) {
         self.0.end();
         self.1.wake();
@@ -111,12 +111,12 @@ impl EarlyClients<'_> {
         self,
         stopper: &Stopper,
         recover: impl FnOnce() -> T,
-    ) -> io::Result<(T, Early)> {
+    ) -> io::Result<(T, EarlyConnections)> {
         let loading = self.loading;
         thread::scope(|scope| {
             let thread = thread::Builder::new().name("early clients".to_owned());
             let thread = thread.spawn_scoped(scope, || self.run())?;
-            let ends = EndsLoading(loading, stopper);
+            let ends = EndLoadingGuard(loading, stopper);
             let recovered = recover();
             drop(ends);
             let early = thread.join().unwrap_or_else(|panicked| panic::resume_unwind(panicked));
@@ -124,7 +124,7 @@ impl EarlyClients<'_> {
         })
     }
 
-    fn run(mut self) -> io::Result<Early> {
+    fn run(mut self) -> io::Result<EarlyConnections> {
         let mut events = Events::with_capacity(EVENTS_MAX);
         loop {
             let left = GRACE.saturating_sub(self.loading.took());
@@ -153,10 +153,12 @@ impl EarlyClients<'_> {
                 }
             }
             _ => match self.sockets.on_event(event) {
-                Change::Gone(link) => self.links.remove(link),
-                Change::Writable(link) => self.write(link),
-                Change::None => {}
-                Change::DialFailed(_) | Change::Opened(..) => unreachable!("nobody dials yet"),
+                LinkEvent::Gone(link) => self.links.remove(link),
+                LinkEvent::Writable(link) => self.write(link),
+                LinkEvent::None => {}
+                LinkEvent::DialFailed(_) | LinkEvent::Opened(..) => {
+                    unreachable!("nobody dials yet")
+                }
             },
         }
     }
@@ -179,7 +181,7 @@ impl EarlyClients<'_> {
     fn accept(&mut self, now: Instant) {
         for _ in 0..ACCEPTS_MAX {
             if self.sockets.len() >= self.links_max {
-                return self.listeners.pause(now, format_args!("the node recovers its data"));
+                return self.listeners.pause(now, format_args!("the node is loading its data"));
             }
             let Some(stream) = self.listeners.accept(now) else { return };
             match self.sockets.open(stream) {
@@ -204,7 +206,7 @@ impl EarlyClients<'_> {
         let only_pages = self.sockets.http_port == Some(early.addresses.to.port());
         if early.connection.is_none() && !only_pages {
             match self.sockets.first_byte(link) {
-                Some(TLS_BYTE) => return self.shake_hands(link),
+                Some(TLS_BYTE) => return self.continue_handshake(link),
                 first => early.is_member |= first == Some(PEER_BYTE),
             }
         }
@@ -228,7 +230,7 @@ impl EarlyClients<'_> {
             }
             connection
         });
-        if !takes_more(connection) {
+        if !can_read_more(connection) {
             return;
         }
         let (before, limits, loading) = (connection.buffered(), &self.limits, self.loading);
@@ -247,7 +249,7 @@ impl EarlyClients<'_> {
     }
 
     /// Continues the TLS handshake of a link.
-    fn shake_hands(&mut self, link: LinkId) {
+    fn continue_handshake(&mut self, link: LinkId) {
         match self.sockets.read(link) {
             Read::Encrypted(proof) => {
                 if let Some(early) = self.links.open.get_mut(&link) {
@@ -293,7 +295,7 @@ impl EarlyClients<'_> {
         let wants_read = |link: &LinkId| {
             let early = self.links.open.get(link);
             early.is_some_and(|early| match &early.connection {
-                Some(connection) => takes_more(connection),
+                Some(connection) => can_read_more(connection),
                 None => !early.is_member,
             })
         };
@@ -311,7 +313,7 @@ impl EarlyLinks {
         self.buffered -= connection.map_or(0, |connection| connection.buffered());
     }
 
-    fn take(&mut self) -> Early {
+    fn take(&mut self) -> EarlyConnections {
         let mut proofs = Vec::new();
         let open = std::mem::take(&mut self.open).into_iter();
         let links = open.map(|(link, early)| {
@@ -319,7 +321,7 @@ impl EarlyLinks {
             (link, early.addresses, early.connection)
         });
         let connected = Connected { links: links.collect(), count: self.count };
-        Early { connected, proofs }
+        EarlyConnections { connected, proofs }
     }
 }
 
@@ -332,7 +334,7 @@ mod tests {
 
     use super::*;
     use crate::{
-        network::encryption::{Encryption, bench},
+        network::encryption::{Encryption, testing},
         process::clock::Clock,
         tls::Secret,
     };
@@ -342,7 +344,7 @@ mod tests {
     fn during_recovery<T>(
         encryption: Option<Box<Encryption>>,
         recover: impl FnOnce(u16, [u16; 2]) -> T,
-    ) -> (T, Early) {
+    ) -> (T, EarlyConnections) {
         let mut listeners = Listeners::bind(0, &[]).expect("some port is free");
         let (port, further) =
             (listeners.port(), [0; 2].map(|any| listeners.add_port(any).expect("another is free")));
@@ -372,7 +374,7 @@ mod tests {
 
     #[test]
     fn clients_hear_how_far_a_recovery_is_and_stay() {
-        let ask = |reader: &mut BufReader<TcpStream>, request: &[u8]| {
+        let call = |reader: &mut BufReader<TcpStream>, request: &[u8]| {
             reader.get_ref().set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
             reader.get_ref().write_all(request).expect("it is open");
             let mut line = String::new();
@@ -387,21 +389,22 @@ mod tests {
             let many: Vec<TcpStream> = (0..5).map(|_| dial()).collect();
             many.iter().for_each(|mut stream| stream.write_all(b"QUIT\r\n").expect("it is open"));
             for stream in many {
-                assert_eq!(ask(&mut BufReader::new(stream), b""), "+OK\r\n");
+                assert_eq!(call(&mut BufReader::new(stream), b""), "+OK\r\n");
             }
             member.write_all(&[PEER_BYTE, 1, 2, 3]).expect("it is open");
-            assert_eq!(ask(&mut client, b"PING\r\n"), REFUSAL);
-            assert_eq!(ask(&mut client, b"GET a\n"), REFUSAL[1..].replace('\r', ""));
-            assert_eq!(ask(&mut client, b"CLIENT SETNAME joe\r\n"), "+OK\r\n");
-            assert_eq!(ask(&mut leaves, b"QUIT\r\n"), "+OK\r\n");
-            assert_eq!(ask(&mut leaves, b""), "", "closed");
-            assert_eq!(ask(&mut client, b"MULTI\r\nGE"), REFUSAL);
+            assert_eq!(call(&mut client, b"PING\r\n"), REFUSAL);
+            assert_eq!(call(&mut client, b"GET a\n"), REFUSAL[1..].replace('\r', ""));
+            assert_eq!(call(&mut client, b"CLIENT SETNAME joe\r\n"), "+OK\r\n");
+            assert_eq!(call(&mut leaves, b"QUIT\r\n"), "+OK\r\n");
+            assert_eq!(call(&mut leaves, b""), "", "closed");
+            assert_eq!(call(&mut client, b"MULTI\r\nGE"), REFUSAL);
             (client, silent, member)
         };
-        let (ends, Early { connected, .. }) = during_recovery(None, recover);
-        let met: Vec<_> = connected.links.iter().map(|(.., connection)| connection).collect();
-        assert_eq!((connected.count, met.len()), (7, 3));
-        let named = met.iter().filter_map(|connection| connection.as_ref());
+        let (ends, EarlyConnections { connected, .. }) = during_recovery(None, recover);
+        let connections: Vec<_> =
+            connected.links.iter().map(|(.., connection)| connection).collect();
+        assert_eq!((connected.count, connections.len()), (7, 3));
+        let named = connections.iter().filter_map(|connection| connection.as_ref());
         assert_eq!(named.map(|connection| connection.name()).collect::<Vec<_>>(), [b"joe"]);
         drop(ends);
     }
@@ -413,7 +416,7 @@ mod tests {
             client.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
             BufReader::new(client).read_line(&mut String::new()).expect("its end")
         };
-        let (size, Early { connected, .. }) = during_recovery(None, recover);
+        let (size, EarlyConnections { connected, .. }) = during_recovery(None, recover);
         assert_eq!((size, connected.links.len()), (0, 0));
     }
 
@@ -427,7 +430,7 @@ mod tests {
             BufReader::new(&client).read_line(&mut line).expect("an answer");
             (line, client)
         };
-        let ((line, _client), Early { connected, .. }) = during_recovery(None, recover);
+        let ((line, _client), EarlyConnections { connected, .. }) = during_recovery(None, recover);
         assert_eq!(line, REFUSAL);
         assert!(matches!(&connected.links[..], [(.., Some(it))] if it.speaks_cluster()));
     }
@@ -442,7 +445,7 @@ mod tests {
             assert_eq!(line, "+OK\r\n");
             client
         };
-        let (_client, Early { connected, .. }) = during_recovery(None, recover);
+        let (_client, EarlyConnections { connected, .. }) = during_recovery(None, recover);
         let connection = connected.links[0].2.as_ref().expect("it has spoken");
         assert_eq!((connection.db(), connection.db_number()), (base::record::Db::STRONG, 1));
     }
@@ -453,21 +456,21 @@ mod tests {
         let members = Members::single(1);
         let recover = |port, _| {
             let dial = || TcpStream::connect(("127.0.0.1", port)).expect("it listens");
-            let mut joe = BufReader::new(bench::user(&secret, "joe", dial()));
+            let mut joe = BufReader::new(testing::user(&secret, "joe", dial()));
             let member = dial();
-            bench::node(&secret, &members, &member, &[PEER_BYTE, 1, 2, 3]);
+            testing::node(&secret, &members, &member, &[PEER_BYTE, 1, 2, 3]);
             joe.get_mut().write_all(b"PING\r\n").expect("it is open");
             let mut line = String::new();
             joe.read_line(&mut line).expect("an answer");
             assert_eq!(line, REFUSAL);
             (joe, member)
         };
-        let encryption = Some(bench::encryption(&secret, &members));
-        let (ends, Early { connected, proofs }) = during_recovery(encryption, recover);
+        let encryption = Some(testing::encryption(&secret, &members));
+        let (ends, EarlyConnections { connected, proofs }) = during_recovery(encryption, recover);
         let proofs: Vec<Proof> = proofs.into_iter().map(|(_, proof)| proof).collect();
         assert_eq!(proofs, [Proof::User("joe".into()), Proof::Member]);
-        let met = connected.links.iter().map(|(.., connection)| connection.is_some());
-        assert_eq!(met.collect::<Vec<_>>(), [true, false]);
+        let connections = connected.links.iter().map(|(.., connection)| connection.is_some());
+        assert_eq!(connections.collect::<Vec<_>>(), [true, false]);
         drop(ends);
     }
 }

@@ -17,7 +17,7 @@ use data::command::{Spec, about::REDIS_VERSION};
 use node::conn::{Connection, Input};
 
 /// How often a long recovery prints its progress.
-const SAY_EVERY: Millis = Millis(1000);
+const REPORT_EVERY: Millis = Millis(1000);
 
 /// The state of a recovery in progress.
 #[derive(Debug)]
@@ -53,19 +53,19 @@ impl Loading {
         Duration::from_millis(self.now().since(self.since).0)
     }
 
-    /// Returns a function that records the progress, and passes it to `say` once a second.
-    pub(crate) fn note_and<'a>(
+    /// Returns a function that records the progress, and passes it to `report` once a second.
+    pub(crate) fn track_progress<'a>(
         &'a self,
-        say: &'a mut dyn FnMut(Recovering),
+        report: &'a mut dyn FnMut(Recovering),
     ) -> impl FnMut(Recovering) + 'a {
-        let mut said = self.since;
+        let mut reported = self.since;
         move |recovering| {
             self.bytes.store(recovering.progress.bytes, Ordering::Relaxed);
             self.bytes_total.store(recovering.progress.bytes_total, Ordering::Relaxed);
             let now = self.now();
-            if now.since(said) >= SAY_EVERY {
-                said = now;
-                say(recovering);
+            if now.since(reported) >= REPORT_EVERY {
+                reported = now;
+                report(recovering);
             }
         }
     }
@@ -144,13 +144,13 @@ mod tests {
         let loading = Loading::begin(Clock::start());
         assert!(loading.info().contains("loading_loaded_perc:0\r\n"));
         let progress = Progress { bytes: 30, bytes_total: 120, records: 1 };
-        let mut said = 0;
-        let mut say = |_: Recovering| said += 1;
-        loading.note_and(&mut say)(Recovering { progress, took: Duration::ZERO });
-        assert_eq!(said, 0, "it has just begun");
+        let mut reported = 0;
+        let mut report = |_: Recovering| reported += 1;
+        loading.track_progress(&mut report)(Recovering { progress, took: Duration::ZERO });
+        assert_eq!(reported, 0, "it has just begun");
         let info = loading.info();
         for line in ["loading:1", "loading_total_bytes:120", "loading_loaded_perc:25"] {
-            assert!(info.lines().any(|said| said == line), "{line} in {info}");
+            assert!(info.lines().any(|reported| reported == line), "{line} in {info}");
         }
         assert!(loading.refusal().contains("(25 %)"));
     }

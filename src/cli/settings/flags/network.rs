@@ -80,7 +80,7 @@ impl NetworkFlags {
         let config =
             Config::new(AddressOptions { port, listen: &listen, advertise, peers, protection })?;
         if self.trust_network {
-            warn!("--trust-network: whoever reaches this node can read and change all data");
+            warn!("--trust-network: anyone who can reach this node can read and change all data");
         }
         let access = Access { trusts_network: self.trust_network, ..Access::default() };
         let resets_default_user = node.reset_default_user;

@@ -14,8 +14,8 @@ use super::{
 };
 use crate::{
     network::{
-        encryption::bench::encryption,
-        sockets::{Change, Read, Sockets},
+        encryption::testing::encryption,
+        sockets::{LinkEvent, Read, Sockets},
     },
     tls::{NodeTls, Secret},
 };
@@ -107,7 +107,7 @@ impl Side {
         self.sockets.update_ready();
         self.sockets.reap();
         changes.into_iter().find_map(|change| match change {
-            Change::Opened(link, _) => Some(link),
+            LinkEvent::Opened(link, _) => Some(link),
             _ => None,
         })
     }

@@ -5,7 +5,7 @@ use std::net::Shutdown;
 
 use mio::{Token, event::Event};
 
-use super::{Change, Read, Sockets, key, link_of};
+use super::{LinkEvent, Read, Sockets, key, link_of};
 use crate::{
     network::socket::{Layer, ReadOutcome, State},
     tls::{Link, LinkError, NO_TLS, TLS_BYTE},
@@ -133,8 +133,13 @@ impl Sockets {
     }
 
     /// Starts the handshake of a dialed link that has just connected.
-    pub(super) fn begin_handshake(&mut self, link: LinkId, peer: NodeId, event: &Event) -> Change {
-        let Some(encryption) = &self.encryption else { return Change::None };
+    pub(super) fn begin_handshake(
+        &mut self,
+        link: LinkId,
+        peer: NodeId,
+        event: &Event,
+    ) -> LinkEvent {
+        let Some(encryption) = &self.encryption else { return LinkEvent::None };
         match Link::dial(&encryption.tls, self.routes.address(peer)) {
             Ok(mut tls) => {
                 tls.route = Some(peer).filter(|peer| !encryption.is_member(*peer));
@@ -154,13 +159,13 @@ impl Sockets {
         link: LinkId,
         peer: NodeId,
         event: &Event,
-    ) -> Change {
+    ) -> LinkEvent {
         let socket = &mut self.slab[key(link)];
         socket.on_readable(event);
         socket.flush();
         for _ in 0..READS_MAX {
             if !self.slab[key(link)].unread {
-                return Change::None;
+                return LinkEvent::None;
             }
             match self.read_encrypted(link) {
                 Read::Encrypted(_) => {

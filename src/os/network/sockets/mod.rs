@@ -77,7 +77,7 @@ pub(crate) struct Sockets {
 
 /// What an event means to the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Change {
+pub(crate) enum LinkEvent {
     DialFailed(NodeId),
     /// A link is closed both ways.
     Gone(LinkId),
@@ -147,44 +147,44 @@ impl Sockets {
     }
 
     /// Records an event, and returns what the node must be told about it.
-    pub(crate) fn on_event(&mut self, event: &Event) -> Change {
-        let Some(link) = link_of(event.token()) else { return Change::None };
-        let Some(socket) = self.slab.get_mut(key(link)) else { return Change::None };
+    pub(crate) fn on_event(&mut self, event: &Event) -> LinkEvent {
+        let Some(link) = link_of(event.token()) else { return LinkEvent::None };
+        let Some(socket) = self.slab.get_mut(key(link)) else { return LinkEvent::None };
         match socket.state {
-            State::Closed | State::Dead => Change::None,
+            State::Closed | State::Dead => LinkEvent::None,
             State::Dialing(peer) => self.on_dial_event(link, peer, event),
             State::Open => self.on_open_event(link, event),
             State::LingeringClose => {
                 socket.on_readable(event);
-                Change::None
+                LinkEvent::None
             }
         }
     }
 
-    fn on_open_event(&mut self, link: LinkId, event: &Event) -> Change {
+    fn on_open_event(&mut self, link: LinkId, event: &Event) -> LinkEvent {
         let socket = &mut self.slab[key(link)];
         if socket.is_closed(event) {
             self.retire(link);
-            return Change::Gone(link);
+            return LinkEvent::Gone(link);
         }
         if socket.on_readable(event) {
             self.ready.push(link);
         }
         if matches!(socket.layer, Layer::Tls(_)) && !socket.flush() {
-            return Change::None;
+            return LinkEvent::None;
         }
         if socket.on_writable(event) {
-            return Change::Writable(link);
+            return LinkEvent::Writable(link);
         }
-        Change::None
+        LinkEvent::None
     }
 
-    fn on_dial_event(&mut self, link: LinkId, peer: NodeId, event: &Event) -> Change {
+    fn on_dial_event(&mut self, link: LinkId, peer: NodeId, event: &Event) -> LinkEvent {
         let socket = &mut self.slab[key(link)];
         if matches!(socket.layer, Layer::Tls(_)) {
             return self.on_handshake_event(link, peer, event);
         }
-        let Some(outcome) = socket.connected() else { return Change::None };
+        let Some(outcome) = socket.connected() else { return LinkEvent::None };
         if let Err(error) = outcome {
             debug!("can't reach {peer}: {error}");
             self.retire(link);
@@ -196,20 +196,20 @@ impl Sockets {
         let opened = self.on_dialed(link, peer);
         // The same event may also say that there are bytes to read, and it comes only once.
         let change = self.on_open_event(link, event);
-        debug_assert_eq!(change, Change::None, "a new link is neither short nor ended");
+        debug_assert_eq!(change, LinkEvent::None, "a new link is neither short nor ended");
         opened
     }
 
-    fn on_dialed(&mut self, link: LinkId, peer: NodeId) -> Change {
+    fn on_dialed(&mut self, link: LinkId, peer: NodeId) -> LinkEvent {
         self.dialing.remove(&peer);
         self.slab[key(link)].state = State::Open;
         self.routes.on_opened(self.now, peer);
-        Change::Opened(link, peer)
+        LinkEvent::Opened(link, peer)
     }
 
-    fn on_dial_failed(&mut self, peer: NodeId) -> Change {
+    fn on_dial_failed(&mut self, peer: NodeId) -> LinkEvent {
         self.dialing.remove(&peer);
-        if self.dial_next(peer) { Change::None } else { Change::DialFailed(peer) }
+        if self.dial_next(peer) { LinkEvent::None } else { LinkEvent::DialFailed(peer) }
     }
 
     /// The number of links with something unread.

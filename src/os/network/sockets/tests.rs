@@ -35,18 +35,18 @@ impl Fixture {
     }
 
     /// Waits for the first event that the node must know of, or for unread bytes.
-    fn wait(&mut self) -> Change {
+    fn wait(&mut self) -> LinkEvent {
         for _ in 0..100 {
             let timeout = Some(Duration::from_millis(100));
             self.poll.poll(&mut self.events, timeout).expect("polling works");
             for event in &self.events {
                 let change = self.sockets.on_event(event);
-                if change != Change::None {
+                if change != LinkEvent::None {
                     return change;
                 }
             }
             if self.sockets.ready_len() > 0 {
-                return Change::None;
+                return LinkEvent::None;
             }
         }
         panic!("nothing happened for ten seconds");
@@ -55,7 +55,7 @@ impl Fixture {
     fn dial(&mut self, listener: &TcpListener) -> (LinkId, StdStream) {
         self.sockets.dial(PEER);
         let (remote, _) = listener.accept().expect("the dial arrives");
-        let Change::Opened(link, PEER) = self.wait() else { panic!("the dial succeeds") };
+        let LinkEvent::Opened(link, PEER) = self.wait() else { panic!("the dial succeeds") };
         (link, remote)
     }
 }
@@ -74,7 +74,7 @@ fn bytes_then_the_end_then_never_again() {
     // The bytes and the end of the stream may come in one event. The short read must not hide the end.
     let mut read = Vec::new();
     loop {
-        assert_eq!(fixture.wait(), Change::None);
+        assert_eq!(fixture.wait(), LinkEvent::None);
         assert_eq!(fixture.sockets.ready(0), link);
         let end = match fixture.sockets.read(link) {
             Read::Bytes(bytes) => {
@@ -112,7 +112,7 @@ fn a_full_socket_says_when_it_takes_more() {
     while left > 0 {
         left -= remote.read(&mut sink).expect("bytes are there");
     }
-    assert_eq!(fixture.wait(), Change::Writable(link));
+    assert_eq!(fixture.wait(), LinkEvent::Writable(link));
     assert_eq!(fixture.sockets.send(link, b"more"), 4);
 }
 
@@ -159,11 +159,11 @@ fn a_reset_after_the_end_is_noticed() {
     fixture.sockets.send(link, b"unread");
     remote.peek(&mut [0]).expect("it arrives");
     remote.shutdown(Shutdown::Write).expect("it is connected");
-    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.wait(), LinkEvent::None);
     assert_eq!(fixture.sockets.read(link), Read::End);
     fixture.sockets.update_ready();
     drop(remote);
-    assert_eq!(fixture.wait(), Change::Gone(link));
+    assert_eq!(fixture.wait(), LinkEvent::Gone(link));
     fixture.sockets.reap();
     assert_eq!(fixture.sockets.len(), 0);
 }
@@ -175,30 +175,31 @@ fn a_dial_fails_or_is_replaced_by_the_next() {
     fixture.sockets.dial(PEER);
     fixture.sockets.reap();
     assert_eq!(fixture.sockets.len(), 1);
-    let Change::Opened(_, PEER) = fixture.wait() else { panic!("the second dial succeeds") };
+    let LinkEvent::Opened(_, PEER) = fixture.wait() else { panic!("the second dial succeeds") };
     drop(listener);
     assert!(StdStream::connect(fixture.peer).is_err());
     fixture.sockets.dial(PEER);
     let failed = fixture.sockets.pop_failed_dial();
-    let mut failed = failed.map_or(Change::None, Change::DialFailed);
+    let mut failed = failed.map_or(LinkEvent::None, LinkEvent::DialFailed);
     // The link of the earlier dial was never accepted and may break first.
-    while failed == Change::None {
+    while failed == LinkEvent::None {
         failed = fixture.wait();
     }
-    assert_eq!(failed, Change::DialFailed(PEER));
+    assert_eq!(failed, LinkEvent::DialFailed(PEER));
 }
 
 #[test]
 fn a_handshake_that_stops_is_closed_in_time() {
     let (mut fixture, listener) = Fixture::new();
     let secret = Secret::random().expect("the system has randomness");
-    fixture.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
+    fixture.sockets.encryption =
+        Some(encryption::testing::encryption(&secret, &Members::single(1)));
     let mut remote = StdStream::connect(fixture.peer).expect("it listens");
     let (local, _) = listener.accept().expect("it arrives");
     local.set_nonblocking(true).expect("an option of the socket");
     let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
     remote.write_all(&[TLS_BYTE, 3, 1]).expect("it is open");
-    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.wait(), LinkEvent::None);
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
     fixture.sockets.update_ready();
     let due = fixture.sockets.due_at().expect("a handshake has begun");
@@ -215,17 +216,18 @@ fn a_handshake_that_stops_is_closed_in_time() {
 fn a_link_that_has_ended_in_this_turn_is_not_read() {
     let (mut fixture, listener) = Fixture::new();
     let secret = Secret::random().expect("the system has randomness");
-    fixture.sockets.encryption = Some(encryption::bench::encryption(&secret, &Members::single(1)));
+    fixture.sockets.encryption =
+        Some(encryption::testing::encryption(&secret, &Members::single(1)));
     let mut remote = StdStream::connect(fixture.peer).expect("it listens");
     let (local, _) = listener.accept().expect("it arrives");
     local.set_nonblocking(true).expect("an option of the socket");
     let (link, _) = fixture.sockets.open(TcpStream::from_std(local)).expect("it is open");
     remote.write_all(&[TLS_BYTE]).expect("it is open");
-    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.wait(), LinkEvent::None);
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
     fixture.sockets.update_ready();
     remote.write_all(b"this is no TLS").expect("it is open");
-    assert_eq!(fixture.wait(), Change::None);
+    assert_eq!(fixture.wait(), LinkEvent::None);
     fixture.sockets.begin_turn(fixture.sockets.due_at().expect("a handshake has begun"));
     assert_eq!(fixture.sockets.all_ready(), [link]);
     assert_eq!(fixture.sockets.read(link), Read::Nothing);
