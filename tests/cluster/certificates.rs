@@ -305,7 +305,7 @@ fn errors_name_the_file_and_the_cause() {
         ("by-p521 key p521", "by-p521: ", "its CA needs RSA, ECDSA with P-256"),
         ("by-weak key weak", "by-weak: ", "fewer than 2048 bits"),
         ("good key other", "good: ", "other lacks \"CN=root\""),
-        ("good key namesake", "good: ", "the \"CN=root\" in namesake has another key"),
+        ("good key namesake", "good: ", "the \"CN=root\" in namesake has a different key"),
         ("good key broken", "broken: ", "certificate 2 in it is damaged"),
         ("late late root", "late: ", "the intermediate \"CN=middle,O=shop\" expired 2020-01-01"),
     ] {

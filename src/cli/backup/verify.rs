@@ -132,8 +132,7 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
     }
     let (segments, last, synced) = (verified.segments, verified.last, verified.synced);
     let end = if verified.clean { "closed by a clean stop" } else { "not closed" };
-    let log = format_args!("up to frame {last}, synced at least to {synced}; {end}");
-    line("log", &log);
+    line("log", &format_args!("up to frame {last}, synced at least to {synced}; {end}"));
     line("segments", &segments);
     let (frames, bytes) = (verified.frames, size(verified.bytes));
     line("frames", &format_args!("{frames} intact, {bytes}"));
@@ -141,10 +140,8 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         line("raft", &describe_raft(strong));
     }
     let (records, tombstones) = (verified.records, verified.tombstones);
-    line(
-        "records",
-        &format_args!("{records}, {tombstones} of them tombstones; a key may have several"),
-    );
+    let text = format!("{records}, {tombstones} of them tombstones; a key may have several");
+    line("records", &text);
     line("flushes", &flushes);
     let (promises, drops, copied) = (verified.promises, verified.drops, verified.copied);
     if promises + drops + copied > 0 {
@@ -167,10 +164,9 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
     }
     if let Some(cut) = &verified.cut {
         let (file, offset, bytes) = (&cut.file, cut.offset, cut.bytes);
-        line(
-            "torn end",
-            &format_args!("{file}, byte {offset}: {bytes} bytes of an unfinished write; no damage"),
-        );
+        let text =
+            format!("{file}, byte {offset}: {bytes} bytes of an unfinished write; no damage");
+        line("torn end", &text);
     }
     verified.findings.iter().for_each(|finding| line("found", finding));
     if let Some(malformed) = malformed {
