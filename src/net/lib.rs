@@ -1,13 +1,33 @@
-//! What nodes send to each other. This crate knows the layout of a message, but not what it means, and does no I/O.
+//! The links between nodes, and the messages on them. This crate knows the layout of a message, but not what it means.
+//! It does no I/O: a driver moves the bytes, and the time is an argument.
 //!
-//! | module | what it owns |
+//! | item | what it owns |
 //! |---|---|
+//! | [`Link`] | one connection between members or shards: buffers, framing and signs of life |
+//! | [`Dialer`], [`Target`] | the attempts to connect to a member or a shard |
+//! | [`Table`] | open links by their ids, and which of them have output |
+//! | [`Links`] | the links between members, and their handshakes |
+//! | [`wire`] | the frames between members, and the versions of the protocol |
 //! | [`messages!`], [`codec!`] | the tables from which the type and the codec of every message are derived |
 //! | [`encoding`] | the encodings of fields |
 //! | [`golden`] | the test that keeps the bytes of a message from changing |
-//! | [`wire`] | the frames between members, and the versions of the protocol |
+//!
+//! When to ping is left to the owner of a link. Members ping with every heartbeat, while a node pings an idle shard
+//! rarely, because it has a link to each of them.
+
+pub use dial::{Backoff, DialStep, Dialer, Target};
+pub use link::{Input, Link, Priority};
+pub use members::{Links, PeerLink, Side};
+pub use table::{LinkId, Table};
 
 pub mod encoding;
 pub mod golden;
-mod table;
+#[macro_use]
 pub mod wire;
+
+mod congestion;
+mod dial;
+mod link;
+mod macros;
+mod members;
+mod table;

@@ -6,7 +6,7 @@
 
 use crate::{
     Node,
-    shards::shard_of_route,
+    driver::target_of,
     strong::{Engine, RequestId, RequestWatcher},
 };
 use base::{
@@ -80,7 +80,7 @@ impl Node {
         let is_of_shard = self
             .shards
             .as_mut()
-            .is_some_and(|shards| shards.on_busy(now.mono, route.and_then(shard_of_route), busy));
+            .is_some_and(|shards| shards.on_busy(now.mono, route.map(target_of), busy));
         if is_member || is_of_shard {
             self.postpone_deadlines(now);
         }

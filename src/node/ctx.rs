@@ -4,9 +4,10 @@
 //! links directly, or need the member list, get an [`Exchange`]. Neither view can close a link or reach a higher-level
 //! component: a handler that needs this asks for it in its return value.
 
-use crate::{links::Links, peers::Peers, replica::Replica, setup::Setup, wire::Frame};
+use crate::{peers::Peers, replica::Replica, setup::Setup, wire::Frame};
 use base::{members::Members, record::NodeId, rng::Rng, time::Now};
 use log::Batch;
+use net::Links;
 
 /// What a handler may change besides the database that it belongs to.
 #[derive(Debug)]

@@ -130,7 +130,8 @@ impl Node {
         let lately = Millis(self.setup.timing.silence.0 / 2);
         let is_heard = |peer: &&Peer| {
             let link = peer.link().and_then(|link| self.links.peer(link));
-            peer.votes_in_reach() && link.is_some_and(|link| now.mono < link.heard + lately)
+            peer.votes_in_reach()
+                && link.is_some_and(|open| now.mono < open.link.alive_at() + lately)
         };
         let heard = || self.peers.iter().filter(is_heard).map(|peer| peer.id).chain([me]).collect();
         let can_serve =

@@ -8,17 +8,16 @@ use crate::{
     Action, LinkId, Node,
     ctx::{ctx, exchange},
     directory::{Door, Mode},
-    links::Side,
     loss::NotVoting,
     membership::requests::answer_join,
-    peers::{Peer, Report, hangup::Hangup, hello::Caller, inbound::prefetch},
+    peers::{Peer, Report, clock, hangup::Hangup, hello::Caller, inbound::prefetch},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
     strong::Heard,
     voting::Recalled,
     wire::{
-        self, FRAME_SIZE_MAX, Frame, FrameStep, HELLO_SIZE_MAX, Hello, Welcome, answers, horizon,
-        identities, membership, notices, opening, questions, stream,
+        self, Frame, Hello, Welcome, answers, horizon, identities, membership, notices, opening,
+        questions, stream,
     },
 };
 use base::{
@@ -28,66 +27,48 @@ use base::{
     time::Now,
 };
 use data::store::strong::StrongDb;
+use net::{Side, Target};
 
 impl Node {
     /// Parses and handles bytes received on a link to a peer, whichever side dialed it.
     pub(crate) fn read_frames(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
-        open.heard = open.heard.max(now.mono);
+        let Some(open) = self.links.readable(link) else { return };
         self.admin.stats.traffic.on_peer_received(bytes.len());
-        let mut held = std::mem::take(&mut open.tail);
-        let input = if held.is_empty() {
-            bytes
-        } else {
-            held.extend_from_slice(bytes);
-            &held
-        };
-        let before = self.peers.applied(open.side);
-        let (mut at, mut prefetched) = (0, 0);
+        let applied = self.peers.applied(open.side());
+        let mut input = open.link.handle_bytes(now.mono, bytes);
+        // Number of bytes at the end of the input whose keys are not prefetched yet.
+        let mut cold = usize::MAX;
         loop {
-            let Some(open) = self.links.peer_mut(link).filter(|open| !open.closing) else { return };
-            let limit = if open.has_said_hello() { FRAME_SIZE_MAX } else { HELLO_SIZE_MAX };
-            let rest = input.get(at..).unwrap_or_default();
-            if at >= prefetched {
-                prefetched = at + prefetch(&self.replica.store, rest, limit);
+            let Some(open) = self.links.readable(link) else { return };
+            let unread = input.unread();
+            if unread.len() <= cold {
+                cold = unread.len() - prefetch(&self.replica.store, unread, open.frame_size_max());
             }
-            let outcome = match Frame::next(rest, limit) {
-                FrameStep::Complete { frame, consumed } => {
-                    at += consumed;
-                    open.congestion.on_frame(now.mono, &frame);
-                    let side = open.side;
-                    self.on_frame(now, (link, side), frame, consumed)
-                }
-                FrameStep::Incomplete { .. } => break,
-                FrameStep::Broken(error) => Err(Hangup::Malformed(error)),
+            let side = open.side();
+            let outcome = match open.poll_frame(now.mono, &mut input) {
+                Ok(Some((frame, size))) => self.on_frame(now, (link, side), frame, size),
+                Ok(None) => break,
+                Err(error) => Err(Hangup::Malformed(error)),
             };
             if let Err(reason) = outcome {
                 return self.hang_up(now, link, reason);
             }
         }
-        // Keeps the beginning of an incomplete frame, without copying it again with each read.
-        if held.is_empty() {
-            held = bytes.get(at..).unwrap_or_default().to_vec();
-        } else {
-            held.drain(..at);
-        }
-        if !held.is_empty() {
+        if !input.unread().is_empty() {
             reached(Hook::FrameHeld);
         }
         let Some(open) = self.links.peer_mut(link) else { return };
-        open.tail = held;
-        if let Some((from, _)) = self.peers.applied(open.side).filter(|at| Some(*at) != before) {
+        open.link.keep(input);
+        if let Some((from, _)) = self.peers.applied(open.side()).filter(|at| Some(*at) != applied) {
             self.peers.owe_ack(from, &self.replica.group_commit);
         }
-        if let Side::Accepted { from: Some(from), .. } = open.side
-            && open.congestion.poll_delay(now.mono, self.setup.timing.heartbeat)
-        {
+        if let Some(from) = open.poll_delayed(now.mono, self.setup.timing.heartbeat) {
             self.with_strong(now, |strong, turn| strong.on_receiving(turn, from));
         }
     }
 
     fn hang_up(&mut self, now: Now, link: LinkId, reason: Hangup) {
-        let member = self.links.peer(link).map(|open| open.side.member());
+        let member = self.links.peer(link).map(|open| open.side().member());
         let who = member.flatten().map_or("a stranger", |id| self.members.name(id));
         tracing::warn!(from = who, "node connection closed: {reason}");
         if member == Some(None) { self.links.turn_away(link) } else { self.close(now, link) }
@@ -461,7 +442,7 @@ impl Node {
         }
         greeting.map.iter().for_each(|map| self.adopt(now, map.clone()));
         if !self.map().is_first() {
-            self.links.say(link, &Frame::Map { map: &self.map().encode() });
+            self.links.send(link, &Frame::Map { map: &self.map().encode() });
         }
         if let Some(address) = caller.misled_at(&exchange!(self, now)) {
             self.handle_address(now, from, address);
@@ -474,7 +455,7 @@ impl Node {
         exchange!(self, now).greet_with_horizon(link);
         self.membership.on_protocol(&mut exchange!(self, now), from, greeting.newest.into());
         if let Some(identity) = self.cluster_identity() {
-            self.links.say(link, &Frame::Cluster { identity: identity.to_bits() });
+            self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
         }
         if greeting.address.as_ref().is_some_and(|address| self.members.set_address(from, address))
         {
@@ -482,13 +463,13 @@ impl Node {
             self.peers.tell_addresses(&self.members);
         }
         if self.strong.all_are_strong {
-            self.links.say(link, &Frame::AllStrong);
+            self.links.send(link, &Frame::AllStrong);
         }
         if self.numbering.is_undecided() && self.membership.has_keepalive(from) {
-            self.links.say(link, &Frame::Undecided);
+            self.links.send(link, &Frame::Undecided);
         }
         let incarnation = self.replica.incarnation();
-        self.directory.introduce(incarnation, |frame| self.links.say(link, frame));
+        self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
         self.capacity.eviction.current.retract(from);
         let outdated = caller.admit(&mut exchange!(self, now), &self.voting);
         outdated.inbound.into_iter().for_each(|older| self.drop_inbound(now, from, older));
@@ -510,7 +491,7 @@ impl Node {
     ) -> Result<(), Hangup> {
         let incarnation = welcome.incarnation;
         self.on_link_changed(now, to);
-        let asked_ms = self.links.peer(link).map_or(0, |open| open.opened_ms);
+        let asked_ms = self.links.peer(link).map_or(0, |open| clock::millis(open.opened_at()));
         self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
         self.peers
             .get_mut(to)
@@ -545,7 +526,7 @@ impl Node {
         // If the peer's hello has not arrived yet, its protocol version is unknown here. The peer will then already
         // know this node's version, and dials the keepalive connection instead.
         if self.membership.has_keepalive(to) {
-            self.actions.push_back(Action::DialKeepalive(link, to));
+            self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
         }
         Ok(())
     }
@@ -570,7 +551,7 @@ impl Node {
             self.removal.on_pass_ended(ctx, from);
             ctx.answer_when_durable(from, ctx.replica.group_commit.wait_for_all(), &answer);
         } else {
-            self.links.say(link, &answer);
+            self.links.send(link, &answer);
         }
         Ok(())
     }

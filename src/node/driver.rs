@@ -4,20 +4,31 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use base::{
     limits::{Limits, Timing},
-    members::{MemberAddress, Members},
+    members::{self, MemberAddress, Members},
     record::NodeId,
+    shards::{self, ShardId},
 };
 use log::{Batch, Disk, History, Loss, Opened, Seq};
+pub use net::LinkId;
+use net::Target;
 
-/// Identifies a link. The driver chooses small, dense numbers, and may reuse one once its link is closed and the turn
-/// has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LinkId(pub u32);
+/// Drivers keep their connections by *route*: a member's id, or a shard's id plus this offset. The node converts a route
+/// to a [`Target`] as soon as it gets one.
+const FIRST_SHARD_ROUTE: u16 = 8192;
+const _: () = assert!(members::IDS_MAX < FIRST_SHARD_ROUTE as usize);
+const _: () = assert!(shards::IDS_MAX < u16::MAX - FIRST_SHARD_ROUTE);
 
-impl LinkId {
-    #[must_use]
-    pub const fn index(self) -> usize {
-        self.0 as usize
+pub(crate) const fn route_of(target: Target) -> NodeId {
+    match target {
+        Target::Member(id) => id,
+        Target::Shard(shard) => NodeId(FIRST_SHARD_ROUTE + shard.0),
+    }
+}
+
+pub(crate) const fn target_of(route: NodeId) -> Target {
+    match route.0.checked_sub(FIRST_SHARD_ROUTE) {
+        Some(shard) => Target::Shard(ShardId(shard)),
+        None => Target::Member(route),
     }
 }
 
@@ -26,7 +37,7 @@ impl LinkId {
 pub enum Origin {
     /// The other side connected. It counts as a client unless its first byte is that of a peer.
     Accepted(Addresses),
-    /// This node connected to a member.
+    /// This node connected by this route: see [`crate::turn::Transport::set_route`].
     Dialed(NodeId),
 }
 
@@ -94,11 +105,10 @@ pub enum Action {
     /// This accepted link is a keepalive connection: see [`crate::turn::Transport::accept_keepalive`].
     AcceptKeepalive(LinkId),
     Close(LinkId),
-    /// Connect to this member, or by this route to a shard: see [`crate::turn::Transport::set_route`].
-    Dial(NodeId),
+    Dial(Target),
     /// The node at the other end of this dialed link supports [`crate::Busy`] frames: see
     /// [`crate::turn::Transport::dial_keepalive`].
-    DialKeepalive(LinkId, NodeId),
+    DialKeepalive(LinkId, Target),
     /// Close this link for writing. The other side may still be sending, and must be able to read the
     /// last replies.
     HangUp(LinkId),

@@ -130,7 +130,7 @@ impl Node {
         self.admin.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
-            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
+            let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }
         self.on_log_durable(now, batch);

@@ -10,7 +10,6 @@ use crate::{
     client::local,
     conn::Ticket,
     ctx::{ctx, exchange},
-    links::Side,
     loss::NotVoting,
     membership::requests::Step,
     relays::Relay,
@@ -24,13 +23,14 @@ use base::{
     time::Now,
 };
 use data::command::op::Op;
+use net::Side;
 use raft::Mark;
 
 /// Links.
 impl Node {
     /// Registers an accepted link whose first byte marks it as a peer's. `bytes` is what follows that byte.
     pub(crate) fn accept_peer(&mut self, now: Now, link: LinkId, bytes: &[u8]) {
-        self.links.accept(now, link);
+        self.links.handle_accepted(now.mono, link);
         self.read_frames(now, link, bytes);
     }
 
@@ -195,10 +195,9 @@ impl Node {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let (inbound, dialed) = (peer.inbound, peer.link());
         if let Some(link) = inbound
-            && let Some(open) = self.links.peer_mut(link)
+            && let Some(side) = self.links.peer(link).map(|open| open.side())
         {
-            open.closing = true;
-            let side = open.side;
+            self.links.close_when_written(link);
             self.on_link_gone(now, link, side);
         }
         self.close_all(now, dialed);

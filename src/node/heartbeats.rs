@@ -26,17 +26,17 @@ impl Node {
             && let Some(peer) = self.peers.get_mut(from)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {
-            self.links.say(link, &health.frame());
+            self.links.send(link, &health.frame());
         }
         let wall_ms = self.peers.clock.shown_ms(now.mono);
-        self.links.say(link, &Frame::Pong { asked_ms, wall_ms });
+        self.links.send(link, &Frame::Pong { asked_ms, wall_ms });
     }
 
     /// Handles the response to a ping. `wall_ms` is the peer's wall clock, and `asked_ms` is when the ping was sent.
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
         self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.reset_attempts();
+        peer.backoff.reset();
         peer.health.received.get_or_insert_default();
         let duplicate = peer.on_answered_at_address(asked_ms, peer.peer_incarnation);
         self.close_all(now, duplicate);

@@ -29,7 +29,7 @@
 //! | component | owns |
 //! |---|---|
 //! | `client` | client connections ([`conn`]), their users, and their requests that wait outside the databases |
-//! | `links`, `congestion`, `peers` | the links between members, and what this node knows of each member |
+//! | [`net`], `peers` | the links between members, and what this node knows of each member |
 //! | `replica` | this node's copy of the data, and the logging of its changes |
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
@@ -81,7 +81,6 @@ mod claims;
 mod client;
 mod cluster;
 mod commands;
-mod congestion;
 mod ctx;
 mod deadlines;
 mod directory;

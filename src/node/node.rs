@@ -10,8 +10,8 @@ use crate::{
     cluster::ClusterPort,
     ctx::{Ctx, Exchange, exchange},
     directory::Directory,
+    driver::target_of,
     failover::Failover,
-    links::{Links, Side},
     membership::{Membership, list::Progress, report::Survey},
     numbering::Numbering,
     peers::Peers,
@@ -32,6 +32,7 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use data::store::Store;
+use net::{Links, Side, Target};
 use raft::Raft;
 
 /// One member of a cluster. The [`crate`] documentation explains how to drive it.
@@ -122,16 +123,28 @@ impl Node {
         let now = self.peers.clock.read(now);
         match origin {
             Origin::Accepted(addresses) => self.open_client(now, link, addresses),
-            Origin::Dialed(route) if self.on_shard_dialed(now, route, Some(link)) => {}
-            Origin::Dialed(peer) => self.open_dialed(now, link, peer),
+            Origin::Dialed(route) => match (target_of(route), &mut self.shards) {
+                (Target::Member(peer), _) => self.open_dialed(now, link, peer),
+                (Target::Shard(shard), Some(shards)) => {
+                    shards.on_dialed(
+                        now.mono,
+                        link,
+                        shard,
+                        self.members.address(self.members.me()),
+                    );
+                }
+                (Target::Shard(_), None) => self.actions.push_back(Action::Close(link)),
+            },
         }
     }
 
     /// Reports that a dial that the node requested has failed.
-    pub fn handle_dial_failed(&mut self, now: Now, peer: NodeId) {
+    pub fn handle_dial_failed(&mut self, now: Now, route: NodeId) {
         let now = self.peers.clock.read(now);
-        if !self.on_shard_dialed(now, peer, None) {
-            exchange!(self, now).on_dial_failed(peer);
+        match (target_of(route), &mut self.shards) {
+            (Target::Member(peer), _) => exchange!(self, now).on_dial_failed(peer),
+            (Target::Shard(shard), Some(shards)) => shards.on_dial_failed(now.mono, shard),
+            (Target::Shard(_), None) => {}
         }
     }
 
@@ -185,10 +198,7 @@ impl Node {
     /// Runs timers and deferred work. Call this when `poll_timeout` is due; it is harmless at other times.
     pub fn handle_timeout(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
-        for _ in 0..self.links.runnable.len() {
-            let Some(link) = self.links.runnable.pop_front() else { break };
-            self.links.mark_dirty(link);
-        }
+        self.links.handle_timeout();
         self.clients.table.write_slices();
         self.resume_clients(now);
         self.run_timers(now);
@@ -215,16 +225,11 @@ impl Node {
 
     /// Returns the next link with output, links to members first. Each link is returned once per turn.
     pub fn poll_dirty(&mut self) -> Option<LinkId> {
-        let Some(link) = self.links.table.pop_dirty() else {
-            let of_shards = self.shards.as_mut().and_then(|shards| shards.poll_dirty());
-            return of_shards
-                .or_else(|| self.clients.table.pop_dirty())
-                .or_else(|| self.sentinel.as_mut()?.poll_dirty());
-        };
-        if let Some(peer) = self.links.peer_mut(link) {
-            peer.refills = 0;
-        }
-        Some(link)
+        self.links
+            .poll_dirty()
+            .or_else(|| self.shards.as_mut()?.poll_dirty())
+            .or_else(|| self.clients.table.pop_dirty())
+            .or_else(|| self.sentinel.as_mut()?.poll_dirty())
     }
 
     /// Returns the next action for the driver. Call this after taking the output of all links.
@@ -237,9 +242,12 @@ impl Node {
     #[inline]
     pub fn output(&mut self, link: LinkId) -> [&[u8]; 3] {
         if self.links.peer(link).is_none() {
-            return match (&self.sentinel, &self.shards) {
+            return match (
+                &self.sentinel,
+                self.shards.as_deref_mut().filter(|shards| shards.has(link)),
+            ) {
                 (Some(sentinel), _) if sentinel.has(link) => [sentinel.output(link), &[], &[]],
-                (_, Some(shards)) if shards.has(link) => [shards.output(link), &[], &[]],
+                (_, Some(shards)) => [shards.poll_output(link), &[], &[]],
                 _ => self.clients.output(link),
             };
         }
@@ -248,11 +256,11 @@ impl Node {
         }
         if self.replica.group_commit.holds_peers() {
             let (now, heartbeat) = (self.admin.observer.turn_at(), self.setup.timing.heartbeat);
-            let (open, patience) = (self.links.peer_mut(link), Millis(heartbeat.0 / 2));
-            return [open.map_or(&[], |it| it.output_without_versions(now, patience)), &[], &[]];
+            let (open, delay) = (self.links.peer_mut(link), Millis(heartbeat.0 / 2));
+            return [open.map_or(&[], |it| it.poll_urgent(now, delay)), &[], &[]];
         }
         self.peers.refill(&mut self.links, link, &self.replica.store, &self.setup.limits);
-        [self.links.peer_mut(link).map_or(&[], |open| open.release()), &[], &[]]
+        [self.links.peer_mut(link).map_or(&[], |open| open.link.poll_output()), &[], &[]]
     }
 
     /// Reports that the first `count` bytes of the link's output have been written.
@@ -265,8 +273,8 @@ impl Node {
             };
         };
         self.admin.stats.traffic.on_sent_to_peer(count);
-        peer.on_written(count);
-        if peer.closing && peer.out.is_empty() {
+        peer.link.handle_written(count);
+        if peer.is_finished() {
             self.drop_link(link);
         }
     }
@@ -279,8 +287,10 @@ impl Node {
             // with full links would wait for each other. The output that responses cause is bounded, since repair sends
             // one request at a time.
             Some(peer) => {
-                let answers = matches!(peer.side, Side::Dialed { .. });
-                answers || (peer.out.len() < self.setup.limits.output_pause && !self.is_log_full())
+                let answers = matches!(peer.side(), Side::Dialed { .. });
+                answers
+                    || (peer.link.unsent().len() < self.setup.limits.output_pause
+                        && !self.is_log_full())
             }
             None => {
                 self.reads_client(link)
@@ -294,7 +304,7 @@ impl Node {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let can_go_on =
-            !self.links.runnable.is_empty() || self.can_resume_clients() || self.can_write_image();
+            self.links.has_unfinished() || self.can_resume_clients() || self.can_write_image();
         let can_go_on = can_go_on || self.can_sweep() || self.replica.store.has_garbage();
         let can_go_on = can_go_on || self.can_drop_old_records() || self.clients.table.has_sliced();
         if can_go_on { Some(Instant::ZERO) } else { self.next_timer() }

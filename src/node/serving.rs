@@ -80,7 +80,7 @@ impl Node {
         self.capacity.disk.on_space(now, measured.space, waiting, is_full);
         if self.capacity.disk.is_cut_off {
             let dialed = self.peers.iter().filter_map(|peer| peer.link());
-            let links: Vec<LinkId> = dialed.chain(self.links.accepted.iter().copied()).collect();
+            let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
         }
         self.capacity.disk.measure(now, &self.replica, &mut self.checkpoint);
@@ -189,7 +189,7 @@ impl Node {
         clients.open(now, link, addresses, connection);
         // A peer can be told from a client only by its first bytes, so the limit includes a reserve for peers.
         let links_max = clients_max + self.members.links_reserved();
-        let is_full = clients.table.count() + at_sentinel + self.links.table.len() > links_max;
+        let is_full = clients.table.count() + at_sentinel + self.links.count() > links_max;
         if is_full || self.stopping.draining.is_some() {
             clients.table.turn_away(link, stats);
         } else {
@@ -204,7 +204,7 @@ impl Node {
         match bytes.split_first().filter(|_| is_fresh) {
             Some((&PEER_BYTE, rest)) => {
                 let is_apart = self.capacity.disk.is_cut_off || self.peers.standing.is_copy();
-                let has_room = self.links.accepted.len() < self.members.links_reserved();
+                let has_room = self.links.accepted().len() < self.members.links_reserved();
                 if self.clients.hand_over(link, is_apart, has_room) {
                     self.accept_peer(now, link, rest);
                 }

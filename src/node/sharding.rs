@@ -3,8 +3,9 @@
 use crate::{
     Addresses, LinkId, Node,
     capacity::{memory, tracks_usage},
+    driver::target_of,
     numbering::Proposal,
-    shards::{Outlook, Shards, shard_of_route},
+    shards::{Outlook, Shards},
     strong::{Engine, Guest},
     wire::Frame,
 };
@@ -12,10 +13,11 @@ use base::{
     members::MemberAddress,
     probe::{Flaw, flawed},
     record::{Db, NodeId},
-    shards::Layout,
+    shards::{Layout, ShardId},
     time::Now,
 };
 use data::{crossings::Crossings, store::strong::Tables};
+use net::Target;
 
 const NOT_THE_LEADER: &str =
     "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";
@@ -47,10 +49,9 @@ macro_rules! outlook {
 
 /// The methods that drivers and simulations call.
 impl Node {
-    /// Returns the address to dial for a route to a shard, or `None` if `route` is no such route.
-    #[must_use]
-    pub fn address_of_route(&self, route: NodeId) -> Option<&MemberAddress> {
-        self.shards.as_ref()?.address(shard_of_route(route)?)
+    /// Returns the address at which a shard is dialed next.
+    pub(crate) fn address_of_shard(&self, shard: ShardId) -> Option<&MemberAddress> {
+        self.shards.as_ref()?.address(shard)
     }
 
     /// Returns the addresses of the members of all shards in the newest plan.
@@ -60,7 +61,7 @@ impl Node {
 
     /// Reports that TLS has failed on a route to a shard. `cause` is shown to the operator.
     pub fn handle_refused(&mut self, route: NodeId, cause: String) {
-        if let Some((shards, shard)) = self.shards.as_mut().zip(shard_of_route(route)) {
+        if let (Some(shards), Target::Shard(shard)) = (&mut self.shards, target_of(route)) {
             shards.on_refused(shard, cause);
         }
     }
@@ -96,26 +97,6 @@ impl Node {
                 (&mut self.strong, &self.replica.store.strong),
             );
         }
-    }
-
-    /// Handles the result of dialing a shard: `link` is `None` if the dial failed. Returns false if the dial was for a
-    /// member instead.
-    pub(crate) fn on_shard_dialed(
-        &mut self,
-        now: Now,
-        route: NodeId,
-        link: Option<LinkId>,
-    ) -> bool {
-        let Some((shards, shard)) = self.shards.as_mut().zip(shard_of_route(route)) else {
-            return false;
-        };
-        match link {
-            Some(link) => {
-                shards.on_dialed(now.mono, (link, shard), self.members.address(self.members.me()))
-            }
-            None => shards.on_dial_failed(now.mono, shard),
-        }
-        true
     }
 }
 

@@ -22,6 +22,7 @@ use data::command::{
     op::{self, Op},
     parameters::Settings,
 };
+use net::Target;
 use raft::Mark;
 
 /// Maximum number of slots of the old (pre-Raft) table that one turn drops.
@@ -123,7 +124,7 @@ impl Node {
             let ctx = &mut exchange!(self, now);
             match ctx.run_timers(id, pings, position, is_apart) {
                 Due::Nothing => {}
-                Due::Dial => self.actions.push_back(Action::Dial(id)),
+                Due::Dial => self.actions.push_back(Action::Dial(Target::Member(id))),
                 Due::GaveUp => self.clients.accounts.admission.on_silence(),
                 Due::Silent(link) => {
                     self.clients.accounts.admission.on_silence();
@@ -140,7 +141,7 @@ impl Node {
                 }
             }
         }
-        for link in self.links.silent(now.mono, self.setup.timing.silence) {
+        for link in self.links.poll_silent(now.mono, self.setup.timing.silence) {
             tracing::debug!(link = link.0, "node connection closed: nothing was heard on it");
             self.close(now, link);
         }
@@ -473,7 +474,9 @@ impl Node {
     pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
         for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {
-            self.links.peer_mut(link).into_iter().for_each(|open| open.heard = until);
+            if let Some(open) = self.links.peer_mut(link) {
+                open.link.set_alive_at(until);
+            }
         }
     }
 }

@@ -4,12 +4,13 @@
 //! The order of outputs is decided here and nowhere else. The mio reactor and the simulators share this code, so the
 //! simulators find its bugs.
 
-use crate::{Action, Append, ImagePart, LinkId, LogRead, Node};
+use crate::{Action, Append, ImagePart, LinkId, LogRead, Node, driver::route_of};
 use base::{
     members::{Map, MemberAddress, Members},
     record::NodeId,
     time::Now,
 };
+use net::Target;
 
 /// A driver's sockets.
 ///
@@ -153,13 +154,15 @@ where
         match action {
             Action::AcceptKeepalive(link) => transport.accept_keepalive(link),
             Action::Close(link) => transport.close(link),
-            Action::Dial(peer) => {
-                node.address_of_route(peer)
-                    .into_iter()
-                    .for_each(|address| transport.set_route(peer, address));
-                transport.dial(peer);
+            Action::Dial(target) => {
+                if let Target::Shard(shard) = target
+                    && let Some(address) = node.address_of_shard(shard)
+                {
+                    transport.set_route(route_of(target), address);
+                }
+                transport.dial(route_of(target));
             }
-            Action::DialKeepalive(link, route) => transport.dial_keepalive(link, route),
+            Action::DialKeepalive(link, target) => transport.dial_keepalive(link, route_of(target)),
             Action::HangUp(link) => transport.hang_up(link),
             Action::SetMembers => transport.set_members(node.members()),
             Action::SetShards => transport.set_shards(node.members_of_shards()),

@@ -4,7 +4,10 @@
 //! `match frame { .., answers!() => .. }`, which matches every frame of the group.
 
 use super::{FRAME_HEAD, FrameError, FrameStep, MAGIC};
-use crate::encoding::{self, Body, Encoding, Plain, Rest, Short};
+use crate::{
+    encoding::{self, Body, Encoding, Plain, Rest, Short},
+    link::{read_message, write_message},
+};
 use base::record::{Db, NodeId, Version};
 
 macro_rules! frames {
@@ -279,37 +282,33 @@ impl<'a> Frame<'a> {
     /// Appends the frame's bytes to `out`.
     #[inline]
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let start = out.len();
-        Plain::write(self, Body::of(out).u32(0));
-        let size = (out.len() - start - 4) as u32;
-        if let Some(head) = out.get_mut(start..start + 4) {
-            head.copy_from_slice(&size.to_le_bytes());
-        }
+        write_message(out, |out| _ = Plain::write(self, Body::of(out)));
     }
 
     /// Reads the frame at the front of `buf`. `limit` is the largest acceptable frame size.
     #[must_use]
     pub fn next(buf: &'a [u8], limit: usize) -> FrameStep<'a> {
-        let Some((size, rest)) = buf.split_first_chunk::<4>() else {
-            return FrameStep::Incomplete { need: FRAME_HEAD };
+        let body = match read_message(buf, limit) {
+            Ok(Some(body)) => body,
+            Ok(None) => {
+                let size = buf.first_chunk().map(|size| u32::from_le_bytes(*size) as usize);
+                return FrameStep::Incomplete { need: size.map_or(FRAME_HEAD, |size| 4 + size) };
+            }
+            Err(error) => return FrameStep::Broken(error),
         };
-        let size = u32::from_le_bytes(*size) as usize;
-        if size > limit {
-            return FrameStep::Broken(FrameError::Size { size, limit });
-        }
-        let Some(body) = rest.get(..size) else {
-            return FrameStep::Incomplete { need: 4 + size };
-        };
-        match encoding::decode::<Plain, _>(body) {
-            Some(frame) => FrameStep::Complete { frame, consumed: 4 + size },
-            None => FrameStep::Broken(Self::error(body.first().copied().unwrap_or_default())),
+        match Self::decode(body) {
+            Ok(frame) => FrameStep::Complete { frame, consumed: 4 + body.len() },
+            Err(error) => FrameStep::Broken(error),
         }
     }
 
-    /// Returns the error for a frame of this kind that can't be decoded.
-    #[cold]
-    fn error(kind: u8) -> FrameError {
-        let exists = <Plain as Encoding<'a, Self>>::KINDS.iter().any(|kinds| kinds.contains(&kind));
-        if exists { FrameError::Body { kind } } else { FrameError::Kind(kind) }
+    /// Decodes a frame without its size.
+    pub(crate) fn decode(body: &'a [u8]) -> Result<Self, FrameError> {
+        encoding::decode::<Plain, _>(body).ok_or_else(|| {
+            let kind = body.first().copied().unwrap_or_default();
+            let exists =
+                <Plain as Encoding<'a, Self>>::KINDS.iter().any(|kinds| kinds.contains(&kind));
+            if exists { FrameError::Body { kind } } else { FrameError::Kind(kind) }
+        })
     }
 }

@@ -18,6 +18,7 @@ use base::{
 };
 
 mod contact;
+#[macro_use]
 mod frames;
 mod greeting;
 mod lists;

@@ -116,9 +116,9 @@ impl View<'_> {
 
     pub(super) fn state(&self, peer: &Peer) -> String {
         let link = peer.link().filter(|_| peer.live).and_then(|link| self.links.peer(link));
-        let Some(link) = link else { return "unreachable".to_owned() };
+        let Some(open) = link else { return "unreachable".to_owned() };
         let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
-        let up = if link.heard + silence <= self.now.mono { "suspect" } else { "up" };
+        let up = if open.link.alive_at() + silence <= self.now.mono { "suspect" } else { "up" };
         let disk = if peer.health.is_stalled() { ", disk stalled" } else { "" };
         format!("{up}, {}{disk}", Part::of(peer, self.formation).name())
     }

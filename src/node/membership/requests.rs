@@ -176,10 +176,10 @@ pub(crate) fn answer_join(ctx: &mut Exchange<'_>, link: LinkId, objection: Optio
         Some(Objection::Refused(why)) => {
             return ctx
                 .links
-                .say_last(link, &Frame::Refuse { incarnation: 0, reason: why.as_bytes() });
+                .send_last(link, &Frame::Refuse { incarnation: 0, reason: why.as_bytes() });
         }
     };
     let from = ctx.members.me();
     let (address, map) = (ctx.members.address(from).to_string(), &ctx.members.map().encode());
-    ctx.links.say_last(link, &Frame::Joined { from, address: address.as_bytes(), delay, map });
+    ctx.links.send_last(link, &Frame::Joined { from, address: address.as_bytes(), delay, map });
 }

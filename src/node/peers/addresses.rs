@@ -5,10 +5,7 @@
 //! first. So a node passes on the addresses at which it reaches members, if they differ from those in the
 //! configuration.
 
-use crate::{
-    peers::{Dialing, Peers},
-    wire::Frame,
-};
+use crate::{peers::Peers, wire::Frame};
 use base::{
     members::{Map, MemberAddress, Members},
     record::NodeId,
@@ -31,7 +28,7 @@ impl Peers {
         if is_new {
             tracing::info!("looking for member {} at {address}", member.0);
             if peer.link().is_none() {
-                peer.dialing = Dialing::Waiting { until: now.mono };
+                peer.dialer.retry_at(now.mono);
             }
         }
         is_new

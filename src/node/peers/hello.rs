@@ -4,7 +4,6 @@
 use crate::{
     LinkId,
     ctx::Exchange,
-    links::{PeerLink, Side},
     membership::Membership,
     peers::{clock, hangup::Hangup},
     voting::Voting,
@@ -12,6 +11,7 @@ use crate::{
 };
 use base::probe::{Flaw, flawed};
 use base::{members::MemberAddress, record::NodeId};
+use net::{PeerLink, Side};
 
 /// A node that has sent a hello on a link.
 pub(crate) struct Caller<'a> {
@@ -114,7 +114,7 @@ impl<'a> Caller<'a> {
             logged: ctx.peers.logs.of(from),
         };
         ctx.links.set_side(self.link, Side::Accepted { from: Some(from), begun: false });
-        ctx.links.say(self.link, &Frame::Welcome(welcome));
+        ctx.links.send(self.link, &Frame::Welcome(welcome));
         voting.recovery.tell_known_losses(&mut ctx.narrow(), from);
         voting.maybe_choose_identity(ctx);
     }
@@ -122,7 +122,7 @@ impl<'a> Caller<'a> {
     /// Sends a refusal. `incarnation` is a number that the caller's incarnation must exceed, or 0.
     fn refuse(&self, ctx: &mut Exchange<'_>, incarnation: u64, reason: &str) {
         tracing::warn!("refused a node: {reason}");
-        ctx.links.say_last(self.link, &Frame::Refuse { incarnation, reason: reason.as_bytes() });
+        ctx.links.send_last(self.link, &Frame::Refuse { incarnation, reason: reason.as_bytes() });
     }
 
     /// Returns why the caller can't belong to this cluster, or `None` if it can.
@@ -221,7 +221,7 @@ impl<'a> Caller<'a> {
             format!("{caller} says that it is {from}, but {own} has that member at {known}");
         if peer.callers.is_duplicate(theirs) {
             let address = known.to_string();
-            ctx.links.say(
+            ctx.links.send(
                 self.link,
                 &Frame::Duplicate { incarnation: theirs, address: address.as_bytes() },
             );

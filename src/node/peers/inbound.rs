@@ -6,7 +6,6 @@
 use crate::{
     LinkId,
     ctx::Exchange,
-    links::Side,
     loss::NotVoting,
     peers::hangup::Hangup,
     peers::{
@@ -23,6 +22,7 @@ use base::{
 };
 use data::store::Store;
 use log::Entry;
+use net::Side;
 
 impl Peers {
     /// Checks that the frame at `pos` is the next one of the stream. No frame arrives twice, because a session resumes
@@ -157,7 +157,7 @@ impl Exchange<'_> {
         let entries = if self.peers.takes(from, db) { entries } else { &[] };
         let wanted = repair::wanted(self.replica, from, db, entries);
         let Wanted { bits, dead } = wanted.ok_or(Hangup::Unexpected)?;
-        self.links.say(link, &Frame::Want { bits: &bits, dead: &dead });
+        self.links.send(link, &Frame::Want { bits: &bits, dead: &dead });
         Ok(())
     }
 

@@ -36,6 +36,7 @@ use base::{
 };
 use data::command::op::Answer;
 use log::{Batch, Seq};
+use net::{Backoff, Dialer};
 
 pub(crate) mod addresses;
 pub(crate) mod clock;
@@ -71,9 +72,9 @@ impl Hash for LastTold {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Peer {
     pub(crate) id: NodeId,
-    dialing: Dialing,
-    /// Number of failed attempts to connect since the peer last answered.
-    attempts: u32,
+    /// The link dialed by this node. Whether the peer has answered its hello is in `live`.
+    dialer: Dialer<LinkId>,
+    pub(crate) backoff: Backoff,
     pub(crate) outbox: Outbox,
     /// The peer's incarnation. Together with `generation` it identifies the session of this node's stream to the peer.
     pub(crate) peer_incarnation: u64,
@@ -153,17 +154,6 @@ pub(crate) enum OldTableShown {
     Whole,
 }
 
-/// The state of the link dialed by this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Dialing {
-    /// The peer is to be dialed at this time.
-    Waiting { until: Instant },
-    /// The driver is connecting, and gives up at this time.
-    Connecting { until: Instant },
-    /// Connected. Whether the peer has answered the hello is in [`Peer::live`].
-    Connected { link: LinkId },
-}
-
 /// The next position of a peer's stream to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Cursor {
@@ -176,8 +166,8 @@ impl Peer {
     fn new(id: NodeId, limits: &Limits, now: Now) -> Self {
         Self {
             id,
-            dialing: Dialing::Waiting { until: now.mono },
-            attempts: 0,
+            dialer: Dialer::new(now.mono),
+            backoff: Backoff::default(),
             outbox: Outbox::new(limits.outbox_size_max),
             peer_incarnation: 0,
             generation: 0,
@@ -218,10 +208,7 @@ impl Peer {
 
     /// Returns the link dialed by this node, if it is connected.
     pub(crate) const fn link(&self) -> Option<LinkId> {
-        match self.dialing {
-            Dialing::Connected { link } => Some(link),
-            Dialing::Connecting { .. } | Dialing::Waiting { .. } => None,
-        }
+        self.dialer.connection().copied()
     }
 
     /// Starts a session with the peer's new incarnation: an empty stream, and a repair pass for everything before.
@@ -269,14 +256,9 @@ impl Peer {
         !self.outbox.is_behind() && !self.horizon.is_behind()
     }
 
-    /// Schedules the next attempt after the link dialed by this node has closed or could not be opened. The delay grows
-    /// with each failure, and has jitter so that restarting nodes don't dial in step.
+    /// Schedules the next attempt after the link dialed by this node has closed or could not be opened.
     pub(crate) fn on_link_lost(&mut self, now: Now, timing: &Timing, rng: &mut Rng) {
-        let longest = timing.redial_max.0;
-        let pause = timing.redial_min.0.checked_shl(self.attempts).unwrap_or(longest).min(longest);
-        let pause = Millis(pause / 2 + rng.below(pause / 2 + 1));
-        self.attempts = (self.attempts + 1).min(16);
-        self.dialing = Dialing::Waiting { until: now.mono + pause };
+        self.dialer.retry_at(now.mono + self.backoff.handle_failure(timing, rng));
         self.on_link_gone();
     }
 
@@ -299,9 +281,7 @@ impl Peer {
 
     /// Skips the delay before the next dial, because the peer is known to be alive.
     pub(crate) fn on_sign_of_life(&mut self, now: Now) {
-        if let Dialing::Waiting { until } = &mut self.dialing {
-            *until = (*until).min(now.mono);
-        }
+        self.dialer.hurry(now.mono);
     }
 
     /// Queues an acknowledgement of what is applied of the peer's stream so far, to be sent once the batch `wait` is
@@ -431,11 +411,6 @@ impl Peer {
     ) -> Option<LinkId> {
         let duplicate = self.callers.on_answer(asked_ms, incarnation);
         self.inbound.filter(|_| duplicate == Some(self.cursor.incarnation))
-    }
-
-    /// Resets the dial backoff, because the peer answers on the link dialed by this node.
-    pub(crate) const fn reset_attempts(&mut self) {
-        self.attempts = 0;
     }
 }
 

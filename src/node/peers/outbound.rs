@@ -4,13 +4,12 @@
 use crate::{
     LinkId,
     ctx::Exchange,
-    links::{Links, PeerLink, Side},
     peers::{
-        Dialing, Peer, Peers,
+        Peer, Peers,
         hangup::Hangup,
         repair::{Dead, RepairPass},
     },
-    wire::{self, Frame, Hello, PEER_BYTE, Welcome},
+    wire::{self, Frame, Hello, Welcome},
 };
 use base::{
     buffer::move_bytes,
@@ -25,10 +24,7 @@ use base::{
 };
 use data::store::Store;
 use log::Seq;
-
-/// Maximum number of times per turn that stream and repair frames are moved into one link's output, so that a peer that
-/// has much to catch up on does not hold up the others.
-const REFILLS_PER_TURN: u8 = 4;
+use net::{Links, PeerLink, Side};
 
 impl Peers {
     /// Handles an acknowledgement that the peer has durably stored everything before `pos`. Returns whether that counts
@@ -49,7 +45,7 @@ impl Peers {
             return Err(Hangup::Unexpected);
         }
         must(|| generation == peer.generation, "an acknowledgement counts for its own session");
-        peer.reset_attempts();
+        peer.backoff.reset();
         acknowledged(to.0, (incarnation, peer.generation), pos);
         Ok(peer.votes)
     }
@@ -68,8 +64,8 @@ impl Peers {
                 && let Some(link) = peer.link().filter(|_| peer.live)
                 && let Some(open) = links.peer_mut(link)
             {
-                peer.logs.tell_asked(position, open.out.tail());
-                move_bytes(&mut peer.asks, open.out.tail());
+                peer.logs.tell_asked(position, open.link.queue());
+                move_bytes(&mut peer.asks, open.link.queue());
                 if peer.outbox.is_behind() {
                     behind.push((peer.id, link));
                 } else {
@@ -80,8 +76,8 @@ impl Peers {
                 && let Some(link) = peer.inbound
                 && let Some(open) = links.peer_mut(link)
             {
-                peer.logs.tell_said(position, open.out.tail());
-                open.out.extend(&peer.says);
+                peer.logs.tell_said(position, open.link.queue());
+                open.link.send_bytes(&peer.says);
                 links.mark_dirty(link);
             }
             peer.asks.clear();
@@ -100,19 +96,18 @@ impl Peers {
     ) {
         let room = limits.link_output;
         let Some(open) = links.peer_mut(link) else { return };
-        let Side::Dialed { to, live: true } = open.side else { return };
-        if !open.out.is_empty() {
+        let Side::Dialed { to, live: true } = open.side() else { return };
+        if !open.link.unsent().is_empty() {
             return;
         }
         let Some(peer) = self.get_mut(to) else { return };
-        if open.refills == REFILLS_PER_TURN {
+        if !open.try_refill() {
             if peer.outbox.has_unsent() || peer.repair.is_copying() {
-                links.runnable.push_back(link);
+                links.resume_later(link);
             }
             return;
         }
-        open.refills += 1;
-        open.out.extend(peer.outbox.take_unsent(room));
+        open.link.send_bytes(peer.outbox.take_unsent(room));
         peer.repair.fill(repair_pass(store, limits, open), 2 * room);
     }
 }
@@ -124,11 +119,8 @@ impl Exchange<'_> {
         let peer = self.peers.get_mut(hello.to)?;
         let stale = peer.link().filter(|stale| *stale != link);
         peer.on_link_gone();
-        peer.dialing = Dialing::Connected { link };
-        let mut opened = PeerLink::new(Side::Dialed { to: hello.to, live: false }, self.now);
-        opened.out.push(PEER_BYTE);
-        self.links.table.insert(link, opened);
-        self.links.say(link, &Frame::Hello(hello));
+        peer.dialer.handle_open(link);
+        self.links.handle_dialed(self.now.mono, link, hello);
         stale
     }
 
@@ -153,7 +145,7 @@ impl Exchange<'_> {
         peer.horizon.on_welcome();
         self.links.set_side(link, Side::Dialed { to, live: true });
         self.links
-            .say(link, &Frame::Begin { generation: peer.generation, pos: resumed.unwrap_or(0) });
+            .send(link, &Frame::Begin { generation: peer.generation, pos: resumed.unwrap_or(0) });
         self.greet_with_horizon(link);
         Ok(resumed)
     }
@@ -229,7 +221,7 @@ impl Exchange<'_> {
         let told = wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
         Frame::Watermark(told).encode(&mut bytes);
         if begins || peer.watermark_told.0 != bytes {
-            open.out.extend(&bytes);
+            open.link.send_bytes(&bytes);
             self.links.mark_dirty(link);
             peer.watermark_told.0 = bytes;
         }
@@ -249,12 +241,12 @@ impl Exchange<'_> {
         let behind = horizon.is_behind();
         let hlc = if behind { 0 } else { horizon.hlc() };
         self.links
-            .say(link, &Frame::Horizon { behind, hlc, watermark, incarnations: &incarnations });
+            .send(link, &Frame::Horizon { behind, hlc, watermark, incarnations: &incarnations });
     }
 
     /// Puts a frame into the links with all peers, in both directions.
     pub(crate) fn say_to_all(&mut self, frame: &Frame<'_>) {
-        self.peers.links().for_each(|link| self.links.say(link, frame));
+        self.peers.links().for_each(|link| self.links.send(link, frame));
     }
 
     /// Returns a peer, and the context for its repair pass.
@@ -266,5 +258,5 @@ impl Exchange<'_> {
 
 fn repair_pass<'a>(store: &'a Store, limits: &Limits, open: &'a mut PeerLink) -> RepairPass<'a> {
     let (span, offer_size) = (limits.repair_span, limits.offer_size);
-    RepairPass { store, span, offer_size, out: open.out.tail() }
+    RepairPass { store, span, offer_size, out: open.link.queue() }
 }

@@ -9,7 +9,6 @@
 //! recovers like an empty one.
 
 use crate::{
-    links::Side,
     peers::hangup::Hangup,
     wire::{self, Frame, Greeting, Hello},
 };
@@ -17,6 +16,7 @@ use base::{
     members::{Members, Quorums, Votes},
     record::NodeId,
 };
+use net::Side;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {

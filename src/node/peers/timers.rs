@@ -3,8 +3,7 @@
 use crate::{
     LinkId,
     ctx::Exchange,
-    links::Links,
-    peers::{Dialing, Peers, Service, clock},
+    peers::{Peers, Service, clock},
     wire::Frame,
 };
 use base::{
@@ -14,6 +13,7 @@ use base::{
     time::{Earliest, Instant, Millis, Now},
 };
 use log::Seq;
+use net::{DialStep, Links};
 
 /// What the node has to do after the timers of a peer have run.
 pub(crate) enum Due {
@@ -42,22 +42,17 @@ impl Peers {
 
     pub(crate) fn note_timers(&self, links: &Links, timing: &Timing, due: &mut Earliest) {
         for peer in self.iter() {
-            match peer.dialing {
-                Dialing::Waiting { until } | Dialing::Connecting { until } => due.add(until),
-                Dialing::Connected { link } => {
-                    let heard = links.peer(link).map_or(Instant::ZERO, |link| link.heard);
-                    due.add(heard + timing.silence);
-                    due.add(peer.ping_at);
-                    if peer.repair.is_idle() {
-                        due.add(peer.repair_at);
-                    }
-                }
+            due.maybe(peer.dialer.poll_timeout());
+            if let Some(link) = peer.link() {
+                due.add(
+                    links.peer(link).map_or(Instant::ZERO, |open| open.link.alive_at())
+                        + timing.silence,
+                );
+                due.add(peer.ping_at);
+                due.maybe(peer.repair.is_idle().then_some(peer.repair_at));
             }
         }
-        for link in links.accepted.iter().filter_map(|link| links.peer(*link)) {
-            due.add(link.heard + timing.silence);
-        }
-
+        due.maybe(links.poll_timeout(timing.silence));
         if self.service != Service::Full {
             due.maybe(self.relays.oldest().map(|since| since + timing.request));
         }
@@ -92,26 +87,27 @@ impl Exchange<'_> {
     ) -> Due {
         let (now, timing) = (self.now, &self.setup.timing);
         let Some(peer) = self.peers.get_mut(id) else { return Due::Nothing };
-        let link = match peer.dialing {
-            Dialing::Connected { link } => link,
-            Dialing::Waiting { until } | Dialing::Connecting { until } if until > now.mono => {
-                return Due::Nothing;
-            }
-            Dialing::Waiting { .. } if is_apart => {
+        let link = match peer.dialer.poll(now.mono) {
+            DialStep::Connected(link) => *link,
+            DialStep::Wait(_) => return Due::Nothing,
+            DialStep::Dial if is_apart => {
                 self.on_unreachable(id);
                 return Due::Nothing;
             }
-            Dialing::Waiting { .. } => {
-                peer.dialing = Dialing::Connecting { until: now.mono + timing.dial };
+            DialStep::Dial => {
+                peer.dialer.handle_dialing(now.mono + timing.dial);
                 return Due::Dial;
             }
-            Dialing::Connecting { .. } => {
+            DialStep::TimedOut => {
                 self.on_dial_failed(id);
                 return Due::GaveUp;
             }
         };
-        let signed = self.links.peer_mut(link).map(|open| (open.last_sign(now.mono), open));
-        let Some((_, open)) = signed.filter(|(sign, _)| *sign + timing.silence > now.mono) else {
+        let alive = self
+            .links
+            .peer_mut(link)
+            .and_then(|open| (!open.link.poll_silent(now.mono, timing.silence)).then_some(open));
+        let Some(open) = alive else {
             reached(Hook::PeerSilent);
             tracing::info!(peer = %self.members.name(id), "peer silent: closing the connection");
             return Due::Silent(link);
@@ -122,12 +118,12 @@ impl Exchange<'_> {
             peer.repair_at = peer.repair_at.max(peer.ping_at);
             return Due::Nothing;
         }
-        peer.heard = open.heard;
+        peer.heard = open.link.alive_at();
         let is_pinged = peer.ping_at <= pings;
         if is_pinged {
             peer.ping_at = now.mono + timing.heartbeat;
-            peer.logs.tell_asked(position, open.out.tail());
-            self.links.say(link, &Frame::Ping { asked_ms: clock::millis(now.mono) });
+            peer.logs.tell_asked(position, open.link.queue());
+            self.links.send(link, &Frame::Ping { asked_ms: clock::millis(now.mono) });
         }
         Due::Talk { link, is_pinged, repairs: peer.repair.is_idle() && peer.repair_at <= now.mono }
     }
@@ -135,7 +131,7 @@ impl Exchange<'_> {
     /// Handles the driver's failure to connect to a peer.
     pub(crate) fn on_dial_failed(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(id)
-            && matches!(peer.dialing, Dialing::Connecting { .. })
+            && peer.dialer.is_connecting()
         {
             peer.logs.heard = true;
             self.on_unreachable(id);

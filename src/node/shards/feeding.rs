@@ -208,5 +208,5 @@ fn covers(names: &Topics<u64>, Message { topic, channel, .. }: Message<'_>) -> b
 }
 
 fn has_room(guest: Guest, guests: &Guests) -> bool {
-    guests.get(guest).is_some_and(|visit| visit.channel.out.len() < UNSENT_SIZE_MAX)
+    guests.get(guest).is_some_and(|visit| visit.link.unsent().len() < UNSENT_SIZE_MAX)
 }

@@ -1,9 +1,6 @@
 //! The links that nodes of any shard (*guests*) have dialed to this node, and what each guest has been sent.
 
-use super::{
-    channel::Channel,
-    message::{Answer, Reach, Role, State},
-};
+use super::message::{Answer, Reach, Role, State};
 use crate::{LinkId, strong::Guest};
 use base::{
     limits::Timing,
@@ -11,6 +8,7 @@ use base::{
     shards::{Layout, SHARDS_MAX, ShardId},
     time::{Instant, Millis},
 };
+use net::Link;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -40,8 +38,8 @@ pub(super) struct Guests {
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Visit {
-    pub(super) link: LinkId,
-    pub(super) channel: Channel,
+    pub(super) id: LinkId,
+    pub(super) link: Link,
     /// The cluster ID in the guest's plan.
     pub(super) cluster: u64,
     /// The number of the newest plan that the guest has.
@@ -78,8 +76,8 @@ impl Guests {
         self.all.insert(
             guest,
             Visit {
-                link,
-                channel: Channel::new(now),
+                id: link,
+                link: Link::new(now),
                 cluster,
                 plan,
                 has_holding: false,
@@ -92,7 +90,7 @@ impl Guests {
 
     pub(super) fn remove(&mut self, guest: Guest) -> Option<LinkId> {
         self.old.remove(&guest);
-        self.all.remove(&guest).map(|visit| visit.link)
+        self.all.remove(&guest).map(|visit| visit.id)
     }
 
     /// Infers the protocol of a guest of this cluster from one of its questions. A guest of protocol 19 sends
@@ -120,7 +118,7 @@ impl Guests {
 
     /// Resets the silence timers, because this node was too busy to read from its guests.
     pub(super) fn on_long_turn(&mut self, now: Instant) {
-        self.all.values_mut().for_each(|visit| visit.channel.on_alive(now));
+        self.all.values_mut().for_each(|visit| visit.link.handle_alive(now));
     }
 
     pub(super) fn on_ping(&mut self, guest: Guest) {
@@ -131,8 +129,8 @@ impl Guests {
 
     pub(super) fn say(&mut self, guest: Guest, answer: &Answer) {
         if let Some(visit) = self.all.get_mut(&guest) {
-            visit.channel.send(|out| answer.encode(out));
-            self.written.push(visit.link);
+            visit.link.send(|out| answer.encode(out));
+            self.written.push(visit.id);
         }
     }
 
@@ -175,10 +173,10 @@ impl Guests {
             }
             if *me == ShardId::FIRST && visit.plan < plan.number {
                 visit.plan = plan.number;
-                visit.channel.send(|out| Answer::Plan(plan.clone()).encode(out));
+                visit.link.send(|out| Answer::Plan(plan.clone()).encode(out));
             }
             if !std::mem::replace(&mut visit.has_holding, true) {
-                visit.channel.send(|out| Answer::Holding(plan.number, holding.clone()).encode(out));
+                visit.link.send(|out| Answer::Holding(plan.number, holding.clone()).encode(out));
             }
         }
     }
@@ -189,10 +187,11 @@ impl Guests {
             return Vec::new();
         }
         self.check_at = (!self.all.is_empty()).then_some(now + timing.silence);
-        let patience = Millis(SILENCES * timing.silence.0);
-        let silent = self.all.iter_mut().filter_map(|(guest, visit)| {
-            (visit.channel.last_sign(now) + patience <= now).then_some(*guest)
-        });
+        let timeout = Millis(SILENCES * timing.silence.0);
+        let silent = self
+            .all
+            .iter_mut()
+            .filter_map(|(guest, visit)| visit.link.poll_silent(now, timeout).then_some(*guest));
         silent.collect()
     }
 }
@@ -211,9 +210,9 @@ mod tests {
                 role,
                 ..State::default()
             });
-            let channel = &mut guests.get_mut(guest).unwrap().channel;
-            let answer = Answer::decode(&channel.out.pending()[size_of::<u32>()..]);
-            channel.consume(channel.out.len());
+            let link = &mut guests.get_mut(guest).unwrap().link;
+            let answer = Answer::decode(&link.poll_output()[size_of::<u32>()..]);
+            link.handle_written(link.unsent().len());
             let Some(Answer::State(state)) = answer else { panic!("{answer:?}") };
             state.role.reach
         };

@@ -9,12 +9,18 @@ use super::survey::Count;
 use crate::numbering::Proposal;
 use crate::strong::{Obstacle, ReplyList, Said, Setback, Spread, Transfer, Waited};
 use base::{
+    limits::RequestLimits,
     members::MemberAddress,
     shards::{Holding, Plan, ShardId},
     time::Millis,
 };
 use net::encoding::{Omitted, Plain, Rest, Trailing};
 use raft::{Index, Term};
+
+/// Maximum size of a message, chosen to fit the largest reply.
+pub(super) const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
+/// Messages above this size count as long: on a slow link they take more than a heartbeat to transfer.
+pub(super) const LONG_SIZE: usize = 64 * 1024;
 
 net::messages! {
     /// A message from a guest. If it names a term, only the leader of that term accepts it.

@@ -6,7 +6,7 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `message`, `channel` | the messages on a link, and their framing |
+//! | `message` | the messages on a link |
 //! | `doors` | the advertised cluster ports of a shard |
 //! | `guests` | the links that other nodes have dialed to this one |
 //! | `search`, `relay` | the link to the leader of one shard, and the requests pending there |
@@ -29,7 +29,6 @@
 //! | `turn` | the work of a turn, before and after the strong databases run |
 
 mod caches;
-mod channel;
 mod commons;
 mod comparison;
 mod doors;
@@ -61,4 +60,4 @@ pub(crate) use caches::{Caches, Lapse};
 pub(crate) use feeds::{Feeds, Outage};
 pub(crate) use merge::{Merge, Next};
 pub(crate) use report::Report;
-pub(crate) use state::{Abroad, Outlook, Shards, shard_of_route};
+pub(crate) use state::{Abroad, Outlook, Shards};

@@ -4,9 +4,8 @@
 //! outcome of the writes. Reads count as not executed.
 
 use super::{
-    channel::Channel,
     findings::Finding,
-    message::{Question, State},
+    message::{LONG_SIZE, Question, State},
     search::Search,
 };
 use crate::{
@@ -23,13 +22,14 @@ use base::{
     time::{Instant, Millis},
 };
 use data::tx::{Replies, Requests};
+use net::{DialStep, Dialer, Link};
 use raft::{Index, Term};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Relay {
     pub(super) search: Search,
-    line: Line,
+    dialer: Dialer<Connection>,
     /// The term of the leader at the other end, and the last commit index that it has reported.
     leader: Option<(Term, Index)>,
     /// When the leader was lost, or when a follower last reported that the leader is busy.
@@ -52,17 +52,11 @@ pub(super) struct Relay {
     events: Vec<Event>,
 }
 
+/// An open link to a member of the shard.
 #[derive(Clone, Debug, Hash)]
-enum Line {
-    Idle { until: Instant },
-    Dialing { until: Instant },
-    Open(Link),
-}
-
-#[derive(Clone, Debug, Hash)]
-struct Link {
+struct Connection {
     id: LinkId,
-    channel: Channel,
+    link: Link,
     pinged_at: Instant,
     /// When the oldest unanswered ping was sent, or when the link opened if no state has arrived yet.
     awaits_since: Option<Instant>,
@@ -127,7 +121,7 @@ impl Relay {
     pub(super) fn new(now: Instant) -> Self {
         Self {
             search: Search::default(),
-            line: Line::Idle { until: now },
+            dialer: Dialer::new(now),
             leader: None,
             lost_at: now,
             notice_until: Instant::ZERO,
@@ -153,19 +147,23 @@ impl Relay {
     }
 
     pub(super) const fn link(&self) -> Option<LinkId> {
-        if let Line::Open(link) = &self.line { Some(link.id) } else { None }
+        if let Some(connection) = self.dialer.connection() { Some(connection.id) } else { None }
     }
 
-    pub(super) const fn channel(&mut self) -> Option<&mut Channel> {
-        if let Line::Open(link) = &mut self.line { Some(&mut link.channel) } else { None }
+    pub(super) const fn link_mut(&mut self) -> Option<&mut Link> {
+        if let Some(connection) = self.dialer.connection_mut() {
+            Some(&mut connection.link)
+        } else {
+            None
+        }
     }
 
     pub(super) fn output(&self) -> &[u8] {
-        if let Line::Open(link) = &self.line { link.channel.out.pending() } else { &[] }
+        if let Some(connection) = self.dialer.connection() { connection.link.unsent() } else { &[] }
     }
 
     pub(super) const fn is_known(&self) -> bool {
-        matches!(self.line, Line::Open(Link { is_known: true, .. }))
+        matches!(self.dialer.connection(), Some(Connection { is_known: true, .. }))
     }
 
     /// Returns the sequence number of the current link, if that leads to a member of the shard.
@@ -175,7 +173,9 @@ impl Relay {
 
     /// Whether the current link will stay open until `until`, unless it fails or another member is named as the leader.
     pub(super) fn lasts(&self, until: Instant) -> bool {
-        matches!(&self.line, Line::Open(link) if self.leader.is_some() || until <= link.until)
+        self.dialer
+            .connection()
+            .is_some_and(|connection| self.leader.is_some() || until <= connection.until)
     }
 
     pub(super) fn term(&self) -> Option<Term> {
@@ -210,46 +210,47 @@ impl Relay {
         if self.search.has_tried_all() && !flawed(Flaw::KeepsStaleDial) {
             self.search.start_over();
             if self.link().is_none() {
-                self.line = Line::Idle { until: now };
+                self.dialer.retry_at(now);
             }
         }
         self.search.listed = members.to_vec();
     }
 
-    /// Adopts a newly opened link. Returns its channel, or `None` if no dial is in progress.
+    /// Adopts a newly opened link. Returns it, or `None` if no dial is in progress.
     pub(super) fn on_opened(
         &mut self,
         now: Instant,
-        (id, is_probe): (LinkId, bool),
+        id: LinkId,
+        is_probe: bool,
         timing: &Timing,
-    ) -> Option<&mut Channel> {
-        matches!(self.line, Line::Dialing { .. }).then_some(())?;
-        let (channel, until) = (Channel::new(now), now + timing.silence + timing.silence);
+    ) -> Option<&mut Link> {
+        self.dialer.is_connecting().then_some(())?;
+
         self.opened += 1;
-        self.line = Line::Open(Link {
+        self.dialer.handle_open(Connection {
             id,
-            channel,
+            link: Link::new(now),
             pinged_at: now,
             awaits_since: Some(now),
-            until,
+            until: now + timing.silence + timing.silence,
             has_state: false,
             is_known: false,
             is_probe,
             parts: 0,
             is_given_up: false,
         });
-        self.channel()
+        self.link_mut()
     }
 
     pub(super) fn on_dial_failed(&mut self, now: Instant, timing: &Timing) {
-        if matches!(self.line, Line::Dialing { .. }) {
+        if self.dialer.is_connecting() {
             self.fail(now, timing);
         }
     }
 
     /// Handles a link that is already closed.
     pub(super) fn on_closed(&mut self, now: Instant, timing: &Timing) {
-        self.line = Line::Idle { until: now };
+        self.dialer.retry_at(now);
         if self.leader.is_some() {
             self.search.try_again();
             self.lose_leader(now);
@@ -266,7 +267,7 @@ impl Relay {
 
     pub(super) fn hang_up(&mut self, now: Instant, pause: Millis) {
         self.events.extend(self.link().map(Event::Close));
-        self.line = Line::Idle { until: now + pause };
+        self.dialer.retry_at(now + pause);
         self.lose_leader(now);
     }
 
@@ -303,19 +304,21 @@ impl Relay {
         (is_known, joins): (bool, bool),
         timing: &Timing,
     ) {
-        let Line::Open(link) = &mut self.line else { return };
-        if is_known && link.is_probe {
+        let Some(connection) = self.dialer.connection_mut() else { return };
+        if is_known && connection.is_probe {
             self.state = Some(state);
             self.search.try_again();
             return self.hang_up(now, Millis(0));
         }
-        if is_known && !link.is_known {
-            link.channel.send(|out| Question::Keepalive.encode(out));
+        if is_known && !connection.is_known {
+            connection.link.send(|out| Question::Keepalive.encode(out));
         }
-        (link.awaits_since, link.has_state, link.is_known) = (None, true, is_known);
+        (connection.awaits_since, connection.has_state, connection.is_known) =
+            (None, true, is_known);
         let hosts = state.role.hosts.filter(|_| is_known);
         if state.role.hosts.is_some() && (is_known || joins) {
-            (link.until, link.is_given_up) = (now + timing.silence + timing.silence, false);
+            (connection.until, connection.is_given_up) =
+                (now + timing.silence + timing.silence, false);
             self.search.on_found();
             self.refusal = None;
         }
@@ -343,9 +346,10 @@ impl Relay {
         }
         if state.role.hosts.is_none()
             && self.moves_on(now, &state, timing)
-            && let Line::Open(link) = &mut self.line
+            && let Some(connection) = self.dialer.connection_mut()
         {
-            (link.until, link.is_given_up) = (link.until.min(now + timing.heartbeat), true);
+            (connection.until, connection.is_given_up) =
+                (connection.until.min(now + timing.heartbeat), true);
             self.hang_up_if_given_up(now);
         }
         if is_known || joins {
@@ -363,7 +367,10 @@ impl Relay {
         }
         let is_useless = state.role.reach.is_cut_off
             && !self.search.has_tried_all()
-            && matches!(self.line, Line::Open(Link { is_known: true, is_given_up: false, .. }));
+            && matches!(
+                self.dialer.connection(),
+                Some(Connection { is_known: true, is_given_up: false, .. })
+            );
         if is_useless {
             self.search.on_failed(now, timing);
         }
@@ -371,7 +378,8 @@ impl Relay {
     }
 
     fn hang_up_if_given_up(&mut self, now: Instant) {
-        if matches!(self.line, Line::Open(Link { parts: 0, is_given_up: true, .. })) {
+        if matches!(self.dialer.connection(), Some(Connection { parts: 0, is_given_up: true, .. }))
+        {
             self.hang_up(now, Millis(1));
         }
     }
@@ -385,7 +393,9 @@ impl Relay {
     /// Resets the timeouts, because one end of the link has been busy until `now`. `running` is the number of the batch
     /// that the leader is executing.
     pub(super) fn on_busy(&mut self, now: Instant, running: Option<u64>) {
-        self.channel().into_iter().for_each(|channel| channel.on_alive(now));
+        if let Some(link) = self.link_mut() {
+            link.handle_alive(now);
+        }
         self.deadlines.on_progress(now);
         if let Some(open) = running.and_then(|number| self.open.get_mut(&number)) {
             open.is_suspect = true;
@@ -395,36 +405,36 @@ impl Relay {
     /// Dials, pings and times out the link as needed. Returns when to call this again.
     pub(super) fn run_timers(&mut self, now: Instant, timing: &Timing) -> Instant {
         let is_idle = self.leader.is_some() && self.open.is_empty();
-        let due = match &mut self.line {
-            Line::Idle { until } | Line::Dialing { until } if now < *until => return *until,
-            Line::Idle { until } => {
-                let Some(patience) = self.search.advance(timing) else {
-                    *until = now + timing.heartbeat;
-                    return *until;
+        let due = match self.dialer.poll(now) {
+            DialStep::Wait(until) => return until,
+            DialStep::Dial => {
+                let Some(timeout) = self.search.advance(timing) else {
+                    self.dialer.retry_at(now + timing.heartbeat);
+                    return now + timing.heartbeat;
                 };
-                self.line = Line::Dialing { until: now + patience };
+                self.dialer.handle_dialing(now + timeout);
                 self.events.push(Event::Dial);
-                return now + patience;
+                return now + timeout;
             }
-            Line::Dialing { .. } => now,
-            Line::Open(link) => {
+            DialStep::TimedOut => now,
+            DialStep::Connected(connection) => {
                 let pause = if is_idle { timing.silence } else { timing.heartbeat };
-                if link.has_state && link.pinged_at + pause <= now {
-                    link.channel.send(|out| Question::Ping.encode(out));
-                    link.pinged_at = now;
-                    link.awaits_since.get_or_insert(now);
+                if connection.has_state && connection.pinged_at + pause <= now {
+                    connection.link.send(|out| Question::Ping.encode(out));
+                    connection.pinged_at = now;
+                    connection.awaits_since.get_or_insert(now);
                 }
-                if link.channel.has_long_message() {
-                    self.deadlines.on_progress(link.channel.last_sign(now));
+                if connection.link.partial_size().max(connection.link.unsent().len()) > LONG_SIZE {
+                    self.deadlines.on_progress(connection.link.poll_alive_at(now));
                 }
-                let heard = link.channel.last_sign(now).max(self.notice_until);
-                let silent_at = link
+                let heard = connection.link.poll_alive_at(now).max(self.notice_until);
+                let silent_at = connection
                     .awaits_since
                     .map_or(Instant::FAR, |since| since.max(heard) + timing.silence);
                 let ends_at =
-                    if self.leader.is_some() { silent_at } else { silent_at.min(link.until) };
-                if link.has_state && now < ends_at {
-                    ends_at.min(link.pinged_at + pause)
+                    if self.leader.is_some() { silent_at } else { silent_at.min(connection.until) };
+                if connection.has_state && now < ends_at {
+                    ends_at.min(connection.pinged_at + pause)
                 } else {
                     ends_at
                 }
@@ -441,27 +451,28 @@ impl Relay {
 /// Requests.
 impl Relay {
     pub(super) fn is_idle(&self) -> bool {
-        self.open.is_empty() && !matches!(self.line, Line::Open(Link { parts: 1.., .. }))
+        self.open.is_empty()
+            && !matches!(self.dialer.connection(), Some(Connection { parts: 1.., .. }))
     }
 
     /// Counts a sent batch for databases 1 and 2. The link is kept until the answer, or the batch's writes would be in
     /// doubt.
     pub(super) const fn on_part_sent(&mut self) {
-        if let Line::Open(link) = &mut self.line {
-            link.parts += 1;
+        if let Some(connection) = self.dialer.connection_mut() {
+            connection.parts += 1;
         }
     }
 
     pub(super) fn on_part_back(&mut self, now: Instant) {
-        if let Line::Open(link) = &mut self.line {
-            link.parts = link.parts.saturating_sub(1);
+        if let Some(connection) = self.dialer.connection_mut() {
+            connection.parts = connection.parts.saturating_sub(1);
             self.hang_up_if_given_up(now);
         }
     }
 
     pub(super) fn ask(&mut self, question: &Question<'_>) {
-        if let Line::Open(Link { channel, has_state: true, .. }) = &mut self.line {
-            channel.send(|out| question.encode(out));
+        if let Some(Connection { link, has_state: true, .. }) = self.dialer.connection_mut() {
+            link.send(|out| question.encode(out));
         }
     }
 
@@ -473,7 +484,7 @@ impl Relay {
         wait: Option<Waited<'_>>,
     ) -> Option<u64> {
         let (term, number) = (self.term()?, self.last_number + 1);
-        self.channel()?.send(|out| {
+        self.link_mut()?.send(|out| {
             Question::Relay { term, number, wait, requests: &[] }.encode(out);
             requests.encode(0, out);
         });

@@ -44,14 +44,14 @@ impl Search {
             .find(|member| Some(**member) > self.current.as_ref())
             .or_else(|| all.first());
         // The first pass over the members must end before requests time out.
-        let patience = if self.failures < all.len() {
+        let timeout = if self.failures < all.len() {
             timing.silence
         } else {
             timing.dial.max(timing.silence)
         };
         let following = following.map(|member| (*member).clone());
         self.current = self.next.take().or(following);
-        self.current.as_ref().map(|_| patience)
+        self.current.as_ref().map(|_| timeout)
     }
 
     /// Whether there have been as many failures as there are members.

@@ -2,7 +2,6 @@
 
 use super::{
     caches::Caches,
-    channel::Channel,
     commons::Commons,
     doors::Doors,
     feeding::Feeding,
@@ -11,7 +10,6 @@ use super::{
     guests::Guests,
     levels::Mail,
     message::{Reach, Role, State},
-    relay::Relay,
     relays::Relays,
     report::{Pace, Report},
     router::Router,
@@ -22,33 +20,18 @@ use crate::{
     client::listeners::Trackers,
     cluster::{self, Topology},
     directory::{Directory, Mode},
-    links::Table,
     numbering::Proposal,
     strong::{Engine, Guest, Obstacle, Spread},
 };
 use base::{
     limits::{Limits, Timing},
-    members::{self, MemberAddress, Members, Votes},
+    members::{MemberAddress, Members, Votes},
     record::NodeId,
-    shards::{self, Layout, Owners, Phase, Plan, ShardId, SlotSet},
+    shards::{Layout, Owners, Phase, Plan, ShardId, SlotSet},
     time::{Earliest, Instant},
 };
+use net::{Link, Table};
 use std::{collections::VecDeque, sync::Arc};
-
-/// The driver identifies the link to a shard by a *route*: the shard's ID plus this offset, which is above all member
-/// IDs.
-const FIRST_ROUTE: u16 = 8192;
-const _: () =
-    assert!(members::IDS_MAX < FIRST_ROUTE as usize && shards::IDS_MAX < u16::MAX - FIRST_ROUTE);
-
-pub(super) const fn route_of(shard: ShardId) -> NodeId {
-    NodeId(FIRST_ROUTE + shard.0)
-}
-
-/// Returns the shard that a route leads to, or `None` if the route is a member's ID.
-pub(crate) fn shard_of_route(route: NodeId) -> Option<ShardId> {
-    route.0.checked_sub(FIRST_ROUTE).map(ShardId)
-}
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Shards {
@@ -337,34 +320,32 @@ impl Shards {
         self.relays.get(&shard)?.search.current()
     }
 
-    pub(super) fn channel(&mut self, link: LinkId) -> Option<&mut Channel> {
-        match self.links.get(link)? {
-            End::Guest(guest) => Some(&mut self.guests.get_mut(*guest)?.channel),
+    pub(super) fn link_mut(&mut self, id: LinkId) -> Option<&mut Link> {
+        match self.links.get(id)? {
+            End::Guest(guest) => Some(&mut self.guests.get_mut(*guest)?.link),
             End::Relay(shard) => {
-                self.relays.get_mut(shard).filter(|relay| relay.link() == Some(link))?.channel()
+                self.relays.get_mut(shard).filter(|relay| relay.link() == Some(id))?.link_mut()
             }
         }
     }
 
-    pub(crate) fn output(&self, link: LinkId) -> &[u8] {
-        match self.links.get(link) {
-            Some(End::Guest(guest)) => {
-                self.guests.get(*guest).map_or(&[], |visit| visit.channel.out.pending())
-            }
-            Some(End::Relay(shard)) => self.relays.get(shard).map_or(&[], Relay::output),
-            None => &[],
-        }
+    pub(crate) fn poll_output(&mut self, id: LinkId) -> &[u8] {
+        self.link_mut(id).map_or(&[], Link::poll_output)
     }
 
-    pub(crate) fn consume(&mut self, link: LinkId, count: usize) {
-        self.channel(link).into_iter().for_each(|channel| channel.consume(count));
+    pub(crate) fn consume(&mut self, id: LinkId, count: usize) {
+        if let Some(link) = self.link_mut(id) {
+            link.handle_written(count);
+        }
     }
 
     /// Whether to read from a link. A link that another node has dialed is paused while that node does not read its
     /// answers. A link that this node has dialed is always read.
-    pub(crate) fn wants_read(&self, link: LinkId) -> bool {
-        matches!(self.links.get(link), Some(End::Relay(_)))
-            || self.output(link).len() < self.limits.requests_size_max
+    pub(crate) fn wants_read(&self, id: LinkId) -> bool {
+        let Some(End::Guest(guest)) = self.links.get(id) else { return true };
+        self.guests
+            .get(*guest)
+            .is_none_or(|visit| visit.link.unsent().len() < self.limits.requests_size_max)
     }
 
     pub(crate) fn mark_dirty(&mut self, link: LinkId) {

@@ -3,9 +3,9 @@
 use super::{
     levels::{self, Mail},
     listening::{Wish, Word},
-    message::{Answer, Question, State},
+    message::{Answer, LONG_SIZE, MESSAGE_SIZE_MAX, Question, State},
     report::{Pace, slots_left},
-    state::{End, Shards, route_of},
+    state::{End, Shards},
 };
 use crate::{
     Action, Busy, LinkId,
@@ -19,6 +19,7 @@ use base::{
     time::Instant,
 };
 use data::store::strong::Tables;
+use net::Target;
 
 /// Links.
 impl Shards {
@@ -26,7 +27,8 @@ impl Shards {
     pub(crate) fn on_dialed(
         &mut self,
         now: Instant,
-        (link, shard): (LinkId, ShardId),
+        link: LinkId,
+        shard: ShardId,
         own: &MemberAddress,
     ) {
         let (me, relay) = (self.me(), self.relays.get_mut(&shard));
@@ -37,7 +39,7 @@ impl Shards {
         // close each other.
         let has_joined = relay.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
         let is_probe = joins(plan, shard) && !has_joined && !flawed(Flaw::NamesItselfEarly);
-        let Some(channel) = relay.on_opened(now, (link, is_probe), &self.timing) else {
+        let Some(opened) = relay.on_opened(now, link, is_probe, &self.timing) else {
             return self.actions.push_back(Action::Close(link));
         };
         let guest = if is_probe { self.name.0 ^ u64::from(shard.0) } else { self.name.0 };
@@ -49,8 +51,8 @@ impl Shards {
             plan: plan.number,
             address: address.as_bytes(),
         };
-        channel.out.push(PEER_BYTE);
-        hello.encode(channel.out.tail());
+        opened.send_bytes(&[PEER_BYTE]);
+        hello.encode(opened.queue());
         self.links.insert(link, End::Relay(shard));
         self.is_stirred = true;
     }
@@ -90,7 +92,7 @@ impl Shards {
     }
 
     pub(super) fn close_guest(&mut self, guest: Guest, (strong, tables): (&mut Engine, &Tables)) {
-        if let Some(link) = self.guests.get(guest).map(|visit| visit.link) {
+        if let Some(link) = self.guests.get(guest).map(|visit| visit.id) {
             self.forget_guest(guest, (strong, tables));
             self.actions.push_back(Action::Close(link));
         }
@@ -127,27 +129,31 @@ impl Shards {
         (link, bytes): (LinkId, &[u8]),
         (strong, tables): (&mut Engine, &Tables),
     ) {
-        let (Some(end), Some(channel)) = (self.links.get(link).copied(), self.channel(link)) else {
+        let (Some(end), Some(open)) = (self.links.get(link).copied(), self.link_mut(link)) else {
             return;
         };
-        let mut input = channel.receive(now, bytes);
-        let is_read = input.each(|message| match end {
-            End::Guest(guest) => {
-                self.on_question(now, guest, Question::decode(message)?, (strong, tables))
+        let mut input = open.handle_bytes(now, bytes);
+        while let Some(message) = input.next_message(MESSAGE_SIZE_MAX).transpose() {
+            let handled = message.ok().and_then(|message| match end {
+                End::Guest(guest) => {
+                    self.on_question(now, guest, Question::decode(message)?, (strong, tables))
+                }
+                End::Relay(shard) => Answer::decode(message)
+                    .map(|answer| self.on_answer(now, (link, shard), answer, strong)),
+            });
+            if handled.is_none() {
+                tracing::warn!(
+                    "link between shards closed: a message can't be read; do all nodes run a release with shards?"
+                );
+                return self.on_gone(now, (link, true), (strong, tables));
             }
-            End::Relay(shard) => Answer::decode(message)
-                .map(|answer| self.on_answer(now, (link, shard), answer, strong)),
-        });
-        if is_read.is_none() {
-            tracing::warn!(
-                "link between shards closed: a message can't be read; do all nodes run a release with shards?"
-            );
-            self.on_gone(now, (link, true), (strong, tables));
         }
-        let Some(channel) = self.channel(link) else { return };
-        channel.keep(input);
+        let Some(open) = self.link_mut(link) else { return };
+        open.keep(input);
         // The pings of a guest wait behind its long message, so send it the state without a ping.
-        if let (End::Guest(guest), true) = (end, channel.has_long_input()) {
+        if let End::Guest(guest) = end
+            && open.partial_size() > LONG_SIZE
+        {
             self.guests.on_ping(guest);
         }
     }
@@ -155,14 +161,13 @@ impl Shards {
 
 /// Busy nodes.
 impl Shards {
-    /// Handles a Busy frame. `dialed` is the shard to which this node has dialed the connection. Returns whether the
+    /// Handles a Busy frame. `dialed` is the target of the connection, if this node dialed it. Returns whether the
     /// sender has a link with this node.
-    pub(crate) fn on_busy(&mut self, now: Instant, dialed: Option<ShardId>, busy: &Busy) -> bool {
+    pub(crate) fn on_busy(&mut self, now: Instant, dialed: Option<Target>, busy: &Busy) -> bool {
         let visit = self.guests.get_mut(Guest(busy.guest));
-        let is_guest = visit.map(|visit| visit.channel.on_alive(now)).is_some();
-        let Some(relay) = dialed.and_then(|shard| self.relays.get_mut(&shard)) else {
-            return is_guest;
-        };
+        let is_guest = visit.map(|visit| visit.link.handle_alive(now)).is_some();
+        let Some(Target::Shard(shard)) = dialed else { return is_guest };
+        let Some(relay) = self.relays.get_mut(&shard) else { return is_guest };
         let own = busy.request.filter(|request| request.sender == Sender::Guest(self.name));
         relay.on_busy(now, own.map(|request| request.number));
         self.is_stirred = true;
@@ -304,7 +309,7 @@ impl Shards {
             Answer::Commons(_) => {}
             Answer::Busy(span) => relay.on_notice(now, span),
             Answer::Keepalive => {
-                self.actions.push_back(Action::DialKeepalive(link, route_of(shard)))
+                self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)))
             }
             Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
                 self.owners.merge(&holding.owners);

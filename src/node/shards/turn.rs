@@ -5,7 +5,7 @@ use super::{
     planner::Planner,
     relay::{Event, Relay},
     router::{Bench, Reached},
-    state::{Outlook, Shards, route_of},
+    state::{Outlook, Shards},
     survey::{self, Count},
 };
 use crate::{
@@ -21,6 +21,7 @@ use base::{
     time::Instant,
 };
 use data::{crossings::Crossings, store::strong::Tables};
+use net::Target;
 use std::sync::Arc;
 
 macro_rules! bench {
@@ -133,7 +134,7 @@ impl Shards {
                 Event::Close(link) => {
                     self.actions.extend(self.links.remove(link).map(|_| Action::Close(link)))
                 }
-                Event::Dial => self.actions.push_back(Action::Dial(route_of(shard))),
+                Event::Dial => self.actions.push_back(Action::Dial(Target::Shard(shard))),
                 Event::Reach(is_in_reach) => {
                     strong.on_reach(shard, is_in_reach);
                     self.feeds.on_reach(shard);
