@@ -4,12 +4,12 @@ use crate::{
     LinkId,
     capacity::Capacity,
     membership::Membership,
-    peers::{Peers, formation::Formation},
-    recovery::Recovery,
+    peers::Peers,
     replica::{Replica, removal::Removal},
     strong::Engine,
 };
 use base::record::{Db, NodeId};
+use cluster::Cluster;
 
 /// A read-only view of the components of a node that the checks inspect.
 #[derive(Clone, Copy, Debug)]
@@ -18,8 +18,7 @@ pub struct Claims<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) removal: &'a Removal,
     pub(crate) membership: &'a Membership,
-    pub(crate) recovery: &'a Recovery,
-    pub(crate) formation: &'a Formation,
+    pub(crate) cluster: &'a Cluster,
     pub(crate) strong: &'a Engine,
     pub(crate) capacity: &'a Capacity,
 }
@@ -101,17 +100,17 @@ impl Claims<'_> {
     /// Whether this node knows that acknowledgements from a member's incarnations before `incarnation` don't count.
     #[must_use]
     pub fn knows_to_be_outlived(&self, member: NodeId, incarnation: u64) -> bool {
-        incarnation > 0 && self.recovery.has_known_loss(member, incarnation - 1)
+        incarnation > 0 && self.cluster.has_known_loss(member, incarnation - 1)
     }
 
     /// Returns the id of this node's data directory, if the cluster may still be bootstrapped with that directory.
     #[must_use]
     pub fn new_directory_id(&self) -> Option<u64> {
-        Some(self.formation.directory_id_told()).filter(|directory_id| *directory_id != 0)
+        self.cluster.offered_directory_id()
     }
 
     #[must_use]
     pub const fn directory_id(&self) -> u64 {
-        self.formation.directory_id()
+        self.cluster.directory_id()
     }
 }

@@ -1,6 +1,6 @@
 //! Borrowed views of a node's lowest-level components, which are passed to the higher-level ones.
 //!
-//! Database 1 and recovery get a [`Ctx`], and queue their frames in the state of each peer. Components that write to
+//! Database 1 gets a [`Ctx`], and queues its frames in the state of each peer. Components that write to
 //! links directly, or need the member list, get an [`Exchange`]. Neither view can close a link or reach a higher-level
 //! component: a handler that needs this asks for it in its return value.
 
@@ -22,10 +22,6 @@ impl Ctx<'_> {
     /// Queues a request to a peer, for the link that this node has dialed.
     pub(crate) fn ask(&mut self, to: NodeId, question: &Frame<'_>) {
         self.peers.get_mut(to).into_iter().for_each(|peer| peer.ask(question));
-    }
-
-    pub(crate) fn ask_all(&mut self, question: &Frame<'_>) {
-        self.peers.iter_mut().for_each(|peer| peer.ask(question));
     }
 
     /// Queues a response to a peer, for the link that the peer has dialed.

@@ -5,19 +5,15 @@
 //! kind of frame, so a new kind does not compile until it is handled here.
 
 use crate::{
-    Action, LinkId, Node,
+    LinkId, Node,
     ctx::{ctx, exchange},
     directory::{Door, Mode},
-    loss::NotVoting,
-    membership::requests::answer_join,
-    peers::{Peer, Report, clock, hangup::Hangup, hello::Caller, inbound::prefetch},
+    peers::{Peer, hangup::Hangup, inbound::prefetch},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
     strong::Heard,
-    voting::Recalled,
     wire::{
-        self, Frame, Hello, Welcome, answers, horizon, identities, membership, notices, opening,
-        questions, stream,
+        self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },
 };
 use base::{
@@ -26,8 +22,9 @@ use base::{
     record::{Db, NodeId},
     time::Now,
 };
+use cluster::{NotVoting, Report};
 use data::store::strong::StrongDb;
-use net::{Side, Target};
+use net::Side;
 
 impl Node {
     /// Parses and handles bytes received on a link to a peer, whichever side dialed it.
@@ -82,12 +79,12 @@ impl Node {
         frame: Frame<'_>,
         size: usize,
     ) -> Result<(), Hangup> {
-        if self.voting.guards_backup(&self.peers) {
-            self.peers.backup_guard.admit(self.members.me(), side, &frame)?;
+        if !self.cluster.admit(side, &frame) {
+            return Err(Hangup::NotRestored);
         }
         match (side, frame) {
             (Side::Accepted { from: None, .. }, Frame::Hello(hello)) => {
-                self.on_hello(now, link, &hello)?;
+                self.on_hello(now, link, hello)?;
             }
             (Side::Accepted { from: None, .. }, Frame::Shard { .. }) => {
                 self.accept_guest(now, link, frame)
@@ -95,9 +92,7 @@ impl Node {
             (Side::Accepted { from: None, .. }, Frame::Keepalive) => self.pass_to_driver(link),
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
-                let planned = self.survey().plan_join(add, address);
-                planned.iter().flatten().for_each(|next| self.strong.suggest(next));
-                answer_join(&mut exchange!(self, now), link, planned.err());
+                self.on_join(link, add, address);
             }
             (_, membership!()) => self.on_membership(now, side, frame)?,
             (_, identities!()) => self.on_identities(now, side, frame)?,
@@ -136,7 +131,7 @@ impl Node {
         match (side, frame) {
             (_, Frame::Map { map }) => {
                 let map = Map::decode(map).ok_or(Hangup::Unexpected)?;
-                if self.is_foreign(&map) {
+                if self.cluster.is_foreign(&map) {
                     return Err(Hangup::Foreign);
                 }
                 if let Side::Accepted { from, .. } = side {
@@ -146,10 +141,7 @@ impl Node {
                 self.adopt(now, map);
             }
             (Side::Dialed { to, live: true }, Frame::Report { epoch, shown, bytes }) => {
-                let is_current = epoch == self.members.map().epoch;
-                if let Some(peer) = self.peers.get_mut(to).filter(|_| is_current) {
-                    peer.report = Some(Report { shown, bytes });
-                }
+                self.cluster.handle_report(to, epoch, Report { is_synced: shown, bytes });
             }
             _ => return Err(Hangup::Unexpected),
         }
@@ -161,14 +153,14 @@ impl Node {
             (
                 Side::Accepted { from: Some(_), .. } | Side::Dialed { .. },
                 Frame::Cluster { identity },
-            ) => exchange!(self, now).on_cluster(identity)?,
+            ) => self.with_cluster(now, |cluster, _, _| cluster.handle_identity(identity))?,
             // The peer has reached a different process at this member's address while this incarnation was running.
             (Side::Dialed { to, live: false }, Frame::Duplicate { incarnation, address }) => {
                 if incarnation == self.replica.incarnation() {
                     let (peer, address) = (self.members.name(to), address.escape_ascii());
                     let evidence =
                         format!("{peer} reaches another process as this member, at {address}");
-                    self.stand_aside(now, &evidence);
+                    self.fence_clone(now, &evidence);
                 }
             }
             (Side::Dialed { to, live: false }, Frame::AllStrong) => {
@@ -269,7 +261,7 @@ impl Node {
     /// have lost data count only in a disaster recovery start.
     fn takes_old_table(&self, of: &Peer) -> bool {
         !self.strong.founding().is_done()
-            && (!self.voting.formation.is_part() || (self.strong.founds() && of.votes))
+            && (self.cluster.is_waiting() || (self.strong.founds() && of.votes))
     }
 
     /// Applies the next frame of a peer's stream.
@@ -307,7 +299,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let (quorum, voting, ctx) = (&mut self.quorum, &mut self.voting, &mut ctx!(self, now));
+        let (quorum, ctx) = (&mut self.quorum, &mut ctx!(self, now));
         match frame {
             Frame::Ping { asked_ms } => self.on_ping(now, link, from, asked_ms),
             Frame::Watermark(watermark) => {
@@ -328,17 +320,25 @@ impl Node {
             }
             Frame::ListClients { id } => self.on_list_clients(now, from, id),
             Frame::Formation { directory_ids } => {
-                if voting.on_formation(&mut exchange!(self, now), directory_ids) {
-                    self.on_formed_without(now);
+                if self.with_cluster(now, |cluster, batch, _| {
+                    cluster.handle_bootstrapped(directory_ids, batch)
+                }) {
+                    self.on_left_out(now);
                 }
             }
-            Frame::Waiting { why } => ctx.peers.on_waiting(from, why)?,
+            Frame::Waiting { why } => {
+                self.cluster.handle_waiting(from, NotVoting::decode(why).ok_or(Hangup::Unexpected)?)
+            }
             Frame::DisasterStart { nonce, directory_ids } => {
-                voting.on_disaster_start(ctx, from, nonce, directory_ids);
+                self.with_cluster(now, |cluster, _, rng| {
+                    cluster.handle_disaster_start(from, nonce, directory_ids, rng)
+                });
             }
             Frame::Recover { nonce } => {
-                voting.recovery.on_recover(ctx, from, nonce);
-                voting.discard_outlived(&mut exchange!(self, now), quorum);
+                let incarnation = self.peers.get(from).map_or(0, |peer| peer.cursor.incarnation);
+                self.with_cluster(now, |cluster, _, _| {
+                    cluster.handle_recover(from, incarnation, nonce)
+                });
             }
             Frame::Relay { id, key } => exchange!(self, now).on_relay(from, id, key),
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
@@ -371,7 +371,7 @@ impl Node {
         from: NodeId,
         frame: Frame<'_>,
     ) -> Result<(), Hangup> {
-        let (quorum, voting, ctx) = (&mut self.quorum, &mut self.voting, &mut ctx!(self, now));
+        let (quorum, ctx) = (&mut self.quorum, &mut ctx!(self, now));
         match frame {
             Frame::Ack { generation, pos } => {
                 if ctx.peers.on_ack(from, (ctx.replica.incarnation(), generation), pos)? {
@@ -396,17 +396,22 @@ impl Node {
             Frame::Clients { id, lines } => self.clients.named.on_answer(from, id, lines),
             Frame::Located { id, version, flags } => self.on_located(from, id, version, flags),
             Frame::Formed { directory_id, formed } => {
-                voting.on_formed(ctx, quorum, from, directory_id, formed);
+                if self.with_cluster(now, |cluster, _, _| {
+                    cluster.handle_vote_claim(from, directory_id, formed)
+                }) {
+                    self.quorum.on_live(&mut ctx!(self, now), from, false);
+                }
             }
             Frame::DisasterStarting { nonce, directory_id, merged } => {
-                voting.recovery.on_disaster_starting(from, nonce, directory_id, merged);
+                self.cluster.handle_disaster_progress(from, nonce, directory_id, merged);
             }
             Frame::Answer { id, answer } => self.on_answered(now, from, id, answer),
-            Frame::Recorded { nonce } => voting.recovery.on_recorded(from, nonce),
+            Frame::Recorded { nonce } => self.cluster.handle_recorded(from, nonce),
             Frame::Users { trust, digest } => self.on_users(from, trust, digest)?,
             Frame::Known { member, incarnation } => {
-                voting.recovery.learn_loss(ctx, member, incarnation);
-                voting.discard_outlived(&mut exchange!(self, now), quorum);
+                self.with_cluster(now, |cluster, _, _| {
+                    cluster.handle_known_loss(member, incarnation)
+                });
             }
             Frame::Answers { id, db: Db::QUORUM, watermark, entries } => {
                 let handled = quorum.on_answers(ctx, from, id, (watermark, entries));
@@ -431,106 +436,6 @@ impl Node {
         Ok(())
     }
 
-    fn on_hello(&mut self, now: Now, link: LinkId, hello: &Hello<'_>) -> Result<(), Hangup> {
-        let (caller, from) = (Caller::new(link, hello)?, hello.from);
-        let greeting = &caller.greeting;
-        if caller.refuse_stranger(&mut exchange!(self, now), &self.voting, &mut self.membership) {
-            return Ok(());
-        }
-        if let (Some(identity), None) = (greeting.provenance.identity, &greeting.map) {
-            exchange!(self, now).on_cluster(identity.to_bits())?;
-        }
-        greeting.map.iter().for_each(|map| self.adopt(now, map.clone()));
-        if !self.map().is_first() {
-            self.links.send(link, &Frame::Map { map: &self.map().encode() });
-        }
-        if let Some(address) = caller.misled_at(&exchange!(self, now)) {
-            self.handle_address(now, from, address);
-        }
-        let is_member = !self.is_removed();
-        if caller.refuse_member(&mut exchange!(self, now), is_member) {
-            return Ok(());
-        }
-        self.on_link_changed(now, from);
-        exchange!(self, now).greet_with_horizon(link);
-        self.membership.on_protocol(&mut exchange!(self, now), from, greeting.newest.into());
-        if let Some(identity) = self.cluster_identity() {
-            self.links.send(link, &Frame::Cluster { identity: identity.to_bits() });
-        }
-        if greeting.address.as_ref().is_some_and(|address| self.members.set_address(from, address))
-        {
-            self.actions.push_back(Action::SetMembers);
-            self.peers.tell_addresses(&self.members);
-        }
-        if self.strong.all_are_strong {
-            self.links.send(link, &Frame::AllStrong);
-        }
-        if self.numbering.is_undecided() && self.membership.has_keepalive(from) {
-            self.links.send(link, &Frame::Undecided);
-        }
-        let incarnation = self.replica.incarnation();
-        self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
-        self.capacity.eviction.current.retract(from);
-        let outdated = caller.admit(&mut exchange!(self, now), &self.voting);
-        outdated.inbound.into_iter().for_each(|older| self.drop_inbound(now, from, older));
-        if let Some(dialed) = outdated.dialed {
-            reached(Hook::OutdatedClosed);
-            self.close(now, dialed);
-            self.peers.get_mut(from).into_iter().for_each(|peer| peer.on_sign_of_life(now));
-        }
-        caller.welcome(&mut exchange!(self, now), &self.voting);
-        Ok(())
-    }
-
-    fn on_welcome(
-        &mut self,
-        now: Now,
-        link: LinkId,
-        to: NodeId,
-        welcome: &Welcome,
-    ) -> Result<(), Hangup> {
-        let incarnation = welcome.incarnation;
-        self.on_link_changed(now, to);
-        let asked_ms = self.links.peer(link).map_or(0, |open| clock::millis(open.opened_at()));
-        self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
-        self.peers
-            .get_mut(to)
-            .ok_or(Hangup::Unexpected)?
-            .on_formed(welcome.directory_id, welcome.formed);
-        if let Some(recalled) =
-            self.voting.on_recalled(&mut exchange!(self, now), to, welcome.logged)
-        {
-            match recalled {
-                Recalled::Copy(evidence) => self.stand_aside(now, &evidence),
-                Recalled::Older => {
-                    self.voting.stop(&mut self.quorum);
-                    self.lose_data(now, NotVoting::Damaged);
-                }
-            }
-            return Ok(());
-        }
-        let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
-        let duplicate = peer.on_answered_at_address(asked_ms, incarnation);
-        if !peer.is_undecided {
-            self.numbering.on_member_decided(peer.all_are_strong);
-            self.apply_numbering();
-        }
-        self.close_all(now, duplicate);
-        self.on_welcomed_anew(now, to, incarnation);
-        self.directory.on_welcomed(to, incarnation, &self.members);
-        let is_resumed = self.voting.on_welcome(&mut exchange!(self, now), link, to, welcome)?;
-        if self.peers.standing.on_confirmed(to) {
-            self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);
-        }
-        self.quorum.on_live(&mut ctx!(self, now), to, is_resumed);
-        // If the peer's hello has not arrived yet, its protocol version is unknown here. The peer will then already
-        // know this node's version, and dials the keepalive connection instead.
-        if self.membership.has_keepalive(to) {
-            self.actions.push_back(Action::DialKeepalive(link, Target::Member(to)));
-        }
-        Ok(())
-    }
-
     /// Handles a repair request that asks which of the peer's digests differ from this node's. `slots` is the first
     /// slot and the number of slots per digest.
     fn on_compare(
@@ -545,9 +450,9 @@ impl Node {
         let answer = Frame::Differ { db, flushed: self.replica.store.flushed(db), bits: &bits };
         // The last request of a repair pass has no digests, and only asks whether everything before it was received.
         if digests.is_empty() {
-            let ctx = &mut ctx!(self, now);
             self.capacity.eviction.current.add(from);
-            self.voting.on_full_pass(ctx, from);
+            self.on_full_pass(from);
+            let ctx = &mut ctx!(self, now);
             self.removal.on_pass_ended(ctx, from);
             ctx.answer_when_durable(from, ctx.replica.group_commit.wait_for_all(), &answer);
         } else {

@@ -12,8 +12,8 @@ use log::{Batch, Disk, History, Loss, Opened, Seq};
 pub use net::LinkId;
 use net::Target;
 
-/// Drivers keep their connections by *route*: a member's id, or a shard's id plus this offset. The node converts a route
-/// to a [`Target`] as soon as it gets one.
+/// Drivers keep their connections by *route*: a member's id, or a shard's id plus this offset. The node converts a
+/// route to a [`Target`] as soon as it gets one.
 const FIRST_SHARD_ROUTE: u16 = 8192;
 const _: () = assert!(members::IDS_MAX < FIRST_SHARD_ROUTE as usize);
 const _: () = assert!(shards::IDS_MAX < u16::MAX - FIRST_SHARD_ROUTE);

@@ -6,13 +6,13 @@ use crate::{
     capacity::disk::entries_size,
     ctx::{ctx, exchange},
     replica::checkpoint::ImagePart,
-    voting::Voting,
 };
 use base::{
     probe::{Hook, reached},
     shards::Layout,
     time::Now,
 };
+use cluster::Startup;
 use log::{Batch, Chunk, DiskError, Entry, Format, Loss};
 use raft::Mark;
 
@@ -64,13 +64,8 @@ impl Node {
 
     /// Replays an entry of the log. All entries are replayed in order, before anything else happens.
     pub fn recover(&mut self, entry: Entry<'_>) {
-        self.membership.recover(&entry);
+        self.cluster.replay(&entry);
         match entry {
-            Entry::Cluster { identity } => self.peers.standing.set_identity(identity),
-            Entry::Formed { directory_ids } => self.voting.formation.recover(directory_ids),
-            Entry::Known { member, incarnation } => {
-                self.voting.recovery.recover(member, incarnation)
-            }
             Entry::Strong(part) => self.recover_strong(part),
             Entry::PeerLog { member, incarnation, last } => {
                 self.peers.logs.recover(member, incarnation, last);
@@ -90,32 +85,30 @@ impl Node {
         if self.replica.store.strong.sharded().is_some() {
             self.expect_shards();
         }
-        self.voting.formation.set_directory_id(found.directory_id, found.loss);
-        self.membership
-            .resume_protocols(&mut exchange!(self, now), self.voting.formation.is_formed());
-        if found.restored || self.replica.has_chosen() {
-            self.voting.formation.set_restored();
-        }
-        if found.restored {
-            self.voting.guard_backup(&mut exchange!(self, now));
-        }
+        let startup = Startup {
+            directory_id: found.directory_id,
+            history: found.history.clone(),
+            loss: found.loss,
+            is_restored: found.restored,
+            has_old_data: self.replica.has_chosen(),
+            is_disaster: found.disaster,
+        };
+        self.with_cluster(now, |cluster, _, _| cluster.handle_startup(now.mono, &startup));
         if lost {
-            self.voting.begin_refill(&mut ctx!(self, now), found.loss == Loss::Tail);
+            self.begin_refill(found.loss == Loss::Tail);
         } else {
             self.removal.sweep_leftovers(&mut self.replica);
         }
         self.rounds.on_links_changed(now, &self.setup.timing);
         self.checkpoint.recover(found.checkpoint_size, found.log_size);
-        self.clients.accounts.on_recovered(&found, self.voting.formation.kept().is_some());
+        self.clients.accounts.on_recovered(&found, self.cluster.has_logged_bootstrap());
         self.admin.observer.is_catching_up =
-            self.voting.formation.has_formed() && self.members.len() > 1;
+            self.cluster.is_bootstrapped() && self.members.len() > 1;
         self.resume_numbering(&found);
-        self.voting.maybe_form(&mut exchange!(self, now));
+        self.with_cluster(now, |cluster, batch, _| cluster.maybe_bootstrap(batch));
         self.read_changed_users(now);
-        self.voting.resume(found.history, found.loss, found.disaster);
-        if self.voting.formation.is_formed() {
-            self.hear_or_vote(now);
-        } else if self.voting.formation.is_lost() {
+        self.maybe_start_voting(now);
+        if self.cluster.is_lost() {
             self.begin_recovery(now);
         }
     }
@@ -165,7 +158,7 @@ impl Node {
 
     /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
     pub fn poll_recovered(&mut self) -> bool {
-        self.voting.poll_recovered(&self.replica.group_commit)
+        self.votes() && self.peers.refill.poll_done(&self.replica.group_commit)
     }
 
     /// Returns commands that would recreate the records that this node has discarded. The driver must have them on disk
@@ -244,21 +237,14 @@ impl Node {
         let unlogged = self.replica.group_commit.wait_for_all();
         let size = self.setup.limits.checkpoint_slice;
         let (hlc, incarnations) = self.replica.watermark_kept();
-        let Self { voting: Voting { recovery, formation, .. }, peers, membership, members, .. } =
-            self;
         let others = |out: &mut Vec<u8>| {
-            if let Some(directory_ids) = formation.kept() {
-                Entry::Formed { directory_ids }.encode(out);
-            }
+            self.cluster.write_checkpoint(out);
             Entry::Watermark { hlc, incarnations: &incarnations }.encode(out);
             if !self.replica.horizon.is_unused() {
                 self.replica.horizon.entry().encode(out);
             }
-            recovery.log(out);
             self.replica.old.log(&self.replica.store, out);
-            membership.log(members.map(), out);
-            peers.standing.log(out);
-            peers.logs.log(out);
+            self.peers.logs.log(out);
         };
         self.checkpoint.part(&self.replica.store, bound, unlogged, &mut self.slice, size, others)
     }
@@ -270,13 +256,14 @@ impl Node {
 
     /// Notifies the components that wait for the log that it is durable up to `batch`.
     pub(crate) fn on_log_durable(&mut self, now: Now, batch: Batch) {
-        if self.voting.on_durable(batch) {
-            self.hear_or_vote(now);
+        if !self.votes() {
+            self.with_cluster(now, |cluster, _, _| cluster.handle_durable(now.mono, batch));
+            self.maybe_start_voting(now);
         }
         self.replica.watermarks.on_durable(batch);
         if self.members.len() == 1 {
             // In a larger cluster, nodes do this with each heartbeat.
-            self.removal.look_at_watermark(&mut exchange!(self, now), &self.voting.recovery);
+            self.removal.look_at_watermark(&mut exchange!(self, now), &self.cluster);
         }
         let group_commit = &self.replica.group_commit;
         self.peers
@@ -284,8 +271,7 @@ impl Node {
             .for_each(|peer| peer.release_answers(|batch| group_commit.is_durable(batch)));
         self.pay_parts(now);
         self.release_relayed(now);
-        let directory_id = self.voting.formation.directory_id();
-        self.voting.recovery.on_disaster_durable(&mut ctx!(self, now), batch, directory_id);
+
         self.quorum.on_durable(&mut ctx!(self, now), batch);
     }
 }

@@ -1,30 +1,24 @@
-//! Handles cluster events that concern several components: a lost link, a restarted peer, this node starting or ceasing
-//! to vote, and a new membership configuration.
+//! Handles the opening and closing of links between members, which concern several components.
 //!
-//! The components form layers, from low to high: links, peers and the replica; database 1 and recovery; removal and
-//! horizon rounds; voting; membership; the handshake. No component calls a higher one. It returns its result instead,
-//! and the node acts on that at once, so no effect waits in a queue.
+//! No component calls another one's handlers. It returns its result instead, and the node acts on that at once, so no
+//! effect waits in a queue.
 
 use crate::{
     Action, LinkId, Node,
     client::local,
-    conn::Ticket,
     ctx::{ctx, exchange},
-    loss::NotVoting,
-    membership::requests::Step,
+    refusal::Refusal,
     relays::Relay,
     reply_to::ReplyTo,
-    wire::{Frame, Greeting, Hello, PROTOCOL},
+    wire::{Greeting, Hello, PROTOCOL},
 };
 use base::{
-    members::{Change, Map, MemberAddress, Members, Stage},
     probe::{Hook, reached},
     record::{Db, NodeId},
     time::Now,
 };
 use data::command::op::Op;
 use net::Side;
-use raft::Mark;
 
 /// Links.
 impl Node {
@@ -43,7 +37,7 @@ impl Node {
 
     /// Sends the hello on a link that this node dialed and that has just opened.
     pub(crate) fn open_dialed(&mut self, now: Now, link: LinkId, to: NodeId) {
-        let is_member = !self.is_removed() && !self.peers.standing.is_copy();
+        let is_member = !self.is_removed() && !self.cluster.is_clone();
         if !is_member || self.peers.get(to).is_none() {
             return self.actions.push_back(Action::Close(link));
         }
@@ -55,10 +49,11 @@ impl Node {
             from: self.members.me(),
             to,
             incarnation: self.replica.incarnation(),
-            directory_id: self.voting.formation.directory_id_told(),
-            formed: self.voting.recovery.votes(),
+            directory_id: self.cluster.offered_directory_id().unwrap_or(0),
+            formed: self.cluster.votes(),
             members: &greeting,
         };
+        self.cluster.handle_dialed(to);
         if let Some(stale) = exchange!(self, now).say_hello(link, hello) {
             self.drop_link(stale);
         }
@@ -117,7 +112,7 @@ impl Node {
                 } else {
                     exchange!(self, now).on_unreachable(to);
                 }
-                self.voting.recovery.on_lost(to);
+                self.with_cluster(now, |cluster, _, _| cluster.handle_disconnected(to));
                 self.quorum.on_lost(&mut ctx!(self, now), to);
                 while self.peers.relays.to == Some(to) && self.peers.relays.has_sent() {
                     self.give_up_relay(now);
@@ -135,7 +130,7 @@ impl Node {
     /// Moves frames for other members into their links. If the outbox of a peer has overflowed, its link is
     /// closed and the session ends.
     pub(crate) fn send_frames(&mut self, now: Now) {
-        let position = self.voting.position(&self.replica.group_commit);
+        let position = self.log_position();
         for (id, link) in self.peers.send_frames(&mut self.links, position) {
             tracing::warn!(peer = %self.members.name(id), "peer too far behind: a repair pass sends what it lacks");
             reached(Hook::Behind);
@@ -153,7 +148,7 @@ impl Node {
         }
         let outdated = peer.inbound.take();
         peer.forget_acks();
-        self.voting.on_restarted(&mut exchange!(self, now), from, incarnation);
+        self.on_restarted(from, incarnation);
         outdated.into_iter().for_each(|link| self.drop_inbound(now, from, link));
     }
 
@@ -165,7 +160,7 @@ impl Node {
             return;
         }
         self.replica.outlive(incarnation);
-        self.voting.renumber(self.replica.incarnation());
+        self.cluster.handle_renumbered(self.replica.incarnation());
         self.actions.push_back(Action::SaveIncarnation);
         let links = self.peers.iter().flat_map(|peer| [peer.link(), peer.inbound]);
         self.close_all(now, links.flatten().collect::<Vec<_>>());
@@ -181,17 +176,17 @@ impl Node {
     }
 
     /// Closes all links with peers, so that each session starts over.
-    fn close_peer_links(&mut self, now: Now) {
+    pub(crate) fn close_peer_links(&mut self, now: Now) {
         let sessions = self.peers.sessions();
         self.close_all(now, self.peers.links().collect::<Vec<_>>());
         for (id, incarnation, _) in sessions {
-            self.voting.on_restarted(&mut exchange!(self, now), id, incarnation);
+            self.on_restarted(id, incarnation);
         }
     }
 
     /// Closes the links with a node. The link that it dialed stays open until the new configuration has been sent on
     /// it.
-    fn part_from(&mut self, now: Now, id: NodeId) {
+    pub(crate) fn part_from(&mut self, now: Now, id: NodeId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
         let (inbound, dialed) = (peer.inbound, peer.link());
         if let Some(link) = inbound
@@ -205,228 +200,7 @@ impl Node {
 
     /// Whether this node stays disconnected from the cluster and dials nobody.
     pub(crate) fn is_apart(&self) -> bool {
-        self.capacity.disk.is_cut_off || self.is_removed() || self.peers.standing.is_copy()
-    }
-}
-
-/// Starting and stopping to vote.
-impl Node {
-    /// Advances the recovery of a node that does not vote yet. Called at the end of a turn.
-    #[inline]
-    pub(crate) fn run_recovery(&mut self, now: Now) {
-        if !self.voting.formation.may_start_disaster() && !self.voting.recovery.is_answered() {
-            return;
-        }
-        self.close_all(now, self.voting.links_of_new_voters(&self.peers));
-        if self.voting.recovery.is_answered() && self.strong.has_recovered() {
-            self.voting.maybe_rejoin(&mut ctx!(self, now));
-        }
-        if self.voting.formation.may_start_disaster()
-            && let Some(first) = self.voting.run_disaster_start(&mut exchange!(self, now))
-        {
-            if first {
-                self.strong.adopt_backup(&self.replica.store.strong);
-            }
-            // All members have agreed to continue from the most up-to-date log.
-            if !self.strong.has_recovered() {
-                self.strong.on_disaster(self.voting.recovery.all_have_what_was_synced(&self.peers));
-                self.mark_strong(now, Mark::Accepted);
-            }
-            self.voting.on_merged(&mut self.replica.group_commit, first);
-        }
-    }
-
-    /// Called once the cluster is bootstrapped with this node's data. Starts voting, either at once or after hearing
-    /// from the peers.
-    pub(crate) fn hear_or_vote(&mut self, now: Now) {
-        if !self.voting.begin_hearing(&self.peers, now.mono + self.setup.timing.silence) {
-            self.begin_voting(now);
-        }
-    }
-
-    /// Starts voting, and announces that to all members.
-    pub(crate) fn begin_voting(&mut self, now: Now) {
-        if self.is_removed() || self.peers.standing.is_copy() {
-            return;
-        }
-        self.voting.maybe_choose_identity(&mut exchange!(self, now));
-        self.peers.backup_guard.lift();
-        let is_after_disaster = self.voting.recovery.start_voting();
-        self.start_strong(now);
-        if is_after_disaster {
-            reached(Hook::DisasterStartEnded);
-            self.admin.stats.cold_starts += 1;
-            tracing::warn!(
-                "disaster recovery start complete: acknowledged writes that were on no disk are lost, \
-                 and deletes that were on no disk may be undone"
-            );
-        }
-        self.quorum.start_voting(&mut ctx!(self, now));
-        self.voting.announce(&mut exchange!(self, now));
-    }
-
-    /// Starts fetching from the other members what this node may have lost. It does not vote until that is done.
-    pub(crate) fn begin_recovery(&mut self, now: Now) {
-        tracing::info!("this node recovers its data from the other members before it votes");
-        self.mark_strong(now, Mark::Lost);
-        self.start_strong(now);
-        self.voting.recovery.begin(&mut ctx!(self, now));
-    }
-
-    /// Called when this node learns that the cluster was bootstrapped without its data, so that it must copy the
-    /// cluster's data. Peers restored from a backup must check a new hello from this node before it passes any of that
-    /// data on.
-    pub(crate) fn on_formed_without(&mut self, now: Now) {
-        let restored = self.peers.iter().filter(|peer| peer.waits == Some(NotVoting::Restored));
-        self.close_all(now, restored.filter_map(|peer| peer.link()).collect::<Vec<_>>());
-        self.voting.recovery.on_formed_without(&mut ctx!(self, now));
-        self.begin_recovery(now);
-    }
-
-    /// Handles a data loss at run time like one found at startup. Closes all links, so that the peers start over and
-    /// offer all their records.
-    pub(crate) fn lose_data(&mut self, now: Now, why: NotVoting) {
-        self.voting.log_loss(&mut self.replica.group_commit);
-        self.close_peer_links(now);
-        self.voting.begin_refill(&mut ctx!(self, now), why == NotVoting::Requested);
-        self.voting.recovery.set_not_voting(why);
-        if self.voting.formation.is_lost() {
-            self.begin_recovery(now);
-        }
-    }
-
-    /// Fences this node permanently, because it is a clone of a member. `evidence` says how that was detected.
-    pub(crate) fn stand_aside(&mut self, now: Now, evidence: &str) {
-        self.peers.standing.stand_aside(&self.members, evidence);
-        self.voting.stop(&mut self.quorum);
-        self.close_peer_links(now);
-        self.membership.on_standing_changed(&mut exchange!(self, now), &self.voting);
-    }
-}
-
-/// Membership.
-impl Node {
-    /// Handles a configuration that the driver has obtained from a member that it discovered.
-    pub fn handle_map(&mut self, now: Now, map: Map) {
-        if self.misses_members() && !self.is_foreign(&map) {
-            self.adopt(now, map);
-        }
-    }
-
-    /// Handles a report that a member is at `address`. The report is ignored if there is a link with that member.
-    pub fn handle_address(&mut self, now: Now, member: NodeId, address: &MemberAddress) {
-        if self.peers.on_address(now, &mut self.members, member, address) {
-            self.actions.push_back(Action::SetMembers);
-        }
-    }
-
-    /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
-    pub(crate) fn is_foreign(&self, map: &Map) -> bool {
-        self.membership.is_foreign(map, &self.members, &self.peers, &self.voting)
-    }
-
-    /// At startup, switches to the newest configuration in the data directory.
-    pub(crate) fn resume_map(&mut self, now: Now) {
-        if let Some(members) = self.membership.resume(now.mono, &self.members) {
-            self.set_members(now, members);
-        }
-        self.stopping.stops = self.is_removed();
-        self.membership.update_service(&mut exchange!(self, now), &self.voting);
-    }
-
-    /// Adopts a chosen configuration, unless this node already has it or a newer one (M2, M3, M10, M11).
-    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
-        if map.epoch <= self.map().epoch {
-            return;
-        }
-        self.strong.learn_map(&map);
-        let bytes = self.membership.log_chosen(&map, &mut self.replica.group_commit);
-        self.send_frames(now);
-        exchange!(self, now).say_to_all(&Frame::Map { map: &bytes });
-        let Some(members) = self.peers.members_under(&self.members, &map) else {
-            return self.leave(now, map);
-        };
-        let gone: Vec<NodeId> = self.members.peers().filter(|id| map.get(*id).is_none()).collect();
-        if self.membership.distrust(&mut exchange!(self, now), &self.voting, &map, &gone) {
-            self.clients.accounts.admission.begin_again();
-        }
-        gone.into_iter().for_each(|id| self.part_from(now, id));
-        let merges = map.stage == Stage::Rescued && self.voting.formation.has_formed();
-        if merges {
-            self.voting.stop(&mut self.quorum);
-        }
-        self.set_members(now, members);
-        if merges {
-            self.lose_data(now, NotVoting::Requested);
-        } else if !self.votes() {
-            // What peers sent for the recovery under another configuration may not be enough under this one (M8).
-            for (id, incarnation, link) in self.peers.sessions() {
-                self.close_all(now, link);
-                self.voting.on_restarted(&mut exchange!(self, now), id, incarnation);
-            }
-        }
-    }
-
-    fn set_members(&mut self, now: Now, members: Members) {
-        self.membership.set_map(now.mono, members.map());
-        self.peers.set_members(&members, &self.setup.limits, now);
-        self.replica.watermarks.set_members(members.ids().collect(), members.map().next_id);
-        self.voting.formation.on_members_changed();
-        self.rounds.on_links_changed(now, &self.setup.timing);
-        self.admin.stats.forget_lags();
-        self.voting.recovery.set_members(&mut ctx!(self, now), &members);
-        self.quorum.set_members(&mut ctx!(self, now), &members);
-        self.members = members;
-        self.membership.note_outdated(&mut exchange!(self, now));
-        self.membership.update_service(&mut exchange!(self, now), &self.voting);
-        self.voting.maybe_refilled(&ctx!(self, now));
-        self.actions.push_back(Action::SetMembers);
-    }
-
-    fn leave(&mut self, now: Now, map: Map) {
-        self.voting.stop(&mut self.quorum);
-        let peers: Vec<NodeId> = self.members.peers().collect();
-        peers.into_iter().for_each(|id| self.part_from(now, id));
-        self.membership.leave(now.mono, &self.members, map);
-        self.membership.update_service(&mut exchange!(self, now), &self.voting);
-        self.stopping.stops = true;
-    }
-
-    pub(crate) fn begin_change(&mut self, now: Now, place: (LinkId, Ticket), change: Change) {
-        self.membership.request(now.mono, place, change, self.setup.timing.request);
-    }
-
-    /// Advances the membership changes that are in progress.
-    pub(crate) fn run_membership(&mut self, now: Now) {
-        if let Some(requests) = self.membership.take_due(now.mono, self.setup.timing.heartbeat) {
-            for mut request in requests {
-                match self.survey().step_for(now, &mut request) {
-                    Step::Adopt(map) => self.adopt(now, map),
-                    Step::Reply(outcome) => {
-                        self.reply(request.place.0, request.place.1, |reply| match outcome {
-                            Ok(()) => reply.ok(),
-                            Err(error) => reply.error(error),
-                        });
-                        continue;
-                    }
-                    Step::Suggest(map) => self.strong.suggest(&map),
-                    Step::Wait => {}
-                }
-                self.membership.keep(request);
-            }
-            let is_member = !self.is_removed();
-            if is_member && self.survey().is_held_up() {
-                self.membership.on_held_up(now.mono);
-            }
-            if !is_member || self.survey().is_settled() {
-                self.membership.maybe_rest();
-            } else if let Some(map) = self.survey().next_map() {
-                self.strong.suggest(&map);
-            }
-        }
-        if self.membership.poll_logged(&self.replica.group_commit) {
-            self.actions.push_back(Action::SaveMap);
-        }
+        self.capacity.disk.is_cut_off || self.is_removed() || self.cluster.is_clone()
     }
 }
 
@@ -445,12 +219,12 @@ impl Node {
                 self.execute_here(now, origin, Db::EVENTUAL, &op.op());
             }
         }
-        self.membership.update_service(&mut exchange!(self, now), &self.voting);
+        self.update_service();
     }
 
     fn give_up_relay(&mut self, now: Now) {
         let Some(Relay { origin, is_read, .. }) = self.peers.relays.take_oldest() else { return };
-        let refusal = self.voting.recovery.refusal(&self.peers, "no member answered in time");
+        let refusal = Refusal::of(&self.cluster, "no member answered in time");
         self.deliver_answer(now, origin, refusal.reply(is_read));
     }
 
@@ -459,7 +233,7 @@ impl Node {
     pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, record: &[u8]) {
         let Some(relay) = self.peers.relays.take(id) else { return };
         if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
-            let refusal = self.voting.recovery.refusal(&self.peers, "a member sent a bad record");
+            let refusal = Refusal::of(&self.cluster, "a member sent a bad record");
             return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
         }
         self.execute_here(now, relay.origin, Db::EVENTUAL, &relay.op.op());

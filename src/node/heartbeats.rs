@@ -5,24 +5,24 @@ use crate::{
     capacity::disk::Fullness,
     ctx::ctx,
     peers::{
-        Report,
         hangup::Hangup,
         health::{Condition, Health},
     },
     wire::Frame,
 };
 use base::{members::Votes, record::NodeId, time::Now};
+use cluster::Report;
 
 impl Node {
     /// Responds to a ping. The pong serves as a heartbeat for the dialer, and carries this node's wall clock.
     pub(crate) fn on_ping(&mut self, now: Now, link: LinkId, from: NodeId, asked_ms: u64) {
         if self.members.map().is_changing() {
-            let (Report { shown, bytes }, epoch) =
-                (self.survey().own_report(), self.members.map().epoch);
-            ctx!(self, now).say(from, &Frame::Report { epoch, shown, bytes });
+            let (Report { is_synced, bytes }, epoch) =
+                (self.own_report(), self.members.map().epoch);
+            ctx!(self, now).say(from, &Frame::Report { epoch, shown: is_synced, bytes });
         }
         let health = self.health();
-        if self.membership.has_keepalive(from)
+        if self.has_keepalive(from)
             && let Some(peer) = self.peers.get_mut(from)
             && std::mem::replace(&mut peer.health.sent, health) != health
         {

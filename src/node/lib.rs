@@ -17,8 +17,10 @@
 //! | `discovery` | queries on the sentinel port and the cluster port |
 //! | `leadership` | operator requests to transfer the leadership |
 //! | `dispatch` | frames from peers ([`wire`]) |
+//! | `handshake` | the hello and the welcome that open a link between members |
 //! | `heartbeats` | the heartbeats of peers, and the health that they report |
-//! | `events` | events that concern several components: a lost link, a new configuration, ceasing to vote |
+//! | `events` | the opening and closing of links between members |
+//! | `voting` | the outputs of the cluster, and starting and ceasing to vote |
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
 //! | `sharded_levels` | databases 1 and 2 with several shards |
@@ -34,8 +36,8 @@
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
 //! | `deadlines` | how long the requests of `strong` and `quorum` wait for a majority and for progress |
-//! | `voting`, `recovery` | whether this node votes, and the steps until it does |
-//! | `membership` | membership changes |
+//! | the crate `cluster` | the members, the identity of the cluster, and whether this node votes |
+//! | `membership` | the pending requests to change the membership |
 //! | `failover` | an operator's pending request to transfer the leadership |
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
@@ -90,18 +92,18 @@ mod driver;
 mod durable;
 mod events;
 mod failover;
+mod handshake;
 mod heartbeats;
 mod inflight;
 mod leadership;
 mod links;
-mod loss;
 mod membership;
 mod node;
 mod numbering;
 mod peers;
 mod postponing;
 mod quorum;
-mod recovery;
+mod refusal;
 mod relays;
 mod renumbering;
 mod replica;

@@ -12,7 +12,7 @@ use crate::{
     directory::Directory,
     driver::target_of,
     failover::Failover,
-    membership::{Membership, list::Progress, report::Survey},
+    membership::Membership,
     numbering::Numbering,
     peers::Peers,
     quorum::Quorum,
@@ -23,7 +23,6 @@ use crate::{
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
     strong::Engine,
-    voting::Voting,
 };
 use base::{
     members::{ClusterIdentity, Map, Members, Provenance},
@@ -31,6 +30,7 @@ use base::{
     rng::Rng,
     time::{Instant, Millis, Now},
 };
+use cluster::Cluster;
 use data::store::Store;
 use net::{Links, Side, Target};
 use raft::Raft;
@@ -46,7 +46,7 @@ pub struct Node {
     pub(crate) replica: Replica,
     pub(crate) strong: Engine,
     pub(crate) quorum: Quorum,
-    pub(crate) voting: Voting,
+    pub(crate) cluster: Cluster,
     pub(crate) membership: Membership,
     pub(crate) failover: Failover,
     pub(crate) numbering: Numbering,
@@ -89,7 +89,7 @@ impl Node {
             peers: Peers::new(&members, &limits, &timing, now),
             strong: Engine::new(&members, limits, timing),
             quorum: Quorum::new(&members, limits, timing),
-            voting: Voting::new(&members, incarnation, timing),
+            cluster: Cluster::new(&members, incarnation, timing.silence),
             membership: Membership::default(),
             failover: Failover::default(),
             numbering: Numbering::default(),
@@ -202,7 +202,7 @@ impl Node {
         self.clients.table.write_slices();
         self.resume_clients(now);
         self.run_timers(now);
-        self.removal.look_for_expired(&mut exchange!(self, now), &self.voting.recovery);
+        self.removal.look_for_expired(&mut exchange!(self, now), &self.cluster);
         if self.can_sweep() {
             self.removal.sweep(&mut exchange!(self, now));
         }
@@ -365,7 +365,7 @@ impl Node {
     /// recovered.
     #[must_use]
     pub const fn votes(&self) -> bool {
-        self.voting.recovery.votes()
+        self.cluster.votes()
     }
 
     #[must_use]
@@ -376,13 +376,13 @@ impl Node {
     /// Returns the newest membership configuration that this node knows.
     #[must_use]
     pub fn map(&self) -> &Map {
-        self.membership.map(&self.members)
+        self.cluster.map()
     }
 
     /// Whether this node has been removed from the cluster. It then serves nothing, and wants to stop.
     #[must_use]
     pub fn is_removed(&self) -> bool {
-        self.membership.is_removed(&self.members)
+        self.cluster.is_removed()
     }
 
     /// Whether some member is unreachable, so that the driver may look for its address.
@@ -395,38 +395,24 @@ impl Node {
     /// without identities.
     #[must_use]
     pub const fn cluster_identity(&self) -> Option<ClusterIdentity> {
-        self.peers.standing.identity(self.members.map())
+        self.cluster.identity()
     }
 
     /// If this node is fenced, returns why it serves no data and what the operator should do.
     #[must_use]
     pub fn displacement(&self) -> Option<&str> {
-        self.voting.displacement(self.members.me(), &self.peers)
+        self.cluster.fence_reason()
     }
 
     #[must_use]
     pub fn provenance(&self) -> Provenance {
-        self.voting.provenance(&self.members, &self.peers)
+        self.cluster.provenance()
     }
 
     /// Returns the last log position that a peer has reported: its incarnation, and the number of its last frame.
     #[must_use]
     pub fn log_of(&self, peer: NodeId) -> Option<(u64, u64)> {
         self.peers.get(peer).map(|_| self.peers.logs.of(peer))
-    }
-
-    /// The reply to MEMBERS.
-    #[must_use]
-    pub fn list_members(&self, now: Now) -> String {
-        self.survey().list(now)
-    }
-
-    pub(crate) fn list_members_json(&self, now: Now) -> String {
-        self.survey().list_json(now)
-    }
-
-    pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
-        self.survey().progress(now)
     }
 
     /// The Raft state of the strong databases.
@@ -477,18 +463,11 @@ impl Node {
             rounds,
             removal,
             quorum,
-            voting,
+            cluster,
             ..
         } = self;
-        let parts = HorizonParts { removal, quorum, recovery: &voting.recovery };
+        let parts = HorizonParts { removal, quorum, cluster };
         (rounds, Exchange { now, setup, members, links, peers, replica, rng }, parts)
-    }
-
-    pub(crate) fn survey(&self) -> Survey<'_> {
-        let Self { membership, members, peers, replica, voting, strong, .. } = self;
-        let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
-        let (raft, finds_no_leader) = (strong.raft(), strong.finds_no_leader());
-        Survey { membership, members, peers, replica, voting, raft, is_idle, finds_no_leader }
     }
 
     /// Whether a sweep for removable records is in progress and can continue now.

@@ -14,7 +14,7 @@ impl Node {
         let span = now.mono.since(self.admin.observer.turn_at());
         self.clients.table.postpone(span);
         self.clients.accounts.strangers.postpone(span);
-        self.voting.postpone(span);
+        self.cluster.handle_pause(span);
         self.stopping.draining = self.stopping.draining.map(|until| until + span);
         self.postpone_for_member(now);
     }

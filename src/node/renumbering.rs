@@ -25,9 +25,9 @@ impl Node {
     /// Initializes the numbering from the data directory. Called after the log is replayed, and before the cluster can
     /// be bootstrapped in this incarnation.
     pub(crate) fn resume_numbering(&mut self, found: &Found) {
-        let (formation, were_all_strong) = (&self.voting.formation, self.strong.were_all_strong());
-        let is_used = formation.kept().is_some()
-            || formation.is_restored()
+        let (cluster, were_all_strong) = (&self.cluster, self.strong.were_all_strong());
+        let is_used = cluster.has_logged_bootstrap()
+            || cluster.is_restored()
             || (self.has_keys_of_weaker_levels() && !were_all_strong);
         self.numbering.on_recovered(match found.loss {
             Loss::More => Contents::Damaged { were_all_strong },

@@ -163,9 +163,8 @@ impl Node {
     /// Returns the view that the checks of simulations read between turns.
     #[must_use]
     pub const fn claims(&self) -> Claims<'_> {
-        let Self { replica, peers, removal, membership, voting, strong, capacity, .. } = self;
-        let (recovery, formation) = (&voting.recovery, &voting.formation);
-        Claims { replica, peers, removal, membership, recovery, formation, strong, capacity }
+        let Self { replica, peers, removal, membership, cluster, strong, capacity, .. } = self;
+        Claims { replica, peers, removal, membership, cluster, strong, capacity }
     }
 }
 
@@ -203,7 +202,7 @@ impl Node {
         let is_fresh = self.clients.table.get(link).is_some_and(|client| client.fresh);
         match bytes.split_first().filter(|_| is_fresh) {
             Some((&PEER_BYTE, rest)) => {
-                let is_apart = self.capacity.disk.is_cut_off || self.peers.standing.is_copy();
+                let is_apart = self.capacity.disk.is_cut_off || self.cluster.is_clone();
                 let has_room = self.links.accepted().len() < self.members.links_reserved();
                 if self.clients.hand_over(link, is_apart, has_room) {
                     self.accept_peer(now, link, rest);
@@ -413,8 +412,7 @@ impl Node {
             peers: &self.peers,
             replica: &self.replica,
             strong: &self.strong,
-            recovery: &self.voting.recovery,
-            formation: &self.voting.formation,
+            cluster: &self.cluster,
             removal: &self.removal,
             checkpoint: &self.checkpoint,
             capacity: &self.capacity,

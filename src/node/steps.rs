@@ -8,6 +8,7 @@ use crate::{
     client::{self, Bench, Clients, Input, keeper::ROSTER, local},
     ctx::{ctx, exchange},
     peers::{OldTableShown, Service, timers::Due},
+    refusal::Refusal,
     strong::{Engine, Turn, limits_while_mixed},
     wire::Frame,
 };
@@ -38,9 +39,7 @@ impl Node {
         self.admin.observer.on_turn(now);
         self.checkpoint.keep_fresh(now, self.setup.limits.checkpoint_rest);
         self.capacity.disk.watch(now, &self.replica, &mut self.checkpoint);
-        if self.voting.poll_heard(now.mono, &self.peers) {
-            self.begin_voting(now);
-        }
+        self.maybe_start_voting(now);
         if self.membership.due_at.is_some() {
             self.run_membership(now);
         }
@@ -69,8 +68,8 @@ impl Node {
         self.settle_numbering(now);
         self.admin.watch_leader(now.mono, &self.strong, &self.peers);
         self.admin.watch_copy(
-            self.voting.formation.is_lost(),
-            self.voting.recovery.votes(),
+            self.cluster.is_lost(),
+            self.cluster.votes(),
             &self.peers,
             &self.strong,
         );
@@ -119,8 +118,7 @@ impl Node {
     fn run_link_timers(&mut self, now: Now) {
         let pings = self.peers.pings_until(now.mono, &self.setup.timing);
         for id in self.members.peers().collect::<Votes>().iter(self.peers.ids) {
-            let (position, is_apart) =
-                (self.voting.position(&self.replica.group_commit), self.is_apart());
+            let (position, is_apart) = (self.log_position(), self.is_apart());
             let ctx = &mut exchange!(self, now);
             match ctx.run_timers(id, pings, position, is_apart) {
                 Due::Nothing => {}
@@ -132,7 +130,7 @@ impl Node {
                 }
                 Due::Talk { link, is_pinged, repairs } => {
                     if is_pinged {
-                        self.removal.look_at_watermark(ctx, &self.voting.recovery);
+                        self.removal.look_at_watermark(ctx, &self.cluster);
                         ctx.tell_watermark(id, link, false);
                     }
                     if repairs {
@@ -151,7 +149,7 @@ impl Node {
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
         self.peers.note_timers(&self.links, &self.setup.timing, &mut due);
-        due.maybe(self.voting.next_timer());
+        due.maybe(self.cluster.poll_timeout());
         due.maybe(self.membership.due_at);
         due.maybe(self.failover.next_timer());
         due.maybe(self.removal.next_timer());
@@ -169,9 +167,11 @@ impl Node {
     }
 
     pub(crate) fn tick(&mut self, now: Now) {
-        if let Some(obstacle) = self.voting.recovery.new_obstacle(&self.peers, now.mono) {
-            tracing::warn!("all databases but 2 are stuck: {obstacle}");
-        }
+        self.admin.observer.reach.log_obstacle(
+            now.mono,
+            self.cluster.obstacle(),
+            self.setup.timing.silence,
+        );
         let is_stopping = self.stopping.draining.is_some();
         if self.votes() && !is_stopping && !self.capacity.disk.is_cut_off {
             let patience = self.setup.timing.silence;
@@ -181,7 +181,7 @@ impl Node {
         rounds.run(ctx, parts, is_stopping);
 
         if self.quorum.next_deadline().is_some_and(|deadline| deadline <= now.mono) {
-            let refusal = self.voting.recovery.refusal(&self.peers, NO_MAJORITY);
+            let refusal = Refusal::of(&self.cluster, NO_MAJORITY);
             let (quorum, mut ctx) = self.quorum(now);
             quorum.expire(&mut ctx, &refusal);
         }
@@ -300,7 +300,7 @@ impl Node {
     pub(crate) fn run_admission(&mut self, now: Now) {
         let (votes, is_first) = (self.votes(), self.map().is_first());
         let Clients { accounts, table, .. } = &mut self.clients;
-        let data = accounts.own_data(votes, &self.voting.formation, is_first);
+        let data = accounts.own_data(votes, &self.cluster, is_first);
         if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
             self.read_changed_users(now);
         }
@@ -323,7 +323,7 @@ impl Node {
 
     fn end_turn_of_strong(&mut self, now: Now) {
         self.strong.is_new = !self.strong.founding().is_done()
-            && if self.voting.formation.has_formed() {
+            && if self.cluster.is_bootstrapped() {
                 self.votes() && !self.replica.holds(Db::STRONG)
             } else {
                 !self.replica.has_chosen()
@@ -345,7 +345,7 @@ impl Node {
         while client::strong::deliver(
             now,
             (&mut self.strong, &mut self.clients.table, &mut self.admin),
-            || self.voting.recovery.refusal(&self.peers, NO_MAJORITY),
+            || Refusal::of(&self.cluster, NO_MAJORITY),
             &mut flush,
         ) {
             flush.take().into_iter().for_each(|place| self.flush_others(now, place));
@@ -398,7 +398,7 @@ impl Node {
             .map(|peer| peer.id);
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
-        let needs_none = self.voting.formation.has_formed_empty()
+        let needs_none = self.cluster.has_bootstrapped_empty()
             || self.strong.founding().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             return self.strong.found(
@@ -424,7 +424,7 @@ impl Node {
     ) -> T {
         let is_reluctant = (self.stopping.draining.is_some()
             && !planted(Mutant::StopsWithoutTransfer))
-            || !self.voting.recovery.votes()
+            || !self.cluster.votes()
             || self.peers.clock.is_wrong()
             || self.capacity.stalls.is_stalled()
             || self.capacity.disk.space.fullness >= Fullness::Full

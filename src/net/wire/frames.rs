@@ -16,7 +16,7 @@ macro_rules! frames {
     )+})+) => {
         crate::declare! {
             /// One message between members.
-            #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+            #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
             pub enum Frame<'a> {
                 $($($(#[$doc])* $kind $([$marker])? $name $({ $($named)+ })? $(($($inner)+))?,)+)+
             }
@@ -202,7 +202,7 @@ frames! {
 
 crate::messages! {
     /// Identifies the dialer, the member that it means to reach, and its cluster.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
     pub struct Hello<'a> {
         /// The version of the protocol.
         pub protocol: u16,
@@ -222,7 +222,7 @@ crate::messages! {
     }
 
     /// The answer that accepts a hello.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
     pub struct Welcome {
         pub incarnation: u64,
         /// The last session of the dialer that the sender knows, 0 if none. `pos` is how far the sender has applied
@@ -240,7 +240,7 @@ crate::messages! {
 
     /// How far the sender knows that deletions have reached all members. Applies after the part of its stream that
     /// precedes this frame.
-    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
     pub struct Watermark<'a> {
         /// Whether a repair pass starts, which offers everything that the sender holds.
         pub begins: bool,

@@ -8,13 +8,14 @@ use crate::{
     },
     capacity::{self, disk::checkpoint_estimate, stall::STALL},
     peers::Service,
+    refusal::Refusal,
 };
 
 impl View<'_> {
     /// Returns the current problems of this node. `displacement` is the reason why it serves no data, if it is fenced.
     pub(super) fn problems(&self, displacement: Option<&str>) -> Vec<Problem> {
         let displaced = displacement.map(|text| (Kind::Displaced, text.to_owned()));
-        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.recovery.obstacle(self.peers)?)));
+        let stuck = displaced.or_else(|| Some((Kind::Stuck, self.cluster.obstacle()?)));
         let clock = self.peers.clock.is_wrong().then(|| {
             let until = "until it is set right, this node avoids leading and refuses writes to databases 1 and 2";
             (Kind::ClockWrong, format!("{}; {until}", self.peers.clock.error()))
@@ -145,8 +146,8 @@ impl View<'_> {
         } else if self.peers.service == Service::Relayed && down.is_empty() {
             let text = "this node is joining the cluster, and passes requests to the others; wait";
             Some((Kind::NoMajority, text.to_owned()))
-        } else if !self.recovery.votes() || !self.peers.have_quorum() {
-            let why = self.recovery.refusal(self.peers, "this node does not vote");
+        } else if !self.cluster.votes() || !self.peers.have_quorum() {
+            let why = Refusal::of(self.cluster, "this node does not vote");
             let advice = if down.is_empty() {
                 "wait".to_owned()
             } else {
@@ -246,7 +247,7 @@ impl View<'_> {
     fn leader_problem(&self) -> Option<String> {
         let (since, is_founded) = (self.stats.leaderless_since?, self.strong.founding().is_done());
         let is_late = since + self.setup.timing.request <= self.now.mono || !is_founded;
-        if !is_late || !self.recovery.votes() || !self.peers.have_quorum() {
+        if !is_late || !self.cluster.votes() || !self.peers.have_quorum() {
             return None;
         }
         let why = match self.strong.raft().leader() {
@@ -269,7 +270,7 @@ impl View<'_> {
                 "this node fetches the users from the other members, and serves no client before; wait",
             );
         }
-        (self.observer.is_catching_up && self.recovery.votes() && self.peers.have_quorum()).then_some(
+        (self.observer.is_catching_up && self.cluster.votes() && self.peers.have_quorum()).then_some(
             "this node fetches what was written while it was away; KEYS, SCAN, DBSIZE and database 2 may miss \
              keys here; wait",
         )

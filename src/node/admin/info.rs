@@ -82,7 +82,7 @@ fn server(view: &View<'_>, text: &mut String) {
     line(text, format_args!("uptime_in_days:{}", uptime / (24 * 60 * 60)));
     line(text, format_args!("node:{me}"));
     line(text, format_args!("cluster_id:{cluster:016x}"));
-    if let Some(identity) = view.peers.standing.identity(members.map()) {
+    if let Some(identity) = view.cluster.identity() {
         line(text, format_args!("cluster_identity:{identity}"));
     }
     line(text, format_args!("trusts_network:{}", u8::from(view.setup.access.trusts_network)));
@@ -288,13 +288,13 @@ fn removal(view: &View<'_>, text: &mut String) {
 }
 
 fn strong(view: &View<'_>, text: &mut String) {
-    let View { members, peers, recovery, replica, .. } = view;
+    let View { members, peers, cluster, replica, .. } = view;
     let part = Part::own(view);
-    let (voters, _, needed) = peers.tally(recovery.votes());
+    let (voters, _, needed) = peers.tally(cluster.votes());
     let (operations, size) = view.in_progress;
     line(text, format_args!("state:{}", part.name().replace(' ', "_")));
     line(text, format_args!("cold_starts:{}", view.stats.cold_starts));
-    if let Some(obstacle) = recovery.obstacle(peers) {
+    if let Some(obstacle) = cluster.obstacle() {
         line(text, format_args!("obstacle:{obstacle}"));
     }
     line(text, format_args!("majority_reached:{}", u8::from(voters >= needed)));

@@ -130,7 +130,7 @@ impl View<'_> {
 
     fn cluster_metrics(&self, out: &mut Metrics) {
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
-        out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.recovery.votes()).0);
+        out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.cluster.votes()).0);
         let (raft, applied) = (self.strong.raft(), self.strong.applied());
         let elections = self.strong.elections.0.get();
         let leads = |id| (self.members.name(id), u8::from(raft.leader() == Some(id)));

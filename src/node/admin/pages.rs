@@ -53,7 +53,7 @@ impl View<'_> {
         let problems = self.problems(displacement);
         let (store, load, settings) =
             (&self.replica.store, &self.stats.load, &self.observer.settings);
-        let (voters, _, needed) = self.peers.tally(self.recovery.votes());
+        let (voters, _, needed) = self.peers.tally(self.cluster.votes());
         let listed = problems.iter().map(|problem| {
             json!({ "name": problem.kind.name(), "critical": problem.kind.is_critical(), "text": problem.text })
         });

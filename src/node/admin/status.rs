@@ -4,9 +4,10 @@ use std::fmt::Write as _;
 
 use crate::{
     admin::{lag::Behind, view::View},
-    peers::{Peer, formation::Formation},
+    peers::Peer,
 };
 use base::time::{Millis, Now};
+use cluster::Cluster;
 
 /// A member is suspected after this many missed heartbeats.
 const MISSED: u64 = 2;
@@ -23,10 +24,10 @@ pub(crate) enum Part {
 
 impl Part {
     /// Returns the state of this node.
-    pub(crate) fn own(View { recovery, formation, .. }: &View<'_>) -> Self {
-        if recovery.votes() {
+    pub(crate) fn own(View { cluster, .. }: &View<'_>) -> Self {
+        if cluster.votes() {
             Self::Voting
-        } else if recovery.is_recovering() || formation.is_lost() || formation.is_formed() {
+        } else if cluster.is_recovering() || cluster.is_lost() || cluster.is_member() {
             Self::Recovering
         } else {
             Self::Unformed
@@ -34,10 +35,10 @@ impl Part {
     }
 
     /// Returns the state of a connected peer.
-    fn of(peer: &Peer, formation: &Formation) -> Self {
+    fn of(peer: &Peer, cluster: &Cluster) -> Self {
         if peer.votes {
             Self::Voting
-        } else if formation.is_formed() || formation.is_lost() {
+        } else if cluster.is_member() || cluster.is_lost() {
             Self::Recovering
         } else {
             Self::Unformed
@@ -57,7 +58,7 @@ impl View<'_> {
     /// Returns the text of STATUS. `change` describes the progress of a membership change, if one is under way.
     pub(crate) fn status(&self, displacement: Option<&str>, change: Option<String>) -> String {
         let (members, me) = (self.members, self.members.me());
-        let (reached, count, needed) = self.peers.tally(self.recovery.votes());
+        let (reached, count, needed) = self.peers.tally(self.cluster.votes());
         let own = Part::own(self);
         let reach = if reached >= needed { "reached" } else { "not reached" };
         let (leader, term) = (self.leader(), self.strong.raft().term().0);
@@ -120,7 +121,7 @@ impl View<'_> {
         let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
         let up = if open.link.alive_at() + silence <= self.now.mono { "suspect" } else { "up" };
         let disk = if peer.health.is_stalled() { ", disk stalled" } else { "" };
-        format!("{up}, {}{disk}", Part::of(peer, self.formation).name())
+        format!("{up}, {}{disk}", Part::of(peer, self.cluster).name())
     }
 }
 

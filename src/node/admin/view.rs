@@ -8,14 +8,14 @@ use crate::{
     conn::Role,
     links::Links,
     numbering::Numbering,
-    peers::{Peers, formation::Formation},
-    recovery::Recovery,
+    peers::Peers,
     replica::{Replica, checkpoint::Checkpoint, removal::Removal},
     setup::Setup,
     shards::Shards,
     strong::Engine,
 };
 use base::{members::Members, record::NodeId, time::Now};
+use cluster::Cluster;
 
 /// The parts of a node at one moment.
 pub(crate) struct View<'a> {
@@ -26,8 +26,7 @@ pub(crate) struct View<'a> {
     pub(crate) peers: &'a Peers,
     pub(crate) replica: &'a Replica,
     pub(crate) strong: &'a Engine,
-    pub(crate) recovery: &'a Recovery,
-    pub(crate) formation: &'a Formation,
+    pub(crate) cluster: &'a Cluster,
     pub(crate) removal: &'a Removal,
     pub(crate) checkpoint: &'a Checkpoint,
     pub(crate) capacity: &'a Capacity,

@@ -14,11 +14,12 @@ use crate::{
         admission::{Data, HAS_SHARDS, PeerUsers, Stage, Trust},
         connections::Connections,
     },
-    peers::{Peer, Peers, formation::Formation},
+    peers::{Peer, Peers},
     replica::Replica,
     wire::Frame,
 };
 use base::time::Now;
+use cluster::Cluster;
 
 pub(crate) const NO_USERS: &str = "LOADING this node does not have the users of its cluster yet, and needs a member \
     that has them; use another node, or try again soon";
@@ -55,10 +56,10 @@ impl Accounts {
     }
 
     /// Returns what this node knows about its own data. `is_first` is whether the membership has never changed.
-    pub(crate) fn own_data(&self, votes: bool, formation: &Formation, is_first: bool) -> Data {
-        if votes || (formation.has_formed() && !formation.is_lost()) {
+    pub(crate) fn own_data(&self, votes: bool, cluster: &Cluster, is_first: bool) -> Data {
+        if votes || (cluster.is_bootstrapped() && !cluster.is_lost()) {
             Data::Whole
-        } else if formation.is_lost() || self.is_damaged || !is_first {
+        } else if cluster.is_lost() || self.is_damaged || !is_first {
             Data::Lost
         } else {
             Data::New

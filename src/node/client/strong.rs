@@ -16,7 +16,7 @@ use crate::{
         state::{Client, ClientInfo},
     },
     conn::{After, Connection, Note, Ticket},
-    recovery::refusal::Refusal,
+    refusal::Refusal,
     reply_to::IN_DOUBT,
     strong::{Batch, Engine, Outcome},
 };

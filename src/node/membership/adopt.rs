@@ -1,60 +1,85 @@
-//! Applies a chosen configuration to the membership state, and decides what the node then serves (M2, M3, M10, M11).
-//! The node notifies the other components.
+//! Applies a chosen configuration to the components of a node (M2, M3, M10, M11).
 
 use crate::{
-    ctx::Exchange,
-    membership::Membership,
-    peers::{Peers, Service, addresses::has_moved},
-    replica::group_commit::GroupCommit,
-    voting::Voting,
+    Action, Node,
+    ctx::{ctx, exchange},
 };
 use base::{
-    members::{ClusterIdentity, Intent, Map, Members, Stage},
+    members::{Map, MemberAddress, Members, Stage},
     probe::{Hook, reached},
     record::{Ballot, Db, NodeId, Record},
-    time::Instant,
+    time::Now,
 };
-use log::Entry;
+use cluster::NotVoting;
+use log::{Batch, Entry};
+use net::wire::Frame;
 
-impl Membership {
-    /// At startup, switches to the newest configuration in the data directory. Returns its members, if the membership
-    /// has ever changed and this node is one of them.
-    pub(crate) fn resume(&mut self, now: Instant, members: &Members) -> Option<Members> {
-        self.newer.take_if(|map| map.epoch <= members.map().epoch);
-        self.unsaved = self.newer.as_ref().map(|_| Default::default());
-        if self.accepted.is_some() || has_moved(members) {
-            self.due_at = Some(now);
+impl Node {
+    /// Handles a configuration that the driver has obtained from a member that it discovered.
+    pub fn handle_map(&mut self, now: Now, map: Map) {
+        if self.misses_members() && !self.cluster.is_foreign(&map) {
+            self.adopt(now, map);
         }
-        let members = members.under(self.map(members).clone())?;
-        self.newer = None;
-        (!members.map().is_first()).then_some(members)
     }
 
-    /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
-    pub(crate) fn is_foreign(
-        &self,
-        map: &Map,
-        members: &Members,
-        peers: &Peers,
-        voting: &Voting,
-    ) -> bool {
-        let own = members.map();
-        let is_other = match (peers.standing.identity(own), ClusterIdentity::from_bits(map.formed))
+    /// Handles a report that a member is at `address`. The report is ignored if there is a link with that member.
+    pub fn handle_address(&mut self, now: Now, member: NodeId, address: &MemberAddress) {
+        if self.peers.on_address(now, &mut self.members, member, address) {
+            self.actions.push_back(Action::SetMembers);
+        }
+    }
+
+    /// At startup, switches to the newest configuration in the data directory.
+    pub(crate) fn resume_map(&mut self, now: Now) {
+        if self.map().epoch > self.members.map().epoch {
+            self.membership.unsaved = Some(Batch::default());
+        }
+        if self.cluster.has_proposal() {
+            self.membership.due_at = Some(now.mono);
+        }
+        if let Some(members) =
+            self.members.under(self.map().clone()).filter(|members| !members.map().is_first())
         {
-            _ if !own.is_first() => map.formed != own.formed,
-            (Some(ours), Some(theirs)) => ours != theirs,
-            (_, theirs) => {
-                let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
-                // An accepted proposal can outlive all data directories that its proposer knew.
-                self.accepted.as_ref().is_none_or(|(_, accepted)| accepted.formed != map.formed)
-                    && voting.formation.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
-            }
-        };
-        map.cluster != own.cluster || is_other
+            self.set_members(now, members);
+        }
+        self.stopping.stops = self.is_removed();
+        self.update_service();
     }
 
-    /// Logs a newer configuration, and returns its encoding. Nothing is sent to peers until it is synced (M2).
-    pub(crate) fn log_chosen(&mut self, map: &Map, group_commit: &mut GroupCommit) -> Vec<u8> {
+    /// Adopts a chosen configuration, unless this node already has it or a newer one.
+    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
+        if map.epoch <= self.map().epoch {
+            return;
+        }
+        self.strong.learn_map(&map);
+        self.announce_map(now, &map);
+        let Some(members) = self.peers.members_under(&self.members, &map) else {
+            return self.leave(now, map);
+        };
+        let removed: Vec<NodeId> =
+            self.members.peers().filter(|id| map.get(*id).is_none()).collect();
+        if self.cluster.distrusts_removed(&map) {
+            self.drop_records_of(&removed);
+        }
+        removed.into_iter().for_each(|id| self.part_from(now, id));
+        let merges = map.stage == Stage::Rescued && self.cluster.is_bootstrapped();
+        if merges {
+            self.stop_voting(now, NotVoting::Requested);
+        }
+        self.set_members(now, members);
+        if merges {
+            self.fetch_lost_data(now, true);
+        } else if !self.votes() {
+            // What peers sent for the recovery under another configuration may not be enough under this one (M8).
+            for (id, incarnation, link) in self.peers.sessions() {
+                self.close_all(now, link);
+                self.on_restarted(id, incarnation);
+            }
+        }
+    }
+
+    /// Logs a newer configuration, and sends it to all peers. Nothing is sent until it is synced (M2).
+    fn announce_map(&mut self, now: Now, map: &Map) {
         let all = map
             .members
             .iter()
@@ -67,91 +92,52 @@ impl Membership {
             Stage::Steady => {}
         }
         let bytes = map.encode();
-        group_commit.log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
-        self.unsaved = Some(group_commit.gathering());
-        bytes
+        self.replica
+            .group_commit
+            .log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
+        self.membership.unsaved = Some(self.replica.group_commit.gathering());
+        self.send_frames(now);
+        exchange!(self, now).say_to_all(&Frame::Map { map: &bytes });
     }
 
-    /// Records a new configuration that lists this node.
-    pub(crate) fn set_map(&mut self, now: Instant, map: &Map) {
-        self.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
-        self.protocols.retain(|id, _| map.get(*id).is_some());
-        (self.since, self.due_at) = (now, Some(now));
-    }
-
-    /// Records a new configuration that does not list this node.
-    pub(crate) fn leave(&mut self, now: Instant, members: &Members, map: Map) {
-        // Only the last step of a graceful removal waits until the node has transferred its writes (M7).
-        let own = members.map();
-        let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
-        if is_last_step && map.stage == Stage::Steady && members.own().intent == Intent::Leaves {
-            tracing::info!(
-                "this node is removed from the cluster, and stops; it has handed over its data"
-            );
-        } else {
-            tracing::warn!(
-                "this node is removed from the cluster, and stops. Its data directory may hold the only \
-                 copy of acknowledged writes: save them with `quorate backup DIR FILE`"
-            );
+    /// Drops the records written by removed members, if this node may have copied from them (M11). The current members
+    /// resend those of the records that they have.
+    fn drop_records_of(&mut self, removed: &[NodeId]) {
+        self.replica.watermarks.forget_donor_among(removed);
+        if !self.cluster.is_new_and_has_met(removed) {
+            return;
         }
-        (self.newer, self.due_at) = (Some(map), Some(now));
-    }
-
-    /// Drops the records written by the removed members in `gone`, if this node may have copied from them: a node that
-    /// lost its configuration with its disk may have copied from nodes that were removed long ago (M11). The current
-    /// members resend those of the records that they have. Returns whether a user was dropped.
-    pub(crate) fn distrust(
-        &self,
-        ctx: &mut Exchange<'_>,
-        voting: &Voting,
-        map: &Map,
-        gone: &[NodeId],
-    ) -> bool {
-        if !voting.formation.may_start_disaster()
-            || voting.recovery.is_ready()
-            || map.stage == Stage::Rescued
-        {
-            return false;
+        let is_theirs = |user: Record<'_>| removed.contains(&user.version.node());
+        if self.replica.store.records(Db::USERS).any(is_theirs) {
+            self.clients.accounts.admission.begin_again();
         }
-        ctx.replica.watermarks.forget_donor_among(gone);
-        // `protocols` is logged, so it also lists the nodes that were met before a restart.
-        let has_met = gone.iter().any(|id| self.protocols.contains_key(id));
-        if !has_met || !voting.formation.has_never_voted() {
-            return false;
-        }
-        let is_theirs = |user: Record<'_>| gone.contains(&user.version.node());
-        let drops_user = ctx.replica.store.records(Db::USERS).any(is_theirs);
         // Drop the GC watermark first, or the removed records below it would count as deleted.
-        ctx.replica.lose(false);
-        ctx.replica.remove_versions_of(gone);
-        drops_user
+        self.replica.lose(false);
+        self.replica.remove_versions_of(removed);
     }
 
-    pub(crate) fn update_service(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
-        let own = ctx.members.own();
-        ctx.peers.service = if voting.displacement(own.id, ctx.peers).is_some() {
-            Service::Displaced
-        } else if self.is_removed(ctx.members)
-            || (self.map(ctx.members).stage == Stage::Joint && !own.stays())
-        {
-            Service::None
-        } else if (!own.is_voter && !voting.recovery.votes()) || ctx.peers.relays.load().0 > 0 {
-            Service::Relayed
-        } else {
-            Service::Full
-        };
+    fn set_members(&mut self, now: Now, members: Members) {
+        self.membership.since = now.mono;
+        self.membership.due_at = Some(now.mono);
+        self.peers.set_members(&members, &self.setup.limits, now);
+        self.replica.watermarks.set_members(members.ids().collect(), members.map().next_id);
+        self.rounds.on_links_changed(now, &self.setup.timing);
+        self.admin.stats.forget_lags();
+        self.with_cluster(now, |cluster, _, rng| cluster.set_members(&members, rng));
+        self.quorum.set_members(&mut ctx!(self, now), &members);
+        self.members = members;
+        self.update_service();
+        self.maybe_refilled();
+        self.actions.push_back(Action::SetMembers);
     }
 
-    /// Updates what this node serves, and logs a message if it has become fenced or has ceased to be.
-    pub(crate) fn on_standing_changed(&self, ctx: &mut Exchange<'_>, voting: &Voting) {
-        let was_displaced = ctx.peers.service == Service::Displaced;
-        self.update_service(ctx, voting);
-        match (was_displaced, voting.displacement(ctx.members.me(), ctx.peers)) {
-            (false, Some(why)) => tracing::error!("{why}"),
-            (true, None) => {
-                tracing::info!("a quorum is of this node's cluster, so it serves again")
-            }
-            (true, Some(_)) | (false, None) => {}
-        }
+    /// Adopts a configuration that does not list this node.
+    fn leave(&mut self, now: Now, map: Map) {
+        self.quorum.stop_voting();
+        self.with_cluster(now, |cluster, _, _| cluster.handle_removed(map));
+        Vec::from_iter(self.members.peers()).into_iter().for_each(|id| self.part_from(now, id));
+        self.membership.due_at = Some(now.mono);
+        self.update_service();
+        self.stopping.stops = true;
     }
 }

@@ -1,185 +1,113 @@
-//! Handles commands that change the membership, and nodes that ask to join. The node that receives the request computes
-//! the next configuration, and keeps suggesting it to the leader until its own configuration reflects the change.
+//! Handles commands that change the membership, and nodes that ask to join. The node that receives the request keeps
+//! suggesting the next configuration to the leader, until its own configuration reflects the change.
 
-use crate::{
-    LinkId,
-    ctx::Exchange,
-    membership::{Request, report::Survey},
-    peers::addresses::has_moved,
-    wire::Frame,
-};
+use crate::{Action, LinkId, Node, conn::Ticket, membership::Request};
 use base::{
-    members::{Change, ClusterIdentity, Intent, Map, MemberAddress, Stage},
+    members::{Change, MemberAddress, Stage},
     time::Now,
 };
+use cluster::{Objection, Pending};
+use net::wire::Frame;
 
 const IN_DOUBT: &str =
     "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
-const NO_LEADER: &str = "no leader is elected: during a change or a disaster recovery start that takes more than a \
-    majority. Start what is down. If that is gone for good: members rescue";
 
-/// What the node is to do for a request.
-pub(crate) enum Step {
-    /// Adopt this configuration directly. Used for a rescue, which needs no majority.
-    Adopt(Map),
-    Reply(Result<(), String>),
-    /// Ask the leader to append this configuration, which it does unless another one is in progress.
-    Suggest(Map),
-    Wait,
-}
+impl Node {
+    /// Queues a client's request for a change. `place` identifies the reply.
+    pub(crate) fn begin_change(&mut self, now: Now, place: (LinkId, Ticket), change: Change) {
+        let until = now.mono + self.setup.timing.request;
+        self.membership.requests.push(Request { place, change, until, is_suggested: false });
+        self.membership.due_at = Some(now.mono);
+    }
 
-/// Why a change is not made.
-pub(crate) enum Objection {
-    Refused(String),
-    /// The change can't be made at the moment, but may be possible later.
-    Unavailable(String),
-}
-
-impl Survey<'_> {
-    pub(crate) fn step_for(&self, now: Now, request: &mut Request) -> Step {
-        let is_late = request.until <= now.mono;
-        match self.plan(&request.change) {
-            Ok(None) if self.membership.unsaved.is_none() || is_late => Step::Reply(Ok(())),
-            _ if is_late && request.is_suggested => Step::Reply(Err(IN_DOUBT.to_owned())),
-            Ok(Some(map)) if map.stage == Stage::Rescued => Step::Adopt(map),
-            Ok(Some(map)) => {
-                request.is_suggested = true;
-                Step::Suggest(map)
+    /// Advances the membership changes that are in progress. That is due again after each heartbeat, so that lost
+    /// messages are repeated.
+    pub(crate) fn run_membership(&mut self, now: Now) {
+        if self.membership.due_at.is_some_and(|due_at| due_at <= now.mono) {
+            self.membership.due_at = Some(now.mono + self.setup.timing.heartbeat);
+            for mut request in std::mem::take(&mut self.membership.requests) {
+                let Some(outcome) = self.advance_request(now, &mut request) else {
+                    self.membership.requests.push(request);
+                    continue;
+                };
+                self.reply(request.place.0, request.place.1, |reply| match outcome {
+                    Ok(()) => reply.ok(),
+                    Err(error) => reply.error(error),
+                });
             }
+            self.advance_change(now);
+        }
+        if self
+            .membership
+            .unsaved
+            .take_if(|batch| self.replica.group_commit.is_durable(*batch))
+            .is_some()
+        {
+            self.actions.push_back(Action::SaveMap);
+        }
+    }
+
+    /// Responds to a node that asks for the configuration and, if `add` is set, to be added to it. Such a node repeats
+    /// its request until the configuration lists it.
+    pub(crate) fn on_join(&mut self, link: LinkId, add: bool, address: MemberAddress) {
+        let planned =
+            if add { self.cluster.plan_join(address, &self.change_progress()) } else { Ok(None) };
+        let delay = match &planned {
+            Ok(Some(next)) => {
+                self.strong.suggest(next);
+                ""
+            }
+            Ok(None) => "",
+            Err(Objection::Unavailable(why)) => why,
+            Err(Objection::Refused(why)) => {
+                return self
+                    .links
+                    .send_last(link, &Frame::Refuse { incarnation: 0, reason: why.as_bytes() });
+            }
+        };
+        let from = self.members.me();
+        let (address, map) = (self.members.address(from).to_string(), &self.members.map().encode());
+        self.links.send_last(
+            link,
+            &Frame::Joined { from, address: address.as_bytes(), delay: delay.as_bytes(), map },
+        );
+    }
+
+    /// Takes the next step for a request. Returns its outcome once it has one.
+    fn advance_request(&mut self, now: Now, request: &mut Request) -> Option<Result<(), String>> {
+        let is_late = request.until <= now.mono;
+        match self.cluster.plan(&request.change, &self.change_progress()) {
+            Ok(None) if self.membership.unsaved.is_none() || is_late => return Some(Ok(())),
+            _ if is_late && request.is_suggested => return Some(Err(IN_DOUBT.to_owned())),
             Err(Objection::Refused(why)) if !request.is_suggested => {
-                Step::Reply(Err(format!("ERR {why}")))
+                return Some(Err(format!("ERR {why}")));
             }
             Err(Objection::Unavailable(why)) if is_late => {
-                Step::Reply(Err(format!("NOREPLICAS {why}")))
+                return Some(Err(format!("NOREPLICAS {why}")));
             }
-            Ok(None) | Err(_) => Step::Wait,
-        }
-    }
-
-    /// Whether the configuration needs no further step.
-    pub(crate) fn is_settled(&self) -> bool {
-        let map = self.members.map();
-        let is_steady = map.stage != Stage::Rescued && !map.is_changing();
-        is_steady && self.membership.accepted.is_none() && !has_moved(self.members)
-    }
-
-    /// Returns the configuration that this node should suggest next, if any, while the current one is not settled.
-    pub(crate) fn next_map(&self) -> Option<Map> {
-        let (map, me) = (self.members.map(), self.members.me());
-        let next = if let Some((_, accepted)) = &self.membership.accepted {
-            // The accepted proposal may have been chosen without anyone knowing.
-            Some(accepted.clone())
-        } else if has_moved(self.members) {
-            let planned = self.plan(&Change::Move(me, self.members.address(me).clone()));
-            planned.ok().flatten().filter(|_| self.votes())
-        } else {
-            let is_due = map.stage == Stage::Rescued || self.pending().is_none();
-            (is_due && self.raft.leads().is_some()).then(|| map.advanced())
-        };
-        next.map(|next| self.with_formation(next))
-    }
-
-    /// Returns the configuration to suggest for a join request, if any. A starting node only asks for the current
-    /// configuration. A node that wants to be added (`add`) repeats its request until the configuration lists it.
-    pub(crate) fn plan_join(
-        &self,
-        add: bool,
-        address: MemberAddress,
-    ) -> Result<Option<Map>, Objection> {
-        let answers = |id| id == self.members.me() || self.peers.in_reach().contains(id);
-        let why = match self.members.map().at(&address) {
-            Some(listed) if add && answers(listed.id) => {
-                format!("another node answers at {address}")
+            // A rescue needs no majority.
+            Ok(Some(map)) if map.stage == Stage::Rescued => self.adopt(now, map),
+            Ok(Some(map)) => {
+                request.is_suggested = true;
+                self.strong.suggest(&map);
             }
-            Some(listed) if add && listed.intent == Intent::Dead => {
-                format!("the last member at {address} is still being removed")
-            }
-            None if add => return self.plan(&Change::Add(address)),
-            Some(_) | None => return Ok(None),
-        };
-        Err(Objection::Unavailable(why))
+            Ok(None) | Err(_) => {}
+        }
+        None
     }
 
-    /// Returns the configuration that makes `change`, or `None` if the current one already reflects it.
-    fn plan(&self, change: &Change) -> Result<Option<Map>, Objection> {
-        if let Some(why) = self.voting.displacement(self.members.me(), self.peers) {
-            return Err(Objection::Refused(why.to_owned()));
+    /// Suggests the next step of the current change, or stops the periodic checks if nothing is left to do.
+    fn advance_change(&mut self, now: Now) {
+        let (is_listed, progress) = (!self.is_removed(), self.change_progress());
+        if is_listed && matches!(self.cluster.pending(&progress), Some(Pending::Away(_))) {
+            self.membership.since = now.mono;
         }
-        let (reached, count, needed) = self.peers.tally(self.votes());
-        if self.membership.is_removed(self.members)
-            && change.apply(self.membership.map(self.members), |_| false) == Ok(None)
-        {
-            return Ok(None);
-        }
-        if !self.voting.formation.has_formed() || self.membership.is_removed(self.members) {
-            return Err(Objection::Unavailable(
-                self.voting.recovery.refusal(self.peers, "").to_string(),
-            ));
-        }
-        if reached < needed && !matches!(change, Change::Rescue { .. }) {
-            return Err(Objection::Unavailable(format!(
-                "only {reached} of {count} nodes vote, {needed} needed; start what is down. If that is gone \
-                 for good: members rescue"
-            )));
-        }
-        if self.finds_no_leader && !matches!(change, Change::Rescue { .. }) {
-            return Err(Objection::Unavailable(NO_LEADER.to_owned()));
-        }
-        let answers = |id| id == self.members.me() || self.peers.in_reach().contains(id);
-        let Some(next) = change.apply(self.members.map(), answers).map_err(Objection::Refused)?
-        else {
-            return Ok(None);
-        };
-        let is_needed = |id| next.get(id).is_some_and(|member| member.intent != Intent::Dead);
-        let outdated =
-            self.members.peers().find(|id| is_needed(*id) && !self.membership.is_upgraded(*id));
-        Err(Objection::Refused(match (outdated, change) {
-            (Some(id), _) => {
-                format!(
-                    "{} ran an earlier release when it was last heard; upgrade it",
-                    self.members.name(id)
-                )
+        if is_listed && !self.cluster.is_settled() {
+            if let Some(map) = self.cluster.next_map(&progress) {
+                self.strong.suggest(&map);
             }
-            (_, Change::Rescue { .. }) if reached >= needed && !self.finds_no_leader => {
-                "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
-                 writes to database 2 that no other member has".to_owned()
-            }
-            (_, Change::Rescue { accepts_loss: false, .. }) => format!(
-                "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all, of any key, that did not reach {}; and deletes may \
-                 be undone. If the others still run, there are two clusters afterwards. If any of their disks can \
-                 be read, start a node from it instead. Otherwise turn them off for good, and repeat this with \
-                 --accept-loss",
-                next.names().join(" or ")
-            ),
-            _ => return Ok(Some(self.with_formation(next))),
-        }))
-    }
-
-    /// Fills in `formed` on the first membership change. The field identifies the bootstrap of the cluster that the
-    /// change belongs to.
-    fn with_formation(&self, mut map: Map) -> Map {
-        if map.formed == 0 {
-            let identity =
-                self.peers.standing.identity(self.members.map()).map(ClusterIdentity::to_bits);
-            map.formed =
-                identity.or_else(|| self.voting.formation.known_ids().max()).unwrap_or_default();
+        } else if self.membership.requests.is_empty() && self.membership.unsaved.is_none() {
+            self.membership.due_at = None;
         }
-        map
     }
-}
-
-/// Responds to a node that asks to join, and closes its link.
-pub(crate) fn answer_join(ctx: &mut Exchange<'_>, link: LinkId, objection: Option<Objection>) {
-    let delay = match &objection {
-        None => &[],
-        Some(Objection::Unavailable(why)) => why.as_bytes(),
-        Some(Objection::Refused(why)) => {
-            return ctx
-                .links
-                .send_last(link, &Frame::Refuse { incarnation: 0, reason: why.as_bytes() });
-        }
-    };
-    let from = ctx.members.me();
-    let (address, map) = (ctx.members.address(from).to_string(), &ctx.members.map().encode());
-    ctx.links.send_last(link, &Frame::Joined { from, address: address.as_bytes(), delay, map });
 }

@@ -59,8 +59,3 @@ impl Peers {
         Some(members)
     }
 }
-
-/// Whether this node's address differs from its address in the configuration.
-pub(crate) fn has_moved(members: &Members) -> bool {
-    *members.address(members.me()) != members.own().address
-}

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use crate::{peers::repair::Unexpected, replica::Refused, wire::FrameError};
+use cluster::IdentityError;
 
 /// An error returned by a frame handler, which closes the link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,6 +57,15 @@ impl fmt::Display for Hangup {
 impl From<Unexpected> for Hangup {
     fn from(_: Unexpected) -> Self {
         Self::Unexpected
+    }
+}
+
+impl From<IdentityError> for Hangup {
+    fn from(error: IdentityError) -> Self {
+        match error {
+            IdentityError::Foreign => Self::Foreign,
+            IdentityError::Malformed => Self::Unexpected,
+        }
     }
 }
 

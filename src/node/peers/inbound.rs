@@ -6,7 +6,6 @@
 use crate::{
     LinkId,
     ctx::Exchange,
-    loss::NotVoting,
     peers::hangup::Hangup,
     peers::{
         Cursor, OldTableShown, Peer, Peers,
@@ -16,12 +15,10 @@ use crate::{
     wire::{Frame, FrameStep},
 };
 use base::{
-    members::ClusterIdentity,
     probe::{Hook, reached},
     record::{Db, NodeId, Record, Version},
 };
 use data::store::Store;
-use log::Entry;
 use net::Side;
 
 impl Peers {
@@ -73,15 +70,6 @@ impl Peers {
                 peer.say(&Frame::Ack { generation, pos });
             }
         }
-    }
-
-    /// Records that a peer does not vote. `why` is the numeric code of the reason.
-    pub(crate) fn on_waiting(&mut self, from: NodeId, why: u8) -> Result<(), Hangup> {
-        let why = NotVoting::of(why).ok_or(Hangup::Unexpected)?;
-        if let Some(peer) = self.get_mut(from) {
-            peer.waits = Some(why);
-        }
-        Ok(())
     }
 
     /// Records the last frame of a peer's log. `incarnation` returns the peer's incarnation on this link.
@@ -178,26 +166,6 @@ impl Exchange<'_> {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.answer_when_durable(wait, &Frame::Answer { id, answer });
         }
-    }
-
-    /// Handles the cluster identity that a peer has sent. Returns an error if this node has a different one.
-    pub(crate) fn on_cluster(&mut self, identity: u64) -> Result<(), Hangup> {
-        let identity = ClusterIdentity::from_bits(identity).ok_or(Hangup::Unexpected)?;
-        match self.peers.standing.identity(self.members.map()) {
-            Some(own) if own != identity => return Err(Hangup::Foreign),
-            None if self.members.map().is_first() => self.adopt_identity(identity),
-            Some(_) | None => {}
-        }
-        Ok(())
-    }
-
-    /// Adopts and logs a cluster identity. Peers receive it once it is synced, and before any data that this node
-    /// copies under it.
-    pub(crate) fn adopt_identity(&mut self, identity: ClusterIdentity) {
-        tracing::info!("this node is of cluster {identity}");
-        self.peers.standing.set_identity(identity);
-        self.replica.group_commit.log_before_talking(&Entry::Cluster { identity });
-        self.say_to_all(&Frame::Cluster { identity: identity.to_bits() });
     }
 }
 

@@ -12,7 +12,6 @@ use std::{
 use crate::{
     LinkId,
     client::admission::UsersTold,
-    loss::NotVoting,
     peers::{
         clock::Clock,
         duplicates::Callers,
@@ -20,9 +19,8 @@ use crate::{
         horizon::PeerHorizon,
         log_end::{Logs, PeerLogs},
         outbox::Outbox,
+        refill::Refill,
         repair::{Repair, RepairPass, Unexpected},
-        restored::BackupGuard,
-        standing::Standing,
     },
     relays::Relays,
     wire::Frame,
@@ -41,21 +39,17 @@ use net::{Backoff, Dialer};
 pub(crate) mod addresses;
 pub(crate) mod clock;
 mod duplicates;
-
-pub(crate) mod formation;
 pub(crate) mod hangup;
 pub(crate) mod health;
-pub(crate) mod hello;
 pub(crate) mod horizon;
 pub(crate) mod inbound;
 pub(crate) mod log_end;
 mod outbound;
 pub(crate) mod outbox;
 pub(crate) mod reach;
+pub(crate) mod refill;
 pub(crate) mod repair;
-mod restored;
 mod service;
-pub(crate) mod standing;
 pub(crate) mod timers;
 
 pub(crate) use service::{NO_PEER_MET, Service};
@@ -92,11 +86,7 @@ pub(crate) struct Peer {
     pub(crate) inbound: Option<LinkId>,
     /// The position up to which the peer's stream is applied.
     pub(crate) cursor: Cursor,
-    /// The id of the peer's data directory, if the cluster may be formed with it. `formed` is whether the peer votes.
-    pub(crate) directory_id: Option<u64>,
-    pub(crate) formed: bool,
-    /// Why the peer does not vote, if it has reported that on its current link.
-    pub(crate) waits: Option<NotVoting>,
+
     /// Frames to send on the link dialed by this node. `says` holds those for the link dialed by the peer.
     pub(crate) asks: Vec<u8>,
     pub(crate) says: Vec<u8>,
@@ -106,7 +96,7 @@ pub(crate) struct Peer {
     pub(crate) live: bool,
     /// When bytes last arrived on the link dialed by this node, as of the last heartbeat.
     pub(crate) heard: Instant,
-    /// Whether the peer votes.
+    /// Whether the peer votes. This, `voted` and `is_outdated` are copies of what the cluster knows.
     pub(crate) votes: bool,
     /// Whether the peer ran a release before Raft when it was last heard from.
     pub(crate) is_outdated: bool,
@@ -122,7 +112,7 @@ pub(crate) struct Peer {
     /// Whether the peer has completed a repair pass to this node during this node's incarnation.
     pub(crate) has_full_pass: bool,
     pub(crate) logs: Logs,
-    callers: Callers,
+    pub(crate) callers: Callers,
     pub(crate) users: UsersTold,
     pub(crate) health: HealthReports,
     pub(crate) horizon: PeerHorizon,
@@ -130,17 +120,6 @@ pub(crate) struct Peer {
     is_candidate: bool,
     /// Epoch of the last configuration that the peer has sent on the link that it dialed.
     pub(crate) epoch: u32,
-    /// The peer's progress report under this node's configuration, received on the current link.
-    pub(crate) report: Option<Report>,
-}
-
-/// A member's progress in a membership change.
-#[derive(Clone, Debug, Hash)]
-pub(crate) struct Report {
-    /// Whether the member has done its part of M7: its repair passes are complete.
-    pub(crate) shown: bool,
-    /// Size of the member's data.
-    pub(crate) bytes: u64,
 }
 
 /// How much of a peer's [old table](crate::replica::old_table) this node has merged.
@@ -179,9 +158,7 @@ impl Peer {
             repair_at: now.mono,
             inbound: None,
             cursor: Cursor::default(),
-            directory_id: None,
-            formed: false,
-            waits: None,
+
             asks: Vec::new(),
             says: Vec::new(),
             owed: VecDeque::new(),
@@ -202,7 +179,6 @@ impl Peer {
             horizon: PeerHorizon::default(),
             is_candidate: true,
             epoch: 1,
-            report: None,
         }
     }
 
@@ -265,7 +241,8 @@ impl Peer {
     /// Resets the state of the link dialed by this node, and drops the requests that were queued for it.
     fn on_link_gone(&mut self) {
         self.repair.on_close();
-        (self.live, self.votes, self.report) = (false, false, None);
+        self.live = false;
+        self.votes = false;
         self.all_are_strong = false;
         self.is_undecided = false;
         if self.old_table == OldTableShown::Asked {
@@ -358,11 +335,6 @@ impl Peer {
         self.live && self.votes
     }
 
-    /// Records whether the peer votes (`formed`). `directory_id` is 0 if the cluster may not be formed with its data.
-    pub(crate) fn on_formed(&mut self, directory_id: u64, formed: bool) {
-        (self.directory_id, self.formed) = ((directory_id != 0).then_some(directory_id), formed);
-    }
-
     /// Records that the peer has started a repair pass. `takes_old_table` is whether this node merges the old table
     /// from that pass.
     pub(crate) fn on_pass_begun(&mut self, takes_old_table: bool) {
@@ -435,8 +407,7 @@ pub(crate) struct Peers {
     pub(crate) has_shards: bool,
     pub(crate) relays: Relays,
     pub(crate) logs: PeerLogs,
-    pub(crate) standing: Standing,
-    pub(crate) backup_guard: BackupGuard,
+    pub(crate) refill: Refill,
 }
 
 impl Peers {
@@ -462,8 +433,7 @@ impl Peers {
             has_shards: false,
             relays: Relays::default(),
             logs: PeerLogs::default(),
-            standing: Standing::default(),
-            backup_guard: BackupGuard::default(),
+            refill: Refill::Done,
         }
     }
 
@@ -474,7 +444,7 @@ impl Peers {
         for id in members.peers() {
             let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, limits, now));
             peer.is_candidate = members.map().candidates().any(|candidate| candidate == id);
-            (peer.report, peer.watermark_told) = (None, LastTold::default());
+            peer.watermark_told = LastTold::default();
             peer.show_anew(now);
             self.all.push(peer);
         }

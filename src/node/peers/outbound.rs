@@ -124,15 +124,13 @@ impl Exchange<'_> {
         stale
     }
 
-    /// Resumes the session that the peer remembers, or starts a new one. Returns the position at which it is resumed,
-    /// or `None` for a new session.
+    /// Resumes the session that the peer remembers, or starts a new one. Returns whether it is resumed.
     pub(crate) fn begin_stream(
         &mut self,
         link: LinkId,
         to: NodeId,
         welcome: &Welcome,
-        votes: bool,
-    ) -> Result<Option<u64>, Hangup> {
+    ) -> Result<bool, Hangup> {
         let Welcome { incarnation, generation, pos, .. } = *welcome;
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
         let same = peer.peer_incarnation == incarnation && peer.generation == generation;
@@ -141,13 +139,22 @@ impl Exchange<'_> {
             reached(Hook::SessionBegun);
             peer.begin_session(incarnation);
         }
-        (peer.live, peer.votes, peer.ping_at) = (true, votes, self.now.mono);
+        peer.live = true;
+        peer.ping_at = self.now.mono;
         peer.horizon.on_welcome();
         self.links.set_side(link, Side::Dialed { to, live: true });
         self.links
             .send(link, &Frame::Begin { generation: peer.generation, pos: resumed.unwrap_or(0) });
         self.greet_with_horizon(link);
-        Ok(resumed)
+        tracing::info!(peer = %self.members.name(to), resumed = resumed > Some(0), "peer connected");
+        if self.peers.get(to).is_some_and(|peer| peer.repair.is_needed()) {
+            self.start_repair(to, link);
+        }
+        self.peers.tell_addresses(self.members);
+        if let Some(peer) = self.peers.get_mut(to) {
+            peer.ask_for_owed_pass();
+        }
+        Ok(resumed.is_some())
     }
 
     /// Starts a repair pass to a peer, on this node's live link to it.

@@ -1,4 +1,4 @@
-//! Logs when a member or a majority can't be reached, and when it can be again.
+//! Logs when a member or a majority can't be reached, when it can be again, and what keeps the cluster from continuing.
 
 use std::collections::BTreeMap;
 
@@ -13,25 +13,28 @@ use base::{
 pub(crate) struct ReachLog {
     majority: Reach,
     members: BTreeMap<NodeId, Reach>,
+    /// The obstacle that was logged last, and since when the current one has differed from it.
+    obstacle: Option<String>,
+    differs_since: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Reach {
     lost_since: Option<Instant>,
-    told: bool,
+    is_logged: bool,
 }
 
 impl Reach {
     /// Returns whether the member or majority is reachable, if that should be logged now. A loss is logged only after
-    /// the timeout `patience`, because a starting node takes a moment to reach the others.
-    fn on_look(&mut self, now: Instant, reached: bool, patience: Millis) -> Option<bool> {
+    /// `delay`, because a starting node takes a moment to reach the others.
+    fn on_look(&mut self, now: Instant, reached: bool, delay: Millis) -> Option<bool> {
         if reached {
             self.lost_since = None;
-            return std::mem::take(&mut self.told).then_some(true);
+            return std::mem::take(&mut self.is_logged).then_some(true);
         }
         let since = *self.lost_since.get_or_insert(now);
-        let news = !self.told && since + patience <= now;
-        self.told |= news;
+        let news = !self.is_logged && since + delay <= now;
+        self.is_logged |= news;
         news.then_some(false)
     }
 }
@@ -39,16 +42,10 @@ impl Reach {
 impl ReachLog {
     /// Logs changes in which members are reachable. Only for a node that votes; a node that does not logs other
     /// messages.
-    pub(crate) fn look(
-        &mut self,
-        now: Instant,
-        members: &Members,
-        peers: &Peers,
-        patience: Millis,
-    ) {
-        self.log_members(now, members, peers, patience);
+    pub(crate) fn look(&mut self, now: Instant, members: &Members, peers: &Peers, delay: Millis) {
+        self.log_members(now, members, peers, delay);
         let (reached, count, needed) = peers.tally(true);
-        match self.majority.on_look(now, reached >= needed, patience) {
+        match self.majority.on_look(now, reached >= needed, delay) {
             Some(true) => tracing::info!("majority reached again"),
             Some(false) => {
                 let gone = peers.iter().filter(|peer| !peer.votes_in_reach());
@@ -64,11 +61,24 @@ impl ReachLog {
         }
     }
 
-    fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, patience: Millis) {
+    /// Logs what keeps the cluster from continuing, once a change of that has lasted for `delay`. At a bootstrap the
+    /// first member votes a moment before the others.
+    pub(crate) fn log_obstacle(&mut self, now: Instant, obstacle: Option<String>, delay: Millis) {
+        if let Some(new) = obstacle.as_ref().filter(|_| obstacle != self.obstacle) {
+            if now < *self.differs_since.get_or_insert(now) + delay {
+                return;
+            }
+            tracing::warn!("all databases but 2 are stuck: {new}");
+        }
+        self.obstacle = obstacle;
+        self.differs_since = None;
+    }
+
+    fn log_members(&mut self, now: Instant, members: &Members, peers: &Peers, delay: Millis) {
         self.members.retain(|id, _| members.map().get(*id).is_some());
         for peer in peers.iter() {
             let (name, reach) = (members.name(peer.id), self.members.entry(peer.id).or_default());
-            match reach.on_look(now, peer.live, patience) {
+            match reach.on_look(now, peer.live, delay) {
                 Some(true) => tracing::info!(peer = %name, "member reached again"),
                 Some(false) => tracing::warn!(
                     peer = %name,
@@ -86,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lost_majority_is_told_once_and_its_return_too() {
+    fn a_lost_majority_is_is_logged_once_and_its_return_too() {
         let mut reach = Reach::default();
         let mut look =
             |ms: u64, reached| reach.on_look(Instant::from_micros(ms * 1000), reached, Millis(500));

@@ -2,7 +2,7 @@
 
 use data::command::{Spec, spec::Scope};
 
-const DISPLACED: &str = "NOREPLICAS this node may not have the data of its cluster, use another one; \
+const FENCED: &str = "NOREPLICAS this node may not have the data of its cluster, use another one; \
     STATUS says why; nothing read or written";
 const LEAVING: &str =
     "NOREPLICAS this node is leaving the cluster, use another one; nothing read or written";
@@ -17,9 +17,9 @@ pub(crate) enum Service {
     /// The node is a learner without data, and asks other members for the keys that it serves.
     Relayed,
     /// The node is leaving, and new writes would be lost with it (M7).
-    None,
-    /// The node is fenced, because it may not be the member that clients expect: see [`super::standing`].
-    Displaced,
+    Leaving,
+    /// The node is fenced, because it may not be the member that clients expect.
+    Fenced,
 }
 
 impl Service {
@@ -38,8 +38,8 @@ impl Service {
     pub(crate) const fn refusal(self) -> Option<&'static str> {
         match self {
             Self::Full | Self::Relayed => None,
-            Self::None => Some(LEAVING),
-            Self::Displaced => Some(DISPLACED),
+            Self::Leaving => Some(LEAVING),
+            Self::Fenced => Some(FENCED),
         }
     }
 }

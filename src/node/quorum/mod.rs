@@ -30,7 +30,7 @@ use crate::{
         tally::Report,
         task::{Stage, Task},
     },
-    recovery::refusal::Refusal,
+    refusal::Refusal,
     reply_to::{IN_DOUBT, ReplyTo},
     wire::{self, Frame},
 };

@@ -12,7 +12,7 @@ use crate::{
     ctx::{Ctx, Exchange},
     peers::{Peer, repair::Dead},
     quorum::Quorum,
-    recovery::Recovery,
+    refusal::Refusal,
     replica::{horizon::Step, removal::Removal},
     wire::Frame,
 };
@@ -20,13 +20,14 @@ use base::{
     probe::{Flaw, Hook, flawed, reached},
     record::{NodeId, Record},
 };
+use cluster::Cluster;
 
 /// The components that react to the horizon: a sweep removes the tombstones that it covers, and database 1 pauses while
 /// this node is behind it.
 pub(crate) struct HorizonParts<'a> {
     pub(crate) removal: &'a mut Removal,
     pub(crate) quorum: &'a mut Quorum,
-    pub(crate) recovery: &'a Recovery,
+    pub(crate) cluster: &'a Cluster,
 }
 
 impl HorizonParts<'_> {
@@ -67,7 +68,7 @@ impl HorizonParts<'_> {
 
     /// Pauses database 1 and aborts its operations, because peers may refuse their records and still acknowledge them.
     pub(super) fn pause_quorum(&mut self, ctx: &mut Exchange<'_>) {
-        let refusal = self.recovery.refusal(ctx.peers, "this node catches up with the others");
+        let refusal = Refusal::of(self.cluster, "this node catches up with the others");
 
         if self.quorum.votes() {
             self.quorum.stop_voting();
@@ -135,7 +136,7 @@ impl HorizonParts<'_> {
             horizon.confirm();
             ctx.replica.log_horizon();
         }
-        if self.recovery.votes() && !self.quorum.votes() {
+        if self.cluster.votes() && !self.quorum.votes() {
             self.quorum.start_voting(&mut ctx.narrow());
         }
     }

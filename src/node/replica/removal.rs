@@ -14,7 +14,6 @@
 use crate::{
     ctx::{Ctx, Exchange},
     peers::hangup::Hangup,
-    recovery::Recovery,
     replica::{
         self, Refused, Replica, SWEPT,
         unmerged::Unmerged,
@@ -31,6 +30,7 @@ use base::{
     record::{Db, NodeId, Record, Version},
     time::{Instant, Millis},
 };
+use cluster::Cluster;
 use data::store::{Found, PageCursor, Search, Store};
 use std::hash::{Hash, Hasher};
 
@@ -193,13 +193,13 @@ impl Removal {
     }
 
     /// Updates this node's own mark, and raises the watermark if something can then be removed.
-    pub(crate) fn look_at_watermark(&mut self, ctx: &mut Exchange<'_>, recovery: &Recovery) {
+    pub(crate) fn look_at_watermark(&mut self, ctx: &mut Exchange<'_>, cluster: &Cluster) {
         if ctx.replica.watermarks.is_whole() {
             let (incarnation, hlc) = (ctx.replica.incarnation(), ctx.replica.promise());
             let wait = ctx.replica.group_commit.wait_for_all();
             ctx.replica.watermarks.on_mark(ctx.members.me(), Mark { incarnation, hlc }, wait);
         }
-        let reach = watermark_reach(ctx.replica, recovery);
+        let reach = watermark_reach(ctx.replica, cluster);
         self.reach = reach.hlc;
         let higher = reach.hlc > ctx.replica.watermarks.watermark().hlc;
         // A node without peers does not wait, because it has no heartbeat that would call this function again.
@@ -214,7 +214,7 @@ impl Removal {
             must(
                 || {
                     incarnations()
-                        .all(|(member, incarnation)| !recovery.has_known_loss(member, incarnation))
+                        .all(|(member, incarnation)| !cluster.has_known_loss(member, incarnation))
                 },
                 "no watermark depends on what an incarnation that is over had applied",
             );
@@ -225,8 +225,8 @@ impl Removal {
     }
 
     /// Raises the watermark as far as possible, whether or not anything can then be removed.
-    pub(super) fn raise_watermark(&mut self, replica: &mut Replica, recovery: &Recovery) {
-        if replica.watermarks.raise(watermark_reach(replica, recovery)) {
+    pub(super) fn raise_watermark(&mut self, replica: &mut Replica, cluster: &Cluster) {
+        if replica.watermarks.raise(watermark_reach(replica, cluster)) {
             replica.log_watermark();
             self.begin();
         }
@@ -242,7 +242,7 @@ impl Removal {
     }
 
     /// Begins a sweep if a value has expired.
-    pub(crate) fn look_for_expired(&mut self, ctx: &mut Exchange<'_>, recovery: &Recovery) {
+    pub(crate) fn look_for_expired(&mut self, ctx: &mut Exchange<'_>, cluster: &Cluster) {
         if self.look_at.is_none_or(|at| at > ctx.now.mono) {
             return;
         }
@@ -256,7 +256,7 @@ impl Removal {
         }
         if ctx.members.len() == 1 {
             // In a larger cluster this happens with each heartbeat.
-            self.look_at_watermark(ctx, recovery);
+            self.look_at_watermark(ctx, cluster);
         }
     }
 
@@ -318,8 +318,8 @@ impl Removal {
     }
 }
 
-fn watermark_reach(replica: &Replica, recovery: &Recovery) -> Watermark {
-    replica.watermarks.reach(|member, incarnation| recovery.has_known_loss(member, incarnation))
+fn watermark_reach(replica: &Replica, cluster: &Cluster) -> Watermark {
+    replica.watermarks.reach(|member, incarnation| cluster.has_known_loss(member, incarnation))
 }
 
 /// Returns the time of the slowest clock that is known to be right, in Unix milliseconds. A value that expires by then

@@ -12,7 +12,6 @@
 use crate::{
     ctx::Exchange,
     peers::Peer,
-    recovery::Recovery,
     replica::{
         Refused,
         catch_up::HorizonParts,
@@ -27,6 +26,7 @@ use base::{
     record::NodeId,
     time::{Instant, Now},
 };
+use cluster::Cluster;
 use std::hash::{Hash, Hasher};
 
 /// The state of horizon rounds that is kept only in memory.
@@ -124,7 +124,7 @@ impl Rounds {
         // If two members coordinate at once, the higher round wins.
         let joined = self.attempt.as_ref().map_or(0, |attempt| attempt.round.hlc);
         let is_outdated = round.hlc <= ctx.replica.horizon.hlc() || round.hlc < joined;
-        if is_outdated || participants(ctx, parts.recovery) != Some(round.members) {
+        if is_outdated || participants(ctx, parts.cluster) != Some(round.members) {
             return;
         }
         if round.hlc > joined {
@@ -214,7 +214,7 @@ impl Rounds {
     }
 
     fn coordinate_round(&mut self, ctx: &mut Exchange<'_>, parts: &mut HorizonParts<'_>) {
-        let Some(members) = participants(ctx, parts.recovery) else { return };
+        let Some(members) = participants(ctx, parts.cluster) else { return };
         let coordinator = ctx.members.me();
         // The lowest bits distinguish the rounds of different coordinators.
         let hlc = (ctx.replica.clock() | 63) + 1 + coordinator.bit() as u64;
@@ -225,7 +225,7 @@ impl Rounds {
         reached(Hook::RoundJoined);
         ctx.replica.raise_clock(round.hlc);
         // The watermark lets returning members tell which of their records the others had.
-        parts.removal.raise_watermark(ctx.replica, parts.recovery);
+        parts.removal.raise_watermark(ctx.replica, parts.cluster);
         let has_shown = std::mem::replace(&mut self.has_shown, true);
         let mut ends = Vec::new();
         for peer in ctx.peers.iter_mut().filter(|peer| peer.live) {
@@ -244,7 +244,7 @@ impl Rounds {
         };
         let is_given_up = round.coordinator != ctx.members.me()
             && ctx.now.mono > asked_at + ctx.setup.timing.silence;
-        if is_given_up || participants(ctx, parts.recovery) != Some(round.members) {
+        if is_given_up || participants(ctx, parts.cluster) != Some(round.members) {
             return self.on_links_changed(ctx.now, &ctx.setup.timing);
         }
         let has = |(id, end): &(NodeId, u64)| {
@@ -297,11 +297,11 @@ impl Rounds {
 }
 
 /// Returns this node and its connected peers, or `None` if this node can't take part in a round among them.
-fn participants(ctx: &Exchange<'_>, recovery: &Recovery) -> Option<Votes> {
+fn participants(ctx: &Exchange<'_>, cluster: &Cluster) -> Option<Votes> {
     let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
     let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
     let members = ctx.peers.in_reach().with([ctx.members.me()].into_iter().collect());
-    let can = recovery.votes()
+    let can = cluster.votes()
             && !ctx.replica.horizon.is_behind()
             && ctx.peers.iter().all(fits)
             // For each acknowledged write of database 1, the participants must include a member that has it.

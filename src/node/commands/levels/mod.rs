@@ -15,6 +15,7 @@ use crate::{
         local,
     },
     conn::{Done, Wait},
+    refusal::Refusal,
     replica::{
         keyspace::{KeySearch, RandomSearch, Scan},
         records,
@@ -193,11 +194,7 @@ fn records(call: &mut Call<'_>, at: [u64; 3], reply: Reply<'_, '_>) -> Done {
         return Done::Now(None);
     } else if !node.votes() {
         // The replica of a node that does not vote may lack acknowledged writes.
-        node.voting
-            .recovery
-            .refusal(&node.peers, "this node does not vote")
-            .reply(true)
-            .write(reply);
+        Refusal::of(&node.cluster, "this node does not vote").reply(true).write(reply);
         return Done::Now(None);
     }
     records::write((&node.replica.store, node.replica.horizon_told(db)), db, at, reply);

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     LinkId,
-    recovery::refusal::Refusal,
+    refusal::Refusal,
     reply_to::{ReplyTo, TOO_LATE},
     strong::Setback,
 };

@@ -1,22 +1,21 @@
-//! Keeps a restored directory apart from a cluster that has formed without it.
+//! Keeps a restored directory apart from a cluster that was bootstrapped without it.
 //!
 //! A restore makes a new cluster. If a node still has its old directory, its newer records would replace those of the
-//! backup, directly or by way of an empty node that has copied them. So until the new cluster has formed, a restored
-//! node refuses links with nodes that know of another formation, and reports their names. A disaster recovery start
-//! needs all members, so it can't merge the two either.
+//! backup, directly or by way of an empty node that has copied them. So until the new cluster is bootstrapped, a
+//! restored node refuses links with nodes that know of another bootstrap, and reports their names. A disaster recovery
+//! start needs all members, so it can't merge the two either.
 //!
 //! If a majority still votes, the cluster is running, and the backup has only replaced one lost disk. Then the node
 //! recovers like an empty one.
 
-use crate::{
-    peers::hangup::Hangup,
-    wire::{self, Frame, Greeting, Hello},
-};
 use base::{
     members::{Members, Quorums, Votes},
     record::NodeId,
 };
-use net::Side;
+use net::{
+    Side,
+    wire::{self, Frame, Greeting, Hello},
+};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct BackupGuard {
@@ -35,7 +34,7 @@ impl BackupGuard {
         self.is_on
     }
 
-    /// Turns the guard on. Called when startup finds a restored directory with no trace of a formation.
+    /// Turns the guard on. Called when startup finds a restored directory with no trace of a bootstrap.
     pub(crate) const fn begin(&mut self, directory_id: u64) {
         (self.is_on, self.directory_id) = (true, directory_id);
     }
@@ -86,7 +85,7 @@ impl BackupGuard {
             );
             self.lift();
         } else if self.is_among(members.me(), theirs.directory_ids.iter().copied()) {
-            // This node restarted just as the formation was completing.
+            // This node restarted just as the bootstrap was completing.
             self.lift();
         } else if theirs.identity.is_some()
             || !theirs.directory_ids.is_empty()
@@ -97,32 +96,26 @@ impl BackupGuard {
             self.refused.retract(from);
             return None;
         } else {
-            // An earlier release reports its formation only after the hello.
+            // An earlier release reports its bootstrap only after the hello.
             return None;
         }
         self.advice(members)
     }
 
-    /// Returns an error, which closes the link, if this frame would make a restored node learn of another formation.
-    /// The peer is told the reason at its next hello.
-    pub(crate) fn admit(
-        &mut self,
-        me: NodeId,
-        side: Side,
-        frame: &Frame<'_>,
-    ) -> Result<(), Hangup> {
+    /// Returns false if this frame would make a restored node learn of another bootstrap.
+    pub(crate) fn admit(&mut self, me: NodeId, side: Side, frame: &Frame<'_>) -> bool {
         match (side, frame) {
             (Side::Accepted { from: Some(from), .. }, Frame::Formation { directory_ids }) => {
                 if self.is_among(me, wire::directory_ids(directory_ids).flatten()) {
                     self.lift();
-                    return Ok(());
+                    return true;
                 }
                 self.refused.add(from);
-                Err(Hangup::NotRestored)
+                false
             }
-            (_, Frame::Welcome(welcome)) if welcome.formed => Err(Hangup::NotRestored),
-            (_, Frame::Cluster { .. } | Frame::Map { .. }) => Err(Hangup::NotRestored),
-            _ => Ok(()),
+            (_, Frame::Welcome(welcome)) if welcome.formed => false,
+            (_, Frame::Cluster { .. } | Frame::Map { .. }) => false,
+            _ => true,
         }
     }
 

@@ -1,0 +1,281 @@
+//! Membership changes (`docs/reconfiguration.md`): which configuration comes next, and when it may (M5 to M7).
+//!
+//! The node that receives a request computes the next configuration, and suggests it to the leader until it is chosen.
+//! Members then report their progress, until the leader can propose the following step.
+
+use crate::{cluster::Cluster, rollback::has_moved, status::Event};
+use base::{
+    members::{Change, ClusterIdentity, Intent, Map, Member, MemberAddress, Quorums, Stage, Votes},
+    record::NodeId,
+};
+
+const NO_LEADER: &str = "no leader is elected: during a change or a disaster recovery start that takes more than a \
+    majority. Start what is down. If that is gone for good: members rescue";
+
+/// What the databases of this node know about a membership change.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Progress {
+    /// Whether this node has completed its repair passes under the current configuration (M7).
+    pub is_synced: bool,
+    pub is_leader: bool,
+    /// On a leader, the members that have yet to catch up with its log.
+    pub lagging: Votes,
+    /// Whether elections have been failing for a long time, although a quorum is reachable.
+    pub finds_no_leader: bool,
+}
+
+/// Why a change is not made.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Objection {
+    Refused(String),
+    /// The change can't be made at the moment, but may be possible later.
+    Unavailable(String),
+}
+
+/// What the next step of a change waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pending {
+    /// These members must become reachable and vote.
+    Away(Votes),
+    /// These learners are still recovering, that is, copying the data.
+    Copying(Votes),
+    /// These members have yet to complete their repair passes.
+    Passes(Votes),
+}
+
+/// The configuration, and the members' releases.
+impl Cluster {
+    /// Returns the newest configuration that this node knows.
+    #[inline]
+    #[must_use]
+    pub fn map(&self) -> &Map {
+        self.configuration.newest(self.peers.members.map())
+    }
+
+    /// Whether the newest configuration does not list this node.
+    #[must_use]
+    pub fn is_removed(&self) -> bool {
+        self.map().get(self.peers.me()).is_none()
+    }
+
+    /// Whether this node is removed or about to be, so that new writes would be lost with it (M7).
+    #[must_use]
+    pub fn is_leaving(&self) -> bool {
+        self.is_removed() || (self.map().stage == Stage::Joint && !self.peers.members.own().stays())
+    }
+
+    /// Whether a configuration belongs to another cluster, perhaps an earlier one with the same founding members.
+    #[must_use]
+    pub fn is_foreign(&self, map: &Map) -> bool {
+        let own = self.peers.members.map();
+        let is_other = match (self.identity(), ClusterIdentity::from_bits(map.formed)) {
+            _ if !own.is_first() => map.formed != own.formed,
+            (Some(ours), Some(theirs)) => ours != theirs,
+            (_, theirs) => {
+                let formed_ms = theirs.map_or(map.formed, ClusterIdentity::formed_ms);
+                // An accepted proposal can outlive all data directories that its proposer knew.
+                self.configuration.accepted().is_none_or(|accepted| accepted.formed != map.formed)
+                    && self.bootstrap.known_ids().min().is_some_and(|oldest| oldest > formed_ms)
+            }
+        };
+        map.cluster != own.cluster || is_other
+    }
+
+    /// Reports a chosen configuration that does not list this node.
+    pub fn handle_removed(&mut self, map: Map) {
+        // Only the last step of a graceful removal waits until the node has transferred its writes (M7).
+        let own = self.peers.members.map();
+        let is_last_step = own.stage == Stage::Joint && map.epoch == own.epoch + 1;
+        if is_last_step
+            && map.stage == Stage::Steady
+            && self.peers.members.own().intent == Intent::Leaves
+        {
+            tracing::info!(
+                "this node is removed from the cluster, and stops; it has handed over its data"
+            );
+        } else {
+            tracing::warn!(
+                "this node is removed from the cluster, and stops. Its data directory may hold the only \
+                 copy of acknowledged writes: save them with `quorate backup DIR FILE`"
+            );
+        }
+        self.configuration.on_removed(map);
+        self.advance(Event::Removed);
+    }
+
+    /// Whether this node may have been copying data from the members that `map` removes. A node that lost its
+    /// configuration with its disk may have copied from nodes that were removed long ago (M11).
+    #[must_use]
+    pub fn distrusts_removed(&self, map: &Map) -> bool {
+        self.is_waiting() && !self.has_merged() && map.stage != Stage::Rescued
+    }
+
+    /// Whether this directory has never been part of the cluster, and has had a hello from one of these members.
+    #[must_use]
+    pub fn is_new_and_has_met(&self, members: &[NodeId]) -> bool {
+        // Protocol versions are logged, so they also show the nodes that were met before a restart.
+        self.bootstrap.has_never_voted() && members.iter().any(|id| self.protocol_of(*id).is_some())
+    }
+
+    /// Returns the newest protocol version that a peer announced in its last hello.
+    #[must_use]
+    pub fn protocol_of(&self, member: NodeId) -> Option<u64> {
+        self.configuration.protocol(member)
+    }
+
+    /// Returns the cluster's protocol version: the newest one that no member is known to lack. It gates new features.
+    #[must_use]
+    pub fn protocol(&self) -> u64 {
+        self.configuration.common_protocol(self.peers.members.peers())
+    }
+
+    /// Whether a member last announced a protocol version that this release does not speak.
+    #[must_use]
+    pub fn is_outdated(&self, member: NodeId) -> bool {
+        self.configuration.is_outdated(member)
+    }
+}
+
+/// The steps of a change.
+impl Cluster {
+    /// Whether this node has a configuration of its own to suggest: one with its new address, or one that it accepted
+    /// before Raft.
+    #[must_use]
+    pub fn has_proposal(&self) -> bool {
+        self.configuration.accepted().is_some() || has_moved(&self.peers.members)
+    }
+
+    /// Whether the configuration needs no further step.
+    #[must_use]
+    pub fn is_settled(&self) -> bool {
+        let map = self.peers.members.map();
+        map.stage != Stage::Rescued && !map.is_changing() && !self.has_proposal()
+    }
+
+    /// Returns what the next step waits for, or `None` if it may be taken.
+    #[must_use]
+    pub fn pending(&self, progress: &Progress) -> Option<Pending> {
+        let (map, quorums) = (self.peers.members.map(), &self.peers.quorums);
+        let joining: Votes = map.those(Member::joins).collect();
+        let leaving: Votes = map.those(|member| member.intent == Intent::Leaves).collect();
+        let alive: Votes = map.those(|member| member.intent != Intent::Dead).collect();
+        let synced = self.peers.those(|peer| peer.report.is_some_and(|report| report.is_synced));
+        let synced = synced.with(Votes::from_iter(progress.is_synced.then(|| self.peers.me())));
+        let voting = self.voting();
+        let away = joining.with(leaving).without(self.peers.reachable());
+        let copying = joining.without(voting.without(progress.lagging));
+        if away.count() > 0 {
+            Some(Pending::Away(away))
+        } else if copying.count() > 0 {
+            Some(Pending::Copying(copying))
+        } else if !quorums.is_met(voting) || !Quorums::of(&map.advanced()).is_met(voting) {
+            Some(Pending::Away(alive.without(voting)))
+        } else if !quorums.is_met(synced.among(voting)) || !synced.includes(leaving) {
+            Some(Pending::Passes(alive.without(synced)))
+        } else {
+            None
+        }
+    }
+
+    /// Returns the configuration that this node should suggest next, if any, while the current one is not settled.
+    #[must_use]
+    pub fn next_map(&self, progress: &Progress) -> Option<Map> {
+        let members = &self.peers.members;
+        let next = if let Some(accepted) = self.configuration.accepted() {
+            // The accepted proposal may have been chosen without anyone knowing.
+            Some(accepted.clone())
+        } else if has_moved(members) {
+            let change = Change::Move(members.me(), members.address(members.me()).clone());
+            self.plan(&change, progress).ok().flatten().filter(|_| self.votes())
+        } else {
+            let is_due = members.map().stage == Stage::Rescued || self.pending(progress).is_none();
+            (is_due && progress.is_leader).then(|| members.map().advanced())
+        };
+        next.map(|next| self.with_identity(next))
+    }
+
+    /// Returns the configuration to suggest for a node that asks to be added, or `None` if it is listed already.
+    ///
+    /// # Errors
+    /// If the node can't be added, now or ever.
+    pub fn plan_join(
+        &self,
+        address: MemberAddress,
+        progress: &Progress,
+    ) -> Result<Option<Map>, Objection> {
+        let why = match self.peers.members.map().at(&address) {
+            Some(listed) if self.peers.reachable().contains(listed.id) => {
+                format!("another node answers at {address}")
+            }
+            Some(listed) if listed.intent == Intent::Dead => {
+                format!("the last member at {address} is still being removed")
+            }
+            Some(_) => return Ok(None),
+            None => return self.plan(&Change::Add(address), progress),
+        };
+        Err(Objection::Unavailable(why))
+    }
+
+    /// Returns the configuration that makes `change`, or `None` if the current one already reflects it.
+    ///
+    /// # Errors
+    /// If the change can't be made, now or ever.
+    pub fn plan(&self, change: &Change, progress: &Progress) -> Result<Option<Map>, Objection> {
+        if let Some(why) = self.fence_reason() {
+            return Err(Objection::Refused(why.to_owned()));
+        }
+        let members = &self.peers.members;
+        let (reached, count, needed) = self.peers.quorums.tally(self.voting());
+        if self.is_removed() && change.apply(self.map(), |_| false) == Ok(None) {
+            return Ok(None);
+        }
+        if !self.is_bootstrapped() || self.is_removed() {
+            return Err(Objection::Unavailable(self.unavailability().unwrap_or_default()));
+        }
+        if reached < needed && !matches!(change, Change::Rescue { .. }) {
+            return Err(Objection::Unavailable(format!(
+                "only {reached} of {count} nodes vote, {needed} needed; start what is down. If that is gone \
+                 for good: members rescue"
+            )));
+        }
+        if progress.finds_no_leader && !matches!(change, Change::Rescue { .. }) {
+            return Err(Objection::Unavailable(NO_LEADER.to_owned()));
+        }
+        let answers = |id| self.peers.reachable().contains(id);
+        let Some(next) = change.apply(members.map(), answers).map_err(Objection::Refused)? else {
+            return Ok(None);
+        };
+        let is_needed = |id| next.get(id).is_some_and(|member| member.intent != Intent::Dead);
+        let outdated = members.peers().find(|id| is_needed(*id) && self.is_outdated(*id));
+        Err(Objection::Refused(match (outdated, change) {
+            (Some(id), _) => {
+                format!(
+                    "{} ran an earlier release when it was last heard; upgrade it",
+                    members.name(id)
+                )
+            }
+            (_, Change::Rescue { .. }) if reached >= needed && !progress.finds_no_leader => {
+                "a majority votes, so no rescue is needed; use: members remove ID --dead. That loses only the \
+                 writes to database 2 that no other member has".to_owned()
+            }
+            (_, Change::Rescue { accepts_loss: false, .. }) => format!(
+                "A RESCUE CAN LOSE ACKNOWLEDGED WRITES: all, of any key, that did not reach {}; and deletes may \
+                 be undone. If the others still run, there are two clusters afterwards. If any of their disks can \
+                 be read, start a node from it instead. Otherwise turn them off for good, and repeat this with \
+                 --accept-loss",
+                next.names().join(" or ")
+            ),
+            _ => return Ok(Some(self.with_identity(next))),
+        }))
+    }
+
+    /// Fills in `formed` on the first membership change. The field identifies the bootstrap of the cluster that the
+    /// change belongs to.
+    fn with_identity(&self, mut map: Map) -> Map {
+        if map.formed == 0 {
+            let identity = self.identity().map(ClusterIdentity::to_bits);
+            map.formed = identity.or_else(|| self.bootstrap.known_ids().max()).unwrap_or_default();
+        }
+        map
+    }
+}

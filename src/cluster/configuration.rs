@@ -1,0 +1,94 @@
+//! The logged facts about the membership besides the configuration in use: a newer configuration, a proposal from
+//! before Raft, and the protocol version of each member.
+
+use std::collections::BTreeMap;
+
+use base::{
+    members::Map,
+    record::{Ballot, NodeId},
+};
+use log::Entry;
+use net::wire::{PROTOCOL_NEWEST, PROTOCOL_PREVIOUS};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Configuration {
+    /// The newest chosen configuration, if it is not the one that this node runs with. That is the case while the log
+    /// is replayed, and permanently if it does not list this node.
+    newer: Option<Map>,
+    /// A proposal for the next configuration that this node accepted while it ran a release before Raft.
+    accepted: Option<(Ballot, Map)>,
+    /// By peer: the newest protocol version that it announced in its last hello.
+    protocols: BTreeMap<NodeId, u64>,
+}
+
+impl Configuration {
+    /// Replays a configuration from the log. It is chosen if it has no ballot. `own` is the one in use.
+    pub(crate) fn replay(&mut self, own: &Map, ballot: Ballot, map: Map) {
+        if ballot != Ballot::NONE {
+            let is_later =
+                |(known, old): &(Ballot, Map)| (map.epoch, ballot) >= (old.epoch, *known);
+            if self.accepted.as_ref().is_none_or(is_later) {
+                self.accepted = Some((ballot, map));
+            }
+        } else if map.epoch > own.epoch && map.epoch >= self.newest(own).epoch {
+            self.newer = Some(map);
+        }
+    }
+
+    pub(crate) fn write_checkpoint(&self, own: &Map, out: &mut Vec<u8>) {
+        let chosen = self.newest(own);
+        if !chosen.is_first() {
+            Entry::Map { ballot: Ballot::NONE, map: &chosen.encode() }.encode(out);
+        }
+        if let Some((ballot, map)) = &self.accepted {
+            Entry::Map { ballot: *ballot, map: &map.encode() }.encode(out);
+        }
+        for (&member, &version) in &self.protocols {
+            Entry::Protocol { member, version }.encode(out);
+        }
+    }
+
+    /// Records that the node `me` now runs with this configuration.
+    pub(crate) fn on_adopted(&mut self, me: NodeId, map: &Map) {
+        self.newer.take_if(|newer| newer.get(me).is_some());
+        self.accepted.take_if(|(_, accepted)| accepted.epoch <= map.epoch);
+        self.protocols.retain(|id, _| map.get(*id).is_some());
+    }
+
+    /// Records a chosen configuration that does not list this node.
+    pub(crate) fn on_removed(&mut self, map: Map) {
+        self.newer = Some(map);
+    }
+
+    /// Records a member's protocol version. Returns whether it has changed.
+    pub(crate) fn on_protocol(&mut self, member: NodeId, version: u64) -> bool {
+        self.protocols.insert(member, version) != Some(version)
+    }
+
+    #[inline]
+    pub(crate) fn newest<'a>(&'a self, own: &'a Map) -> &'a Map {
+        self.newer.as_ref().unwrap_or(own)
+    }
+
+    pub(crate) fn accepted(&self) -> Option<&Map> {
+        self.accepted.as_ref().map(|(_, map)| map)
+    }
+
+    pub(crate) fn protocol(&self, member: NodeId) -> Option<u64> {
+        self.protocols.get(&member).copied()
+    }
+
+    pub(crate) fn knows_protocols(&self) -> bool {
+        !self.protocols.is_empty()
+    }
+
+    /// Whether a member's last hello announced a version that this release does not speak.
+    pub(crate) fn is_outdated(&self, member: NodeId) -> bool {
+        self.protocol(member).is_some_and(|version| version < PROTOCOL_PREVIOUS.into())
+    }
+
+    /// Returns the lowest version that these members or this node speak. Members of unknown version don't count.
+    pub(crate) fn common_protocol(&self, members: impl Iterator<Item = NodeId>) -> u64 {
+        members.filter_map(|member| self.protocol(member)).fold(PROTOCOL_NEWEST.into(), u64::min)
+    }
+}

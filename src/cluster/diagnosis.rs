@@ -1,0 +1,246 @@
+//! Explains why a node is refused as a member, why this node serves no requests, and what keeps the cluster from
+//! continuing. The texts appear in log messages, error replies and INFO.
+
+use crate::{
+    cluster::Cluster,
+    disaster,
+    peers::{NotVoting, Output, Peer},
+    status::Status,
+};
+use base::{members::Votes, record::NodeId};
+use net::wire::{Greeting, Hello, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_PREVIOUS};
+
+/// A node that has sent a hello.
+#[derive(Debug)]
+pub struct Caller<'a> {
+    pub hello: Hello<'a>,
+    pub greeting: Greeting,
+    /// The caller's address, escaped for log messages.
+    pub name: String,
+}
+
+impl<'a> Caller<'a> {
+    /// Returns `None` if the hello's greeting is malformed.
+    #[must_use]
+    pub fn new(hello: Hello<'a>) -> Option<Self> {
+        let greeting = Greeting::decode(hello.protocol, hello.members)?;
+        let listed =
+            || greeting.names.get(hello.from.index()).filter(|name| !name.is_empty()).cloned();
+        let name = greeting.address.as_ref().map(ToString::to_string).or_else(listed);
+        let name = name.as_deref().unwrap_or("the caller").escape_debug().to_string();
+        Some(Self { hello, greeting, name })
+    }
+}
+
+/// Callers.
+impl Cluster {
+    /// Returns why a caller can't belong to this cluster, or `None` if it can. The reason names both nodes, because
+    /// both log it. `slots` is this node's number of slots, and `needs_newest` whether its log has entries that the
+    /// previous release can't read.
+    pub fn handle_caller(
+        &mut self,
+        caller: &Caller<'_>,
+        slots: u32,
+        needs_newest: bool,
+        wall_ms: u64,
+    ) -> Option<String> {
+        let Caller { hello, greeting, name } = caller;
+        if self.guards_backup()
+            && let Some(reason) =
+                self.backup_guard.objection(&self.peers.members, name, hello, greeting)
+        {
+            return Some(reason);
+        }
+        let (own, cluster_id) =
+            (self.peers.members.own().name.clone(), self.peers.members.cluster_id());
+        if hello.protocol != PROTOCOL || greeting.newest < PROTOCOL_PREVIOUS {
+            let is_member = hello.cluster == cluster_id && self.peer(hello.from).is_some();
+            if is_member && greeting.newest < PROTOCOL_PREVIOUS {
+                self.handle_protocol(hello.from, greeting.newest.into());
+            }
+            return Some(format!(
+                "{name} uses version {} of the protocol between nodes, and {own} uses version \
+                 {PROTOCOL_NEWEST}; upgrade the older one",
+                greeting.newest
+            ));
+        }
+        if greeting.newest < PROTOCOL_NEWEST && needs_newest {
+            return Some(format!(
+                "{name} runs a release that can't take the large requests in this cluster's log; upgrade it"
+            ));
+        }
+        if hello.cluster != cluster_id || hello.slots != slots {
+            // Nodes that don't vote yet may just have been given different member lists.
+            if hello.formed && greeting.names.contains(&own) {
+                self.on_claimed(caller, wall_ms);
+            }
+            return Some(format!(
+                "{name} was started for cluster {:016x} ({}; {} slots), and {own} for cluster \
+                 {cluster_id:016x} ({}; {slots} slots); start all nodes with the same list, and later ones with --join",
+                hello.cluster,
+                greeting.names.join(", ").escape_debug(),
+                hello.slots,
+                self.peers.members.names().join(", "),
+            ));
+        }
+        let ours = self.provenance();
+        let has_foreign_map = greeting.map.as_ref().is_some_and(|map| self.is_foreign(map));
+        if !has_foreign_map && !ours.is_foreign(self.peers.me(), (hello.from, &greeting.provenance))
+        {
+            return None;
+        }
+        self.identity.on_replaced(hello.from);
+        self.on_claimed(caller, wall_ms);
+        Some(format!(
+            "{name} has the data of {}, and {own} those of {}, at the same addresses; stop the one \
+             that is wrong, move its directory aside, and start it with --join",
+            greeting.provenance.describe(wall_ms),
+            ours.describe(wall_ms)
+        ))
+    }
+
+    /// Records that the caller's cluster considers this node one of its members.
+    fn on_claimed(&mut self, caller: &Caller<'_>, wall_ms: u64) {
+        let ours = self.is_bootstrapped().then(|| self.provenance().describe(wall_ms));
+        self.identity.on_claimed(&caller.name, &caller.greeting.provenance.describe(wall_ms), ours);
+        self.peers.push(Output::FenceChanged);
+    }
+}
+
+/// This node and its cluster.
+impl Cluster {
+    /// Returns why this node can't serve requests that need a majority, or `None` if it votes and reaches one.
+    #[must_use]
+    pub fn unavailability(&self) -> Option<String> {
+        Some(if self.is_empty_learner() {
+            "this node is joining the cluster".to_owned()
+        } else if let Some(obstacle) = self.obstacle() {
+            obstacle
+        } else if self.is_restoring() {
+            self.not_bootstrapped("merging the restored backups")
+        } else if self.is_recovering() {
+            "this node is fetching the writes that it lost from its peers".to_owned()
+        } else if matches!(self.status(), Status::Checking { .. }) {
+            "this node is asking its peers whether it has lost writes".to_owned()
+        } else if !self.votes() {
+            self.not_bootstrapped("waiting until all nodes are connected to each other")
+        } else if self.peers.quorums.is_met(self.voting()) {
+            return None;
+        } else {
+            let (reached, count, needed) = self.peers.quorums.tally(self.voting());
+            format!("only {reached} of {count} nodes reachable, {needed} needed")
+        })
+    }
+
+    /// Describes what keeps the cluster from continuing, and what to do about it, if that needs an operator or members
+    /// that are down.
+    #[must_use]
+    pub fn obstacle(&self) -> Option<String> {
+        self.backup_guard
+            .advice(&self.peers.members)
+            .or_else(|| self.outdated_majority())
+            .or_else(|| self.too_many_losses())
+    }
+
+    fn is_restoring(&self) -> bool {
+        !self.votes() && disaster::is_restore(&self.peers, self.status().reason())
+    }
+
+    /// Names the members that must connect before the bootstrap, or gives `otherwise` if all are connected.
+    fn not_bootstrapped(&self, otherwise: &str) -> String {
+        match self.peers.names(|peer| !peer.is_connected) {
+            missing if missing.is_empty() => format!("the cluster has not formed yet: {otherwise}"),
+            missing => format!("the cluster has not formed yet: waiting for {missing}"),
+        }
+    }
+
+    /// Names the members that run a release before Raft, if there is no majority without them.
+    fn outdated_majority(&self) -> Option<String> {
+        let names = self.peers.names(|peer| self.is_outdated(peer.id));
+        (!names.is_empty() && !self.peers.quorums.is_met(self.peers.reachable())).then(|| {
+            format!(
+                "this node is upgraded, and waits for {names}, which ran an earlier release when last heard; \
+                 upgrade them now"
+            )
+        })
+    }
+
+    /// Says what to do if members have lost too much data for a recovery, or if this node's recovery lacks voters.
+    fn too_many_losses(&self) -> Option<String> {
+        let (peers, own) = (&self.peers, self.status().reason());
+        let (voters, count, _) = peers.quorums.tally(peers.those(|peer| peer.votes));
+        let lost = peers
+            .those(Peer::is_waiting)
+            .with(Votes::from_iter((!self.votes()).then(|| peers.me())));
+        // During a membership change, the new voter set counts if too few of its members have kept their data, and
+        // otherwise the old set.
+        let (intact, all, _) = peers.quorums.tally(peers.quorums.voters().without(lost));
+        // In a cluster of two, either member has everything that is committed (L11).
+        let needed_of = |count: usize| if count == 2 { 1 } else { count / 2 + 1 };
+        let (needed, is_stuck) = (needed_of(count), intact < needed_of(all));
+        let is_affected = if self.votes() {
+            is_stuck
+        } else {
+            voters < needed
+                && (self.is_recovering()
+                    || peers.reasons(own).any(|(_, why)| why != NotVoting::Empty))
+        };
+        if !is_affected || self.is_restoring() {
+            return None;
+        }
+        let stuck =
+            format!("{} of {all} nodes may have lost writes, too many to recover", all - intact);
+        let absent = peers.names(|peer| !peer.votes && !peer.is_waiting());
+        if !absent.is_empty() {
+            return Some(if is_stuck {
+                format!("{stuck}; a disaster recovery start waits for {absent}")
+            } else {
+                format!(
+                    "this node may have lost writes and needs {needed} that vote, reached {voters}: \
+                     waiting for {absent}"
+                )
+            });
+        }
+        let voting = if self.votes() {
+            peers.members.name(peers.me()).to_owned()
+        } else {
+            peers.names(|peer| peer.votes)
+        };
+        if !voting.is_empty() {
+            return Some(format!(
+                "{stuck}; if their directories are the right ones, restart {voting} with --cold-start to go on \
+                 from all disks, without the writes that none of them has"
+            ));
+        }
+        let advice = disaster::blockers(peers, own)
+            .into_iter()
+            .map(|(member, why)| self.advice(member, why));
+        match Vec::from_iter(advice).join("; ") {
+            advice if advice.is_empty() => {
+                Some(format!("{stuck}; a disaster recovery start is under way"))
+            }
+            advice => Some(format!("{stuck}; a disaster recovery start waits: {advice}")),
+        }
+    }
+
+    /// Says what to do about a member whose data keeps a disaster recovery start from beginning.
+    fn advice(&self, member: NodeId, why: NotVoting) -> String {
+        let name = self.peers.members.name(member);
+        match why {
+            NotVoting::Empty => format!(
+                "{name} has no data (is its directory the right one? if so, restart the others \
+                 with --cold-start)"
+            ),
+            NotVoting::Restored => format!(
+                "{name} has the data of a backup or an unfinished copy (to complete a restore, \
+                 move the files of the others aside; --cold-start on those goes on from their \
+                 strong databases instead, and merges databases 1 and 2)"
+            ),
+            NotVoting::Damaged | NotVoting::UnsyncedTail | NotVoting::Requested => {
+                format!(
+                    "{name} was repaired (restart it with --cold-start to go on without what it lost)"
+                )
+            }
+        }
+    }
+}
