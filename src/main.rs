@@ -55,7 +55,7 @@
 //!    gives it to the client at the end of a turn.
 //!
 //! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
-//! rules of `docs/reconfiguration.md` (M2), which `node/membership/` follows.
+//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/membership/` follow.
 //!
 //! # Crates
 //!
@@ -67,6 +67,8 @@
 //! | [`data`] | tables, changes and their undo, commands, users, Lua: Redis as a pure library | nodes, logs |
 //! | `raft` | consensus: elections, replication, read indexes, changes of the voters | keys, commands, links, files |
 //! | [`log`] | frames, segments, checkpoints, backups | commands, peers |
+//! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
+//! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
 //! | [`node`] | connections, peers, the strong databases, databases 1 and 2, members, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |

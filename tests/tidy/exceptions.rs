@@ -44,7 +44,6 @@ pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
     ("sim/src/page", 3),
     ("src/data/lua", 10),
     ("src/node/conn", 9),
-    ("src/node/recovery", 3),
 ];
 
 /// Panics unless `allowed` covers all `found` offences. `advice` says how to remove one.
