@@ -7,17 +7,19 @@
 //! | [`Dialer`], [`Target`] | the attempts to connect to a member or a shard |
 //! | [`Table`] | open links by their ids, and which of them have output |
 //! | [`Links`] | the links between members, and their handshakes |
+//! | [`LinkPair`] | the two links with one member: when to dial and ping, and the frames queued for them |
 //! | [`wire`] | the frames between members, and the versions of the protocol |
 //! | [`messages!`], [`codec!`] | the tables from which the type and the codec of every message are derived |
 //! | [`encoding`] | the encodings of fields |
 //! | [`golden`] | the test that keeps the bytes of a message from changing |
 //!
-//! When to ping is left to the owner of a link. Members ping with every heartbeat, while a node pings an idle shard
-//! rarely, because it has a link to each of them.
+//! Members ping each other with every heartbeat. When to ping a shard is left to the owner of that link: a node has one
+//! to each shard, so it pings the idle ones rarely.
 
 pub use dial::{Backoff, DialStep, Dialer, Target};
 pub use link::{Input, Link, Priority};
 pub use members::{Links, PeerLink, Side};
+pub use pair::LinkPair;
 pub use table::{LinkId, Table};
 
 pub mod encoding;
@@ -30,4 +32,5 @@ mod dial;
 mod link;
 mod macros;
 mod members;
+mod pair;
 mod table;

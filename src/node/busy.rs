@@ -70,7 +70,7 @@ impl Node {
             && self
                 .peers
                 .get(busy.member)
-                .is_some_and(|peer| peer.cursor.incarnation == busy.incarnation);
+                .is_some_and(|peer| peer.stream.cursor.incarnation == busy.incarnation);
         if is_member {
             self.be_patient(now.mono, Votes::from_iter([busy.member]));
             self.with_strong(now, |strong, turn| strong.on_busy(turn, busy.member, busy.request));

@@ -33,7 +33,7 @@ impl Claims<'_> {
         }
         let linked = |donor| {
             let peer = self.peers.iter().find(|peer| peer.id == donor);
-            peer.is_some_and(|peer| peer.inbound.is_some())
+            peer.is_some_and(|peer| peer.links.accepted().is_some())
         };
         if watermarks.awaited().is_some_and(|donor| !linked(donor)) {
             return Some("it waits for the GC watermark of a member that is not connected");
@@ -93,7 +93,7 @@ impl Claims<'_> {
     /// and the position.
     #[must_use]
     pub fn applied(&self, peer: NodeId) -> Option<(u64, u64, u64)> {
-        let cursor = self.peers.iter().find(|other| other.id == peer)?.cursor;
+        let cursor = self.peers.iter().find(|other| other.id == peer)?.stream.cursor;
         Some((cursor.incarnation, cursor.generation, cursor.pos))
     }
 

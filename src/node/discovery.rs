@@ -129,7 +129,7 @@ impl Node {
         // only peers that were heard from recently count.
         let lately = Millis(self.setup.timing.silence.0 / 2);
         let is_heard = |peer: &&Peer| {
-            let link = peer.link().and_then(|link| self.links.peer(link));
+            let link = peer.links.dialed().and_then(|link| self.links.peer(link));
             peer.votes_in_reach()
                 && link.is_some_and(|open| now.mono < open.link.alive_at() + lately)
         };

@@ -136,7 +136,7 @@ impl Node {
                 }
                 if let Side::Accepted { from, .. } = side {
                     let peer = from.and_then(|from| self.peers.get_mut(from));
-                    peer.ok_or(Hangup::Unexpected)?.epoch = map.epoch;
+                    peer.ok_or(Hangup::Unexpected)?.stream.epoch = map.epoch;
                 }
                 self.adopt(now, map);
             }
@@ -209,7 +209,7 @@ impl Node {
                 let incarnations = incarnations.ok_or(Hangup::Unexpected)?;
                 ctx.replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
                 if let Some(peer) = ctx.peers.get_mut(from).filter(|_| is_answer) {
-                    peer.horizon.on_told(hlc, behind);
+                    peer.stream.horizon.on_told(hlc, behind);
                 }
                 if parts.on_horizon(ctx, from, hlc) {
                     self.on_fallen_behind(now);
@@ -224,7 +224,7 @@ impl Node {
             (Frame::Prepared { hlc }, false) => rounds.on_prepared(ctx, from, hlc),
             (Frame::RoundOver { hlc }, true) => Rounds::on_round_over(ctx, parts, from, hlc),
             (Frame::ShowAll, false) => {
-                ctx.peers.get_mut(from).into_iter().for_each(|peer| peer.show_anew(now));
+                ctx.peers.get_mut(from).into_iter().for_each(|peer| peer.stream.show_anew(now));
             }
             _ => return Err(Hangup::Unexpected),
         }
@@ -335,7 +335,8 @@ impl Node {
                 });
             }
             Frame::Recover { nonce } => {
-                let incarnation = self.peers.get(from).map_or(0, |peer| peer.cursor.incarnation);
+                let incarnation =
+                    self.peers.get(from).map_or(0, |peer| peer.stream.cursor.incarnation);
                 self.with_cluster(now, |cluster, _, _| {
                     cluster.handle_recover(from, incarnation, nonce)
                 });
@@ -347,7 +348,7 @@ impl Node {
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
             Frame::Logged { last } => {
-                ctx.peers.on_logged(from, last, |peer| peer.cursor.incarnation)
+                ctx.peers.on_logged(from, last, |peer| peer.stream.cursor.incarnation)
             }
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, false), (is_last, part))?
@@ -421,7 +422,9 @@ impl Node {
                 quorum.on_full_answers(ctx, from, id, records)?;
             }
             Frame::Flushed { db: Db::QUORUM, version } => Quorum::on_flushed(ctx, version),
-            Frame::Logged { last } => ctx.peers.on_logged(from, last, |peer| peer.peer_incarnation),
+            Frame::Logged { last } => {
+                ctx.peers.on_logged(from, last, |peer| peer.stream.peer_incarnation)
+            }
             Frame::Strong { is_last, part } => {
                 self.on_strong(now, (from, true), (is_last, part))?
             }

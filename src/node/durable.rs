@@ -122,7 +122,7 @@ impl Node {
         self.strong.on_written(now.mono, &mut self.rng);
         self.admin.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
-            let dialed = self.peers.iter().filter_map(|peer| peer.link());
+            let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.links.mark_dirty(link));
         }

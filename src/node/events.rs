@@ -91,8 +91,10 @@ impl Node {
     fn on_link_gone(&mut self, now: Now, link: LinkId, side: Side) {
         match side {
             Side::Accepted { from: Some(from), .. } => {
-                if let Some(peer) = self.peers.get_mut(from).filter(|p| p.inbound == Some(link)) {
-                    peer.inbound = None;
+                if let Some(peer) =
+                    self.peers.get_mut(from).filter(|p| p.links.accepted() == Some(link))
+                {
+                    peer.links.replace_accepted(None);
                     self.strong.on_silenced(now.mono, from, &mut self.rng);
                     self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
@@ -101,7 +103,8 @@ impl Node {
             }
             Side::Accepted { from: None, .. } => {}
             Side::Dialed { to, live } => {
-                let Some(peer) = self.peers.get_mut(to).filter(|peer| peer.link() == Some(link))
+                let Some(peer) =
+                    self.peers.get_mut(to).filter(|peer| peer.links.dialed() == Some(link))
                 else {
                     return;
                 };
@@ -143,10 +146,10 @@ impl Node {
     /// incarnation dialed, which may still deliver frames.
     pub(crate) fn on_welcomed_anew(&mut self, now: Now, from: NodeId, incarnation: u64) {
         let Some(peer) = self.peers.get_mut(from) else { return };
-        if incarnation <= peer.cursor.incarnation {
+        if incarnation <= peer.stream.cursor.incarnation {
             return;
         }
-        let outdated = peer.inbound.take();
+        let outdated = peer.links.replace_accepted(None);
         peer.forget_acks();
         self.on_restarted(from, incarnation);
         outdated.into_iter().for_each(|link| self.drop_inbound(now, from, link));
@@ -162,9 +165,9 @@ impl Node {
         self.replica.outlive(incarnation);
         self.cluster.handle_renumbered(self.replica.incarnation());
         self.actions.push_back(Action::SaveIncarnation);
-        let links = self.peers.iter().flat_map(|peer| [peer.link(), peer.inbound]);
+        let links = self.peers.iter().flat_map(|peer| [peer.links.dialed(), peer.links.accepted()]);
         self.close_all(now, links.flatten().collect::<Vec<_>>());
-        self.peers.iter_mut().for_each(|peer| peer.outbox.give_up());
+        self.peers.iter_mut().for_each(|peer| peer.stream.outbox.give_up());
     }
 
     /// Called when this node turns out to be behind a peer's horizon. Peers must stop copying from it, and WAIT must
@@ -188,7 +191,7 @@ impl Node {
     /// it.
     pub(crate) fn part_from(&mut self, now: Now, id: NodeId) {
         let Some(peer) = self.peers.get_mut(id) else { return };
-        let (inbound, dialed) = (peer.inbound, peer.link());
+        let (inbound, dialed) = (peer.links.accepted(), peer.links.dialed());
         if let Some(link) = inbound
             && let Some(side) = self.links.peer(link).map(|open| open.side())
         {

@@ -90,15 +90,15 @@ impl Node {
             return Some((0, format!("{taken}, and it is another process: this one is a copy")));
         }
         let is_elsewhere = greeting.address.as_ref().is_some_and(|address| address != known);
-        let seen = peer.cursor.incarnation.max(logged);
+        let seen = peer.stream.cursor.incarnation.max(logged);
         if is_elsewhere || theirs >= seen {
             peer.callers.on_hello(clock::millis(now.mono), theirs);
         }
         // A link that was being dialed when the configuration brought back an earlier address leads to the caller
         // itself.
-        let is_other = peer.peer_incarnation != theirs;
+        let is_other = peer.stream.peer_incarnation != theirs;
         let is_vacant = peer.callers.is_address_vacant() || flawed(Flaw::TakesCloneForMove);
-        if is_elsewhere && (is_new || (is_other && (peer.live || !is_vacant))) {
+        if is_elsewhere && (is_new || (is_other && (peer.links.is_live() || !is_vacant))) {
             return Some((0, taken));
         }
         (theirs < seen)
@@ -141,7 +141,7 @@ impl Node {
         self.directory.introduce(incarnation, |frame| self.links.send(link, frame));
         self.capacity.eviction.current.retract(from);
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.epoch = greeting.map.as_ref().map_or(1, |map| map.epoch);
+            peer.stream.epoch = greeting.map.as_ref().map_or(1, |map| map.epoch);
         }
     }
 
@@ -151,12 +151,16 @@ impl Node {
         let must_resend = self.with_cluster(now, |cluster, _, _| cluster.handle_hello(hello));
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.forget_acks();
-        peer.on_sign_of_life(now);
-        let earlier = peer.inbound.replace(link);
+        peer.links.hurry(now.mono);
+        let earlier = peer.links.replace_accepted(Some(link));
         // An earlier incarnation of the caller will never answer on the link that this node has dialed.
         let is_live = |link: &LinkId| self.links.peer(*link).is_some_and(PeerLink::is_live);
-        let outdated = peer.link().filter(|_| peer.peer_incarnation != incarnation).filter(is_live);
-        if incarnation > peer.cursor.incarnation || must_resend {
+        let outdated = peer
+            .links
+            .dialed()
+            .filter(|_| peer.stream.peer_incarnation != incarnation)
+            .filter(is_live);
+        if incarnation > peer.stream.cursor.incarnation || must_resend {
             self.on_restarted(from, incarnation);
         }
         self.replica.watermarks.on_link_lost(from);
@@ -167,7 +171,7 @@ impl Node {
             reached(Hook::OutdatedClosed);
             self.close(now, outdated);
             if let Some(peer) = self.peers.get_mut(from) {
-                peer.on_sign_of_life(now);
+                peer.links.hurry(now.mono);
             }
         }
     }
@@ -177,8 +181,8 @@ impl Node {
         let Some(peer) = self.peers.get(to) else { return };
         let welcome = Welcome {
             incarnation: self.replica.incarnation(),
-            generation: peer.cursor.generation,
-            pos: peer.cursor.pos,
+            generation: peer.stream.cursor.generation,
+            pos: peer.stream.cursor.pos,
             wall_ms: self.peers.clock.shown_ms(now.mono),
             directory_id: self.cluster.offered_directory_id().unwrap_or(0),
             formed: self.votes(),

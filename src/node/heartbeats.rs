@@ -36,9 +36,9 @@ impl Node {
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
         self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
         let Some(peer) = self.peers.get_mut(from) else { return };
-        peer.backoff.reset();
+        peer.links.handle_answer();
         peer.health.received.get_or_insert_default();
-        let duplicate = peer.on_answered_at_address(asked_ms, peer.peer_incarnation);
+        let duplicate = peer.on_answered_at_address(asked_ms, peer.stream.peer_incarnation);
         self.close_all(now, duplicate);
     }
 

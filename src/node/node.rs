@@ -318,9 +318,9 @@ impl Node {
             return self.stopping.draining.is_some();
         }
         let clients_owed = self.clients.table.owes();
-        let peers_owed = self.peers.iter().filter(|peer| peer.link().is_some());
+        let peers_owed = self.peers.iter().filter(|peer| peer.links.dialed().is_some());
         let mut peers_owed =
-            peers_owed.map(|peer| peer.outbox.len() > 0 || peer.repair.is_needed());
+            peers_owed.map(|peer| peer.stream.outbox.len() > 0 || peer.stream.repair.is_needed());
         let owed =
             clients_owed || peers_owed.any(|owed| owed) || !self.replica.group_commit.is_idle();
         !owed
@@ -388,7 +388,7 @@ impl Node {
     /// Whether some member is unreachable, so that the driver may look for its address.
     #[must_use]
     pub fn misses_members(&self) -> bool {
-        !self.is_apart() && self.peers.iter().any(|peer| !peer.live)
+        !self.is_apart() && self.peers.iter().any(|peer| !peer.links.is_live())
     }
 
     /// Returns the cluster's identity, or `None` before the cluster is bootstrapped and while a member runs a release
@@ -429,7 +429,7 @@ impl Node {
     /// Returns the number of bytes that the slowest peer has not acknowledged.
     #[must_use]
     pub fn outbox_size(&self) -> usize {
-        self.peers.iter().map(|peer| peer.outbox.len()).max().unwrap_or(0)
+        self.peers.iter().map(|peer| peer.stream.outbox.len()).max().unwrap_or(0)
     }
 
     /// Returns the number of operations in progress, and the bytes that they hold. Covers the strong databases,

@@ -68,7 +68,7 @@ impl Node {
     #[inline]
     pub(crate) fn settle_numbering(&mut self, now: Now) {
         let is_open = self.numbering.is_undecided() || self.numbering.wants_to_store();
-        if !is_open || !self.votes() || self.peers.iter().any(|peer| !peer.live) {
+        if !is_open || !self.votes() || self.peers.iter().any(|peer| !peer.links.is_live()) {
             return;
         }
         self.numbering.on_all_heard();

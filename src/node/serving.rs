@@ -79,7 +79,7 @@ impl Node {
             (self.replica.group_commit.gathered() + entries, self.is_log_full());
         self.capacity.disk.on_space(now, measured.space, waiting, is_full);
         if self.capacity.disk.is_cut_off {
-            let dialed = self.peers.iter().filter_map(|peer| peer.link());
+            let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
             let links: Vec<LinkId> = dialed.chain(self.links.accepted().iter().copied()).collect();
             links.into_iter().for_each(|link| self.close(now, link));
         }

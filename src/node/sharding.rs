@@ -35,7 +35,10 @@ macro_rules! outlook {
             bytes: memory::counted(store),
             memory_max: $node.admin.observer.settings.memory_max,
             all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
-            all_are_here: $node.peers.iter().all(|peer| peer.votes_in_reach() && peer.is_whole())
+            all_are_here: $node
+                .peers
+                .iter()
+                .all(|peer| peer.votes_in_reach() && peer.stream.is_whole())
                 || flawed(Flaw::JoinsWithoutMember),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),

@@ -356,7 +356,10 @@ impl Node {
         }
         self.strong.take_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
-            move_bytes(frames, if is_answer { &mut peer.says } else { &mut peer.asks });
+            move_bytes(
+                frames,
+                if is_answer { peer.links.responses() } else { peer.links.requests() },
+            );
         });
         if self.failover.is_in_progress() {
             self.run_failover(now);
@@ -394,7 +397,7 @@ impl Node {
         let shown = self
             .peers
             .iter()
-            .filter(|peer| peer.old_table == OldTableShown::Whole)
+            .filter(|peer| peer.stream.old_table == OldTableShown::Whole)
             .map(|peer| peer.id);
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
@@ -410,9 +413,9 @@ impl Node {
         for peer in self
             .peers
             .iter_mut()
-            .filter(|peer| heard.contains(peer.id) && peer.old_table == OldTableShown::No)
+            .filter(|peer| heard.contains(peer.id) && peer.stream.old_table == OldTableShown::No)
         {
-            peer.old_table = OldTableShown::Asked;
+            peer.stream.old_table = OldTableShown::Asked;
             peer.ask(&Frame::ShowAll);
         }
     }
@@ -450,7 +453,8 @@ impl Node {
     /// Whether this node and the members that have dialed it form a quorum. Followers send their requests on links that
     /// they dial, so a leader that they can't dial serves only its own clients.
     fn is_dialed_by_quorum(&self) -> bool {
-        let dialers = self.peers.iter().filter(|peer| peer.inbound.is_some()).map(|peer| peer.id);
+        let dialers =
+            self.peers.iter().filter(|peer| peer.links.accepted().is_some()).map(|peer| peer.id);
         self.peers.quorums.is_met(dialers.chain([self.members.me()]).collect())
     }
 
@@ -473,7 +477,7 @@ impl Node {
     /// Restarts the silence timeout of the links with these members, counting from `until`.
     pub(crate) fn be_patient(&mut self, until: Instant, members: Votes) {
         let peers = self.peers.iter().filter(|peer| members.contains(peer.id));
-        for link in peers.flat_map(|peer| [peer.inbound, peer.link()]).flatten() {
+        for link in peers.flat_map(|peer| [peer.links.accepted(), peer.links.dialed()]).flatten() {
             if let Some(open) = self.links.peer_mut(link) {
                 open.link.set_alive_at(until);
             }

@@ -50,7 +50,7 @@ impl Node {
         match output {
             Output::Request { to, frame } => {
                 if let Some(peer) = self.peers.get_mut(to) {
-                    peer.asks.extend_from_slice(&frame);
+                    peer.links.requests().extend_from_slice(&frame);
                 }
             }
             Output::Response { to, frame } => ctx!(self, now).say(to, &frame),
@@ -144,7 +144,7 @@ impl Node {
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
         if self.members.map().is_changing() {
             // Earlier repair passes lacked the data that this node has recovered (M7).
-            self.peers.iter_mut().for_each(|peer| peer.show_anew(now));
+            self.peers.iter_mut().for_each(|peer| peer.stream.show_anew(now));
         }
     }
 
@@ -186,14 +186,14 @@ impl Node {
         self.replica.watermarks.on_shown(from);
         say(Word::RepairPassEnded(from.0));
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.on_full_pass();
+            peer.stream.on_full_pass();
         }
         self.maybe_refilled();
     }
 
     pub(crate) fn maybe_refilled(&mut self) {
         if self.peers.refill == Refill::RepairPasses
-            && self.peers.iter().all(|peer| peer.has_full_pass)
+            && self.peers.iter().all(|peer| peer.stream.has_full_pass)
         {
             self.peers.refill = Refill::Durable(self.replica.group_commit.wait_for_all());
         }
@@ -216,7 +216,7 @@ impl Node {
             .peers
             .iter()
             .filter(|peer| restored.contains(peer.id))
-            .filter_map(|peer| peer.link());
+            .filter_map(|peer| peer.links.dialed());
         self.close_all(now, Vec::from_iter(links));
         self.begin_recovery(now);
     }
@@ -232,12 +232,17 @@ impl Node {
     fn advance_recovery(&mut self, now: Now) {
         let new_voters = self.cluster.new_voters();
         let outdated = self.peers.iter().filter(|peer| {
-            new_voters.contains(peer.id) && peer.peer_incarnation == peer.cursor.incarnation
+            new_voters.contains(peer.id)
+                && peer.stream.peer_incarnation == peer.stream.cursor.incarnation
         });
-        self.close_all(now, Vec::from_iter(outdated.filter_map(|peer| peer.inbound)));
+        self.close_all(now, Vec::from_iter(outdated.filter_map(|peer| peer.links.accepted())));
 
-        let repaired_by: Votes =
-            self.peers.iter().filter(|peer| peer.has_full_pass).map(|peer| peer.id).collect();
+        let repaired_by: Votes = self
+            .peers
+            .iter()
+            .filter(|peer| peer.stream.has_full_pass)
+            .map(|peer| peer.id)
+            .collect();
         // This node must not hold deleted records whose tombstones all others have removed.
         if self.cluster.is_recovery_answered()
             && self.strong.has_recovered()
@@ -264,7 +269,7 @@ impl Node {
     /// is accepted from that incarnation.
     pub(crate) fn on_restarted(&mut self, member: NodeId, incarnation: u64) {
         let Some(peer) = self.peers.get_mut(member) else { return };
-        peer.on_restarted(incarnation);
+        peer.stream.on_restarted(incarnation);
         self.replica.watermarks.on_incarnation(member, incarnation);
         self.distrust_donor(member);
     }

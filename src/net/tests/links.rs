@@ -7,7 +7,7 @@ use base::{
     time::{Instant, Millis},
 };
 use quorate_net::{
-    Backoff, DialStep, Dialer, Link, LinkId, Links, Side,
+    Backoff, DialStep, Dialer, Link, LinkId, LinkPair, Links, Side,
     wire::{Frame, FrameError, HELLO_SIZE_MAX},
 };
 
@@ -141,4 +141,20 @@ fn the_pause_doubles_up_to_its_limit_until_the_other_side_answers() {
     }
     backoff.reset();
     assert!(backoff.handle_failure(&timing, &mut rng) <= timing.redial_min);
+}
+
+#[test]
+fn requests_and_pings_need_a_live_link_and_are_lost_with_it() {
+    let mut pair = LinkPair::new(at(0));
+    pair.handle_open(ID);
+    pair.request(&PING);
+    assert!(pair.requests().is_empty() && !pair.poll_ping(at(0), at(100), at(0)));
+    pair.handle_welcome(at(10));
+    assert!(pair.poll_ping(at(10), at(110), at(10)));
+    assert!(!pair.poll_ping(at(109), at(209), at(50)));
+    assert_eq!(pair.poll_timeout(), at(110));
+    pair.request(&PING);
+    assert_eq!(*pair.requests(), encoded(&[PING]));
+    pair.handle_lost(at(120), &Timing::DEFAULT, &mut Rng::new(1));
+    assert!(pair.requests().is_empty() && pair.dialed().is_none() && !pair.is_live());
 }

@@ -106,10 +106,9 @@ impl View<'_> {
                 .then(|| (Kind::DatabasesDiffer, text.to_owned()));
         }
         let own = self.strong.all_are_strong;
-        let others = self
-            .peers
-            .iter()
-            .filter(|peer| peer.live && !peer.is_undecided && peer.all_are_strong != own);
+        let others = self.peers.iter().filter(|peer| {
+            peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
+        });
         let others = others.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
         let (with, without) = if own { ("this node", &*others) } else { (&*others, "this node") };
         let text = format!(
@@ -139,7 +138,7 @@ impl View<'_> {
     }
 
     fn member_problem(&self) -> Option<(Kind, String)> {
-        let down = self.peers.iter().filter(|peer| !peer.live);
+        let down = self.peers.iter().filter(|peer| !peer.links.is_live());
         let down = down.map(|peer| self.members.name(peer.id)).collect::<Vec<_>>().join(", ");
         if self.capacity.disk.is_cut_off {
             None
@@ -159,7 +158,7 @@ impl View<'_> {
             ))
         } else {
             let mut text = format!("can't reach {down}; start what is down, or check the network");
-            for peer in self.peers.iter().filter(|peer| !peer.live && peer.is_outdated) {
+            for peer in self.peers.iter().filter(|peer| !peer.links.is_live() && peer.is_outdated) {
                 text += &format!(
                     "; {} ran an earlier release when last heard: upgrade it",
                     self.members.name(peer.id)

@@ -214,9 +214,9 @@ fn replication(view: &View<'_>, text: &mut String) {
     removal(view, text);
     for peer in view.peers.iter() {
         let name = view.members.name(peer.id);
-        let link = if peer.link().is_some() { "up" } else { "down" };
+        let link = if peer.links.dialed().is_some() { "up" } else { "down" };
         let Behind { bytes: lag, entries, is_far } = Behind::of(peer, view.strong);
-        let (behind, copied) = (u8::from(is_far), peer.repair.copied());
+        let (behind, copied) = (u8::from(is_far), peer.stream.repair.copied());
         let entries = entries.map(|count| format!(",lag_entries={count}")).unwrap_or_default();
         line(
             text,
@@ -231,7 +231,8 @@ fn replication(view: &View<'_>, text: &mut String) {
 /// Writes the connected members in the format in which a Redis master lists its replicas. A member's offset is this
 /// node's log offset minus the bytes that the member has not acknowledged.
 fn replicas(view: &View<'_>, text: &mut String) {
-    let connected = || view.peers.iter().filter(|peer| peer.link().is_some() && peer.live);
+    let connected =
+        || view.peers.iter().filter(|peer| peer.links.dialed().is_some() && peer.links.is_live());
     let logged = view.replica.group_commit.logged();
     let offset = if view.members.len() > 1 { logged } else { 0 };
     line(text, format_args!("connected_slaves:{}", connected().count()));
@@ -240,7 +241,7 @@ fn replicas(view: &View<'_>, text: &mut String) {
         let behind = Behind::of(peer, view.strong);
         let state = if behind.is_far { "send_bulk" } else { "online" };
         let has = offset.saturating_sub(behind.bytes);
-        let lag = view.now.mono.since(peer.heard).0 / 1000;
+        let lag = view.now.mono.since(peer.links.alive_at()).0 / 1000;
         line(
             text,
             format_args!("slave{index}:ip={host},port={port},state={state},offset={has},lag={lag}"),

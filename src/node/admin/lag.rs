@@ -25,15 +25,15 @@ impl Behind {
     pub(super) fn of(peer: &Peer, strong: &Engine) -> Self {
         let lacks = strong.lacks(peer.id);
         Self {
-            bytes: peer.outbox.len() as u64 + lacks.map_or(0, |lacks| lacks.bytes),
+            bytes: peer.stream.outbox.len() as u64 + lacks.map_or(0, |lacks| lacks.bytes),
             entries: lacks.map(|lacks| lacks.entries),
-            is_far: peer.outbox.is_behind() || lacks.is_some_and(|lacks| lacks.is_far),
+            is_far: peer.stream.outbox.is_behind() || lacks.is_some_and(|lacks| lacks.is_far),
         }
     }
 
     /// Whether the peer may lack more than the figures say.
     pub(super) const fn is_catching_up(self, peer: &Peer) -> bool {
-        self.is_far || !peer.is_whole() || !peer.live
+        self.is_far || !peer.stream.is_whole() || !peer.links.is_live()
     }
 }
 
@@ -55,7 +55,7 @@ impl Lag {
     pub(super) fn look(&mut self, now: Instant, peer: &Peer, strong: &Engine) {
         self.marks.retain(|(ends, _)| ends.are_ahead_of(peer, strong));
         let log = strong.raft().leads().map_or(Index(0), |_| strong.raft().last().index);
-        let ends = Ends { stream: (peer.generation, peer.outbox.end()), log };
+        let ends = Ends { stream: (peer.stream.generation, peer.stream.outbox.end()), log };
         let is_full = self.marks.len() == MARKS_MAX;
         match self.marks.back_mut() {
             Some((last, _)) if *last == ends || is_full => *last = ends,
@@ -71,8 +71,8 @@ impl Lag {
 
 impl Ends {
     fn are_ahead_of(self, peer: &Peer, strong: &Engine) -> bool {
-        !peer.is_whole()
-            || self.stream > (peer.generation, peer.outbox.acked())
+        !peer.stream.is_whole()
+            || self.stream > (peer.stream.generation, peer.stream.outbox.acked())
             || strong.matched(peer.id).is_some_and(|matched| self.log > matched)
     }
 }

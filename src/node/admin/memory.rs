@@ -58,7 +58,7 @@ impl View<'_> {
 
     pub(crate) fn account(&self) -> Account {
         let store = &self.replica.store;
-        let streams: u64 = self.peers.iter().map(|peer| peer.outbox.len() as u64).sum();
+        let streams: u64 = self.peers.iter().map(|peer| peer.stream.outbox.len() as u64).sum();
         let owed = self.peers.iter().map(|peer| Behind::of(peer, self.strong).bytes);
         let mut records = [0; StrongDb::COUNT];
         for db in Db::ALL {

@@ -161,7 +161,7 @@ impl View<'_> {
             peers().map(move |(name, peer)| (name, of(peer, Behind::of(peer, self.strong))))
         };
         out.begin("peer_up", "Whether the peer is connected.")
-            .by("peer", each(|peer, _| peer.live.into()));
+            .by("peer", each(|peer, _| peer.links.is_live().into()));
         out.begin(
             "peer_catching_up",
             "Whether it may lack more than its lag in records and bytes.",
@@ -172,7 +172,7 @@ impl View<'_> {
             .by("peer", peers().filter_map(entries));
         out.begin("peer_lag_records", "Records and entries that it has not acknowledged.").by(
             "peer",
-            each(|peer, behind| peer.outbox.frames() as u64 + behind.entries.unwrap_or(0)),
+            each(|peer, behind| peer.stream.outbox.frames() as u64 + behind.entries.unwrap_or(0)),
         );
         out.begin("peer_lag_bytes", "Bytes that it has not acknowledged.")
             .by("peer", each(|_, behind| behind.bytes));

@@ -83,7 +83,8 @@ impl Admin {
         peers: &Peers,
         strong: &Engine,
     ) {
-        let is_shown = || peers.iter().all(|peer| peer.has_full_pass || !peer.votes_in_reach());
+        let is_shown =
+            || peers.iter().all(|peer| peer.stream.has_full_pass || !peer.votes_in_reach());
         let is_complete = || votes && peers.have_quorum() && is_shown() && strong.has_caught_up();
         self.observer.is_catching_up = is_lost || (self.observer.is_catching_up && !is_complete());
     }

@@ -116,7 +116,7 @@ impl View<'_> {
             json!({
                 "name": self.members.name(peer.id),
                 "state": self.state(peer),
-                "up": peer.live,
+                "up": peer.links.is_live(),
                 "leads": self.strong.raft().leader() == Some(peer.id),
                 "slots_led": self.slots_led(peer.id),
                 "catching_up": behind.is_catching_up(peer),

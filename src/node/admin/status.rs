@@ -116,7 +116,11 @@ impl View<'_> {
     }
 
     pub(super) fn state(&self, peer: &Peer) -> String {
-        let link = peer.link().filter(|_| peer.live).and_then(|link| self.links.peer(link));
+        let link = peer
+            .links
+            .dialed()
+            .filter(|_| peer.links.is_live())
+            .and_then(|link| self.links.peer(link));
         let Some(open) = link else { return "unreachable".to_owned() };
         let silence = Millis(self.setup.timing.heartbeat.0 * MISSED);
         let up = if open.link.alive_at() + silence <= self.now.mono { "suspect" } else { "up" };
@@ -128,8 +132,8 @@ impl View<'_> {
 /// Describes how much a peer has not acknowledged. What an unreachable peer lacks is unknown: other nodes write too,
 /// and the peer may come back with an empty disk.
 fn lag(now: Now, peer: &Peer, Behind { bytes, entries, is_far }: Behind) -> String {
-    if !peer.live {
-        return format!("not heard for {} s", now.mono.since(peer.heard).0 / 1000);
+    if !peer.links.is_live() {
+        return format!("not heard for {} s", now.mono.since(peer.links.alive_at()).0 / 1000);
     }
     let entries = entries.map(|count| format!("{count} entries and ")).unwrap_or_default();
     format!("{entries}{bytes} bytes behind{}", if is_far { ", catching up" } else { "" })

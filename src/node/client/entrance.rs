@@ -96,8 +96,9 @@ impl Accounts {
         self.pending.maybe_check_password(&self.admission, &self.users);
         let own @ (trust, digest) = (self.admission.trust(self.digest() != 0), self.digest());
         let shards = if peers.has_shards { HAS_SHARDS } else { 0 };
-        for peer in
-            peers.iter_mut().filter(|peer| peer.inbound.is_some() && peer.users.said != Some(own))
+        for peer in peers
+            .iter_mut()
+            .filter(|peer| peer.links.accepted().is_some() && peer.users.said != Some(own))
         {
             peer.users.said = Some(own);
             peer.say(&Frame::Users { trust: trust as u8 | shards, digest });
@@ -109,10 +110,10 @@ impl Accounts {
         // never match.
         let has_shown_all = || {
             let is_needed = !self.admission.has_users();
-            is_needed && peer.has_full_pass && peer.voted && replica.watermarks.is_clean()
+            is_needed && peer.stream.has_full_pass && peer.voted && replica.watermarks.is_clean()
         };
         match peer.users.heard {
-            _ if !peer.live && peer.logs.heard => PeerUsers::Unreachable,
+            _ if !peer.links.is_live() && peer.logs.heard => PeerUsers::Unreachable,
             Some((trust, digest)) if digest == self.digest() => PeerUsers::Same(trust),
             None => PeerUsers::Awaited,
             _ if has_shown_all() => PeerUsers::Same(Trust::Current),

@@ -31,7 +31,7 @@ pub(crate) fn carry_out(
             if let Some(expires_at_ms) = expiry.unheld(now.wall_ms) {
                 let record = replica.set_at(now, db, key, op.value, expires_at_ms);
                 peers.iter_mut().for_each(|peer| {
-                    peer.outbox.push_record(record);
+                    peer.stream.outbox.push_record(record);
                 });
             } else {
                 delete(now, (replica, peers), db, op.key);
@@ -80,7 +80,7 @@ pub(crate) fn delete(
 ) -> bool {
     let Some(record) = replica.delete(now, db, key) else { return false };
     peers.iter_mut().for_each(|peer| {
-        peer.outbox.push_record(record);
+        peer.stream.outbox.push_record(record);
     });
     true
 }
@@ -88,7 +88,7 @@ pub(crate) fn delete(
 pub(crate) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: Db) {
     let version = replica.flush(now, db);
     for peer in peers.iter_mut() {
-        peer.outbox.push_flush(db, version);
+        peer.stream.outbox.push_flush(db, version);
     }
 }
 

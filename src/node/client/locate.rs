@@ -55,7 +55,7 @@ impl Locates {
         let own = Holding::own(copies.replica, copies.votes, (db, strong_db), key);
         self.last_id += 1;
         let (id, mut missing) = (self.last_id, 0);
-        for peer in copies.peers.iter_mut().filter(|peer| peer.live) {
+        for peer in copies.peers.iter_mut().filter(|peer| peer.links.is_live()) {
             peer.ask(&Frame::Locate { id, db, number: strong_db.number(), key });
             missing += 1;
         }

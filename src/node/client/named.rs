@@ -44,7 +44,7 @@ impl Named {
     pub(crate) fn begin(&mut self, caller: Caller, lines: String, copies: &mut Copies<'_>) {
         self.last_id += 1;
         let (id, mut missing) = (self.last_id, Votes::default());
-        for peer in copies.peers.iter_mut().filter(|peer| peer.live) {
+        for peer in copies.peers.iter_mut().filter(|peer| peer.links.is_live()) {
             peer.ask(&Frame::ListClients { id });
             missing.add(peer.id);
         }

@@ -147,7 +147,11 @@ struct Mark {
 fn marks(peers: &Peers) -> Vec<Mark> {
     peers
         .iter()
-        .map(|peer| Mark { peer: peer.id, generation: peer.generation, end: peer.outbox.end() })
+        .map(|peer| Mark {
+            peer: peer.id,
+            generation: peer.stream.generation,
+            end: peer.stream.outbox.end(),
+        })
         .collect()
 }
 
@@ -182,9 +186,10 @@ impl Waiting {
         let has = |mark: &&Mark| {
             let peer = peers.iter().find(|peer| peer.id == mark.peer);
             peer.is_some_and(|peer| {
-                let later = peer.generation > mark.generation;
-                let acked = peer.outbox.acked() >= mark.end || planted(Mutant::WaitCountsSent);
-                peer.is_whole() && (later || acked || !self.wrote.alone)
+                let later = peer.stream.generation > mark.generation;
+                let acked =
+                    peer.stream.outbox.acked() >= mark.end || planted(Mutant::WaitCountsSent);
+                peer.stream.is_whole() && (later || acked || !self.wrote.alone)
             })
         };
         let streams = if self.wrote.is_doubted { 0 } else { self.marks.iter().filter(has).count() };
@@ -293,8 +298,11 @@ impl Waits {
 
     fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
         let lacks = |mark: &Mark| {
-            let mut live = copies.peers.iter().filter(|peer| peer.live && peer.id == mark.peer);
-            live.any(|peer| peer.generation == mark.generation && peer.outbox.acked() < mark.end)
+            let mut live =
+                copies.peers.iter().filter(|peer| peer.links.is_live() && peer.id == mark.peer);
+            live.any(|peer| {
+                peer.stream.generation == mark.generation && peer.stream.outbox.acked() < mark.end
+            })
         };
         let over =
             self.replicating.extract_if(.., |Replicating { batch, until, marks, .. }| {

@@ -31,7 +31,9 @@ impl Node {
     pub(crate) fn own_report(&self) -> Report {
         let (own, leaves) = (self.members.own(), self.peers.service == Service::Leaving);
         let has_all = |peer: &&Peer| {
-            peer.votes_in_reach() && peer.is_caught_up() && !(leaves && peer.outbox.len() > 0)
+            peer.votes_in_reach()
+                && peer.stream.is_caught_up()
+                && !(leaves && peer.stream.outbox.len() > 0)
         };
         let holders: Votes =
             self.peers.iter().filter(has_all).map(|peer| peer.id).chain([own.id]).collect();

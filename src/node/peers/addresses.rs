@@ -22,14 +22,14 @@ impl Peers {
         member: NodeId,
         address: &MemberAddress,
     ) -> bool {
-        let peer = self.get_mut(member).filter(|peer| !peer.live && peer.inbound.is_none());
+        let peer = self
+            .get_mut(member)
+            .filter(|peer| !peer.links.is_live() && peer.links.accepted().is_none());
         let Some(peer) = peer else { return false };
         let is_new = members.set_address(member, address);
         if is_new {
             tracing::info!("looking for member {} at {address}", member.0);
-            if peer.link().is_none() {
-                peer.dialer.retry_at(now.mono);
-            }
+            peer.links.redial(now.mono);
         }
         is_new
     }
@@ -53,7 +53,9 @@ impl Peers {
     /// it.
     pub(crate) fn members_under(&self, before: &Members, map: &Map) -> Option<Members> {
         let mut members = before.under(map.clone())?;
-        for peer in self.iter().filter(|peer| peer.live || peer.inbound.is_some()) {
+        for peer in
+            self.iter().filter(|peer| peer.links.is_live() || peer.links.accepted().is_some())
+        {
             members.set_address(peer.id, before.address(peer.id));
         }
         Some(members)

@@ -25,13 +25,13 @@ impl Peers {
     /// Checks that the frame at `pos` is the next one of the stream. No frame arrives twice, because a session resumes
     /// at the position that this node has applied.
     pub(crate) fn in_order(&self, from: NodeId, pos: u64) -> Result<(), Hangup> {
-        let cursor = self.get(from).ok_or(Hangup::Unexpected)?.cursor.pos;
+        let cursor = self.get(from).ok_or(Hangup::Unexpected)?.stream.cursor.pos;
         if pos == cursor { Ok(()) } else { Err(Hangup::Gap { cursor, pos }) }
     }
 
     pub(crate) fn advance(&mut self, from: NodeId, size: usize) {
         if let Some(peer) = self.get_mut(from) {
-            peer.cursor.pos += size as u64;
+            peer.stream.cursor.pos += size as u64;
         }
     }
 
@@ -39,14 +39,15 @@ impl Peers {
     /// stream has started.
     pub(crate) fn applied(&self, side: Side) -> Option<(NodeId, u64)> {
         let Side::Accepted { from: Some(from), begun: true } = side else { return None };
-        Some((from, self.get(from)?.cursor.pos))
+        Some((from, self.get(from)?.stream.cursor.pos))
     }
 
     /// Ends the session of a peer's stream. Used when a record contests a horizon round, because that record must not
     /// be acknowledged.
     pub(crate) fn end_inbound_session(&mut self, from: NodeId) {
-        if let Some(Peer { cursor, .. }) = self.get_mut(from) {
-            (cursor.generation, cursor.pos) = (cursor.generation.saturating_add(1), 0);
+        if let Some(cursor) = self.get_mut(from).map(|peer| &mut peer.stream.cursor) {
+            cursor.generation = cursor.generation.saturating_add(1);
+            cursor.pos = 0;
         }
     }
 
@@ -54,7 +55,7 @@ impl Peers {
     pub(crate) fn owe_ack(&mut self, from: NodeId, group_commit: &GroupCommit) {
         let wait = group_commit.wait_for_all();
         if let Some(peer) = self.get_mut(from) {
-            peer.owe_ack(wait);
+            peer.stream.owe_ack(wait);
         }
         if wait.is_none() {
             self.send_acks(group_commit);
@@ -64,7 +65,7 @@ impl Peers {
     /// Sends the acknowledgements that are due.
     pub(crate) fn send_acks(&mut self, group_commit: &GroupCommit) {
         for peer in self.iter_mut() {
-            if let Some(ack) = peer.take_ack(|batch| group_commit.is_durable(batch)) {
+            if let Some(ack) = peer.stream.take_ack(|batch| group_commit.is_durable(batch)) {
                 reached(Hook::AckSent);
                 let Cursor { generation, pos, .. } = ack;
                 peer.say(&Frame::Ack { generation, pos });
@@ -87,7 +88,7 @@ impl Peers {
     /// Whether this node accepts the records of a database from the peer's current repair pass.
     fn takes(&self, from: NodeId, db: Db) -> bool {
         db != Db::STRONG
-            || self.get(from).is_some_and(|peer| peer.old_table == OldTableShown::Partly)
+            || self.get(from).is_some_and(|peer| peer.stream.old_table == OldTableShown::Partly)
     }
 }
 
@@ -100,7 +101,7 @@ impl Exchange<'_> {
         pos: u64,
     ) -> Result<(), Hangup> {
         let peer = self.peers.get_mut(from).ok_or(Hangup::Unexpected)?;
-        let cursor = &mut peer.cursor;
+        let cursor = &mut peer.stream.cursor;
         if generation > cursor.generation && pos == 0 {
             (cursor.generation, cursor.pos) = (generation, 0);
         } else if (generation, pos) != (cursor.generation, cursor.pos) {

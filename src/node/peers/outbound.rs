@@ -36,17 +36,20 @@ impl Peers {
         pos: u64,
     ) -> Result<bool, Hangup> {
         let peer = self.get_mut(to).ok_or(Hangup::Unexpected)?;
-        if peer.outbox.is_behind() {
+        if peer.stream.outbox.is_behind() {
             // The outbox has overflowed since the last frame, and the link is about to be closed.
             return Ok(false);
         }
-        let ours = generation == peer.generation;
-        if !ours || !peer.outbox.on_ack(pos) {
+        let ours = generation == peer.stream.generation;
+        if !ours || !peer.stream.outbox.on_ack(pos) {
             return Err(Hangup::Unexpected);
         }
-        must(|| generation == peer.generation, "an acknowledgement counts for its own session");
-        peer.backoff.reset();
-        acknowledged(to.0, (incarnation, peer.generation), pos);
+        must(
+            || generation == peer.stream.generation,
+            "an acknowledgement counts for its own session",
+        );
+        peer.links.handle_answer();
+        acknowledged(to.0, (incarnation, peer.stream.generation), pos);
         Ok(peer.votes)
     }
 
@@ -59,29 +62,29 @@ impl Peers {
     ) -> Vec<(NodeId, LinkId)> {
         let mut behind = Vec::new();
         for peer in self.iter_mut() {
-            let grown = !peer.asks.is_empty() || peer.outbox.has_unsent();
-            if (grown || peer.outbox.is_behind())
-                && let Some(link) = peer.link().filter(|_| peer.live)
+            let grown = !peer.links.requests().is_empty() || peer.stream.outbox.has_unsent();
+            if (grown || peer.stream.outbox.is_behind())
+                && let Some(link) = peer.links.dialed().filter(|_| peer.links.is_live())
                 && let Some(open) = links.peer_mut(link)
             {
                 peer.logs.tell_asked(position, open.link.queue());
-                move_bytes(&mut peer.asks, open.link.queue());
-                if peer.outbox.is_behind() {
+                move_bytes(peer.links.requests(), open.link.queue());
+                if peer.stream.outbox.is_behind() {
                     behind.push((peer.id, link));
                 } else {
                     links.mark_dirty(link);
                 }
             }
-            if !peer.says.is_empty()
-                && let Some(link) = peer.inbound
+            if !peer.links.responses().is_empty()
+                && let Some(link) = peer.links.accepted()
                 && let Some(open) = links.peer_mut(link)
             {
                 peer.logs.tell_said(position, open.link.queue());
-                open.link.send_bytes(&peer.says);
+                open.link.send_bytes(peer.links.responses());
                 links.mark_dirty(link);
             }
-            peer.asks.clear();
-            peer.says.clear();
+            peer.links.requests().clear();
+            peer.links.responses().clear();
         }
         behind
     }
@@ -102,13 +105,13 @@ impl Peers {
         }
         let Some(peer) = self.get_mut(to) else { return };
         if !open.try_refill() {
-            if peer.outbox.has_unsent() || peer.repair.is_copying() {
+            if peer.stream.outbox.has_unsent() || peer.stream.repair.is_copying() {
                 links.resume_later(link);
             }
             return;
         }
-        open.link.send_bytes(peer.outbox.take_unsent(room));
-        peer.repair.fill(repair_pass(store, limits, open), 2 * room);
+        open.link.send_bytes(peer.stream.outbox.take_unsent(room));
+        peer.stream.repair.fill(repair_pass(store, limits, open), 2 * room);
     }
 }
 
@@ -117,9 +120,9 @@ impl Exchange<'_> {
     /// any.
     pub(crate) fn say_hello(&mut self, link: LinkId, hello: Hello<'_>) -> Option<LinkId> {
         let peer = self.peers.get_mut(hello.to)?;
-        let stale = peer.link().filter(|stale| *stale != link);
+        let stale = peer.links.dialed().filter(|stale| *stale != link);
         peer.on_link_gone();
-        peer.dialer.handle_open(link);
+        peer.links.handle_open(link);
         self.links.handle_dialed(self.now.mono, link, hello);
         stale
     }
@@ -133,21 +136,23 @@ impl Exchange<'_> {
     ) -> Result<bool, Hangup> {
         let Welcome { incarnation, generation, pos, .. } = *welcome;
         let peer = self.peers.get_mut(to).ok_or(Hangup::Unexpected)?;
-        let same = peer.peer_incarnation == incarnation && peer.generation == generation;
-        let resumed = (same && peer.outbox.resume(pos)).then_some(pos);
+        let same =
+            peer.stream.peer_incarnation == incarnation && peer.stream.generation == generation;
+        let resumed = (same && peer.stream.outbox.resume(pos)).then_some(pos);
         if resumed.is_none() {
             reached(Hook::SessionBegun);
-            peer.begin_session(incarnation);
+            peer.stream.begin_session(incarnation);
         }
-        peer.live = true;
-        peer.ping_at = self.now.mono;
-        peer.horizon.on_welcome();
+        peer.links.handle_welcome(self.now.mono);
+        peer.stream.horizon.on_welcome();
         self.links.set_side(link, Side::Dialed { to, live: true });
-        self.links
-            .send(link, &Frame::Begin { generation: peer.generation, pos: resumed.unwrap_or(0) });
+        self.links.send(
+            link,
+            &Frame::Begin { generation: peer.stream.generation, pos: resumed.unwrap_or(0) },
+        );
         self.greet_with_horizon(link);
         tracing::info!(peer = %self.members.name(to), resumed = resumed > Some(0), "peer connected");
-        if self.peers.get(to).is_some_and(|peer| peer.repair.is_needed()) {
+        if self.peers.get(to).is_some_and(|peer| peer.stream.repair.is_needed()) {
             self.start_repair(to, link);
         }
         self.peers.tell_addresses(self.members);
@@ -163,8 +168,8 @@ impl Exchange<'_> {
         self.tell_watermark(id, link, true);
         let repair_at = self.now.mono + self.setup.timing.repair + jitter;
         let Some((peer, repair_pass)) = self.repair_pass(id, link) else { return };
-        peer.repair_at = repair_at;
-        peer.repair.start(repair_pass);
+        peer.stream.repair_at = repair_at;
+        peer.stream.repair.start(repair_pass);
         self.links.mark_dirty(link);
     }
 
@@ -178,7 +183,7 @@ impl Exchange<'_> {
         bits: &[u8],
     ) -> Result<bool, Hangup> {
         let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
-        let is_complete = peer.on_differ(repair_pass, db, bits)?;
+        let is_complete = peer.stream.on_differ(repair_pass, db, bits)?;
         if is_complete {
             tracing::debug!(peer = %self.members.name(from), "repair pass complete");
             self.replica.watermarks.on_cleaned(from);
@@ -196,7 +201,7 @@ impl Exchange<'_> {
         dead: &[u8],
     ) -> Result<Vec<Dead>, Hangup> {
         let (peer, repair_pass) = self.repair_pass(from, link).ok_or(Hangup::Unexpected)?;
-        let dead = peer.repair.on_want(repair_pass, bits, dead)?;
+        let dead = peer.stream.repair.on_want(repair_pass, bits, dead)?;
         self.links.mark_dirty(link);
         Ok(dead)
     }
@@ -211,7 +216,8 @@ impl Exchange<'_> {
             return;
         }
         let watermarks = &self.replica.watermarks;
-        let promises = watermarks.is_whole() && peer.is_caught_up() && !peer.outbox.has_unsent();
+        let promises =
+            watermarks.is_whole() && peer.stream.is_caught_up() && !peer.stream.outbox.has_unsent();
         let promised = if promises { self.replica.promise() } else { 0 };
         let (hlc, incarnations) = self.replica.watermark_told();
         let mut row = Vec::with_capacity(incarnations.len() * 2);
@@ -227,10 +233,10 @@ impl Exchange<'_> {
         let sound = watermarks.is_sound() && !is_behind;
         let told = wire::Watermark { begins, sound, clock, promised, hlc, incarnations, row };
         Frame::Watermark(told).encode(&mut bytes);
-        if begins || peer.watermark_told.0 != bytes {
+        if begins || peer.stream.sent_watermark.0 != bytes {
             open.link.send_bytes(&bytes);
             self.links.mark_dirty(link);
-            peer.watermark_told.0 = bytes;
+            peer.stream.sent_watermark.0 = bytes;
         }
     }
 

@@ -78,7 +78,7 @@ impl ReachLog {
         self.members.retain(|id, _| members.map().get(*id).is_some());
         for peer in peers.iter() {
             let (name, reach) = (members.name(peer.id), self.members.entry(peer.id).or_default());
-            match reach.on_look(now, peer.live, delay) {
+            match reach.on_look(now, peer.links.is_live(), delay) {
                 Some(true) => tracing::info!(peer = %name, "member reached again"),
                 Some(false) => tracing::warn!(
                     peer = %name,

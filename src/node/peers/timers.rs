@@ -36,20 +36,19 @@ impl Peers {
     /// Returns the time up to which upcoming pings are sent early, together with those that are due now. So an idle
     /// node wakes up once per heartbeat, however many peers it has.
     pub(crate) fn pings_until(&self, now: Instant, timing: &Timing) -> Instant {
-        let is_due = self.iter().any(|peer| peer.ping_at <= now);
+        let is_due = self.iter().any(|peer| peer.links.ping_at() <= now);
         now + Millis(if is_due { timing.heartbeat.0 / 2 } else { 0 })
     }
 
     pub(crate) fn note_timers(&self, links: &Links, timing: &Timing, due: &mut Earliest) {
         for peer in self.iter() {
-            due.maybe(peer.dialer.poll_timeout());
-            if let Some(link) = peer.link() {
+            due.add(peer.links.poll_timeout());
+            if let Some(link) = peer.links.dialed() {
                 due.add(
                     links.peer(link).map_or(Instant::ZERO, |open| open.link.alive_at())
                         + timing.silence,
                 );
-                due.add(peer.ping_at);
-                due.maybe(peer.repair.is_idle().then_some(peer.repair_at));
+                due.maybe(peer.stream.repair.is_idle().then_some(peer.stream.repair_at));
             }
         }
         due.maybe(links.poll_timeout(timing.silence));
@@ -87,7 +86,7 @@ impl Exchange<'_> {
     ) -> Due {
         let (now, timing) = (self.now, &self.setup.timing);
         let Some(peer) = self.peers.get_mut(id) else { return Due::Nothing };
-        let link = match peer.dialer.poll(now.mono) {
+        let link = match peer.links.poll_dial(now.mono) {
             DialStep::Connected(link) => *link,
             DialStep::Wait(_) => return Due::Nothing,
             DialStep::Dial if is_apart => {
@@ -95,7 +94,7 @@ impl Exchange<'_> {
                 return Due::Nothing;
             }
             DialStep::Dial => {
-                peer.dialer.handle_dialing(now.mono + timing.dial);
+                peer.links.handle_dialing(now.mono + timing.dial);
                 return Due::Dial;
             }
             DialStep::TimedOut => {
@@ -112,26 +111,28 @@ impl Exchange<'_> {
             tracing::info!(peer = %self.members.name(id), "peer silent: closing the connection");
             return Due::Silent(link);
         };
+        let next = now.mono + timing.heartbeat;
+        let is_pinged = peer.links.poll_ping(pings, next, open.link.alive_at());
         if !open.is_live() {
             // The peer has not answered the hello, so only silence matters.
-            peer.ping_at = now.mono + timing.heartbeat;
-            peer.repair_at = peer.repair_at.max(peer.ping_at);
+            peer.stream.repair_at = peer.stream.repair_at.max(next);
             return Due::Nothing;
         }
-        peer.heard = open.link.alive_at();
-        let is_pinged = peer.ping_at <= pings;
         if is_pinged {
-            peer.ping_at = now.mono + timing.heartbeat;
             peer.logs.tell_asked(position, open.link.queue());
             self.links.send(link, &Frame::Ping { asked_ms: clock::millis(now.mono) });
         }
-        Due::Talk { link, is_pinged, repairs: peer.repair.is_idle() && peer.repair_at <= now.mono }
+        Due::Talk {
+            link,
+            is_pinged,
+            repairs: peer.stream.repair.is_idle() && peer.stream.repair_at <= now.mono,
+        }
     }
 
     /// Handles the driver's failure to connect to a peer.
     pub(crate) fn on_dial_failed(&mut self, id: NodeId) {
         if let Some(peer) = self.peers.get_mut(id)
-            && peer.dialer.is_connecting()
+            && peer.links.is_connecting()
         {
             peer.logs.heard = true;
             self.on_unreachable(id);

@@ -280,8 +280,8 @@ impl Quorum {
         self.tasks.logged(number, batch);
         for peer in ctx.peers.iter_mut() {
             let end = match record {
-                Some(record) => peer.outbox.push_record(record),
-                None => peer.outbox.push_flush(db, version),
+                Some(record) => peer.stream.outbox.push_record(record),
+                None => peer.stream.outbox.push_flush(db, version),
             };
             end.into_iter().for_each(|end| self.tasks.sent(number, peer.id, end));
         }

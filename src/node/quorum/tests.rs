@@ -38,8 +38,10 @@ impl World {
         let now = Now { mono: Instant::from_micros(0), wall_ms: 1000 };
         let mut peers = Peers::new(&members, &Limits::DEFAULT, &Timing::DEFAULT, now);
         for peer in peers.iter_mut() {
-            (peer.live, peer.votes, peer.inbound) = (true, true, Some(LinkId(0)));
-            peer.outbox.reset();
+            peer.votes = true;
+            peer.links.handle_welcome(now.mono);
+            peer.links.replace_accepted(Some(LinkId(0)));
+            peer.stream.outbox.reset();
         }
         let replica = Replica::new(Store::new(4, 1, 2), (ME, 3), 7, Millis(60_000), 1 << 16);
         let quorum = Quorum::new(&members, Limits::DEFAULT, Timing::DEFAULT);
@@ -74,7 +76,7 @@ impl World {
     /// Ends the turn, and returns the requests sent to a peer since the last call.
     fn asked(&mut self, peer: NodeId) -> Vec<Asked> {
         self.with(Quorum::end_turn);
-        let bytes = std::mem::take(&mut self.peers.get_mut(peer).expect("a peer").asks);
+        let bytes = std::mem::take(self.peers.get_mut(peer).expect("a peer").links.requests());
         let (mut at, mut asked) = (0, Vec::new());
         while let FrameStep::Complete { frame, consumed } = Frame::next(&bytes[at..], 1000) {
             at += consumed;
@@ -129,7 +131,8 @@ impl World {
 
     /// Lets a peer acknowledge this node's whole stream.
     fn ack(&mut self, from: NodeId) {
-        let end = self.peers.get_mut(from).expect("a peer").outbox.take_unsent(1000).len() as u64;
+        let end =
+            self.peers.get_mut(from).expect("a peer").stream.outbox.take_unsent(1000).len() as u64;
         self.quorum.on_ack(from, end);
     }
 
@@ -280,7 +283,7 @@ fn a_record_that_nobody_in_reach_has_is_not_waited_for() {
     world.get();
     world.hear(A, shown(10));
     world.asked(A);
-    world.peers.get_mut(A).expect("a peer").live = false;
+    world.peers.get_mut(A).expect("a peer").links.handle_open(LinkId(1));
     world.with(|quorum, ctx| quorum.on_lost(ctx, A));
     world.hear(B, NOTHING);
     assert_eq!(world.answers(), [Answer::Nil], "no majority ever had it");

@@ -37,8 +37,9 @@ impl HorizonParts<'_> {
         ctx.replica.horizon.raise(hlc);
         ctx.replica.log_horizon();
         self.removal.begin();
-        let links =
-            ctx.peers.iter().flat_map(|peer| [peer.inbound, peer.link().filter(|_| peer.live)]);
+        let links = ctx.peers.iter().flat_map(|peer| {
+            [peer.links.accepted(), peer.links.dialed().filter(|_| peer.links.is_live())]
+        });
         let links: Vec<LinkId> = links.flatten().collect();
         links.into_iter().for_each(|link| ctx.tell_horizon(link));
     }
@@ -82,14 +83,19 @@ impl HorizonParts<'_> {
         let Some(awaited) = horizon.awaited().filter(|_| horizon.source().is_none()) else {
             return;
         };
-        let source = ctx
-            .peers
-            .iter_mut()
-            .find(|peer| peer.live && peer.inbound.is_some() && peer.horizon.hlc() >= awaited);
+        let source = ctx.peers.iter_mut().find(|peer| {
+            peer.links.is_live()
+                && peer.links.accepted().is_some()
+                && peer.stream.horizon.hlc() >= awaited
+        });
         if let Some(peer) = source {
             horizon.set_source(peer.id, Step::Cleaning);
-            peer.show_anew(ctx.now);
-        } else if ctx.peers.iter().all(|peer| peer.live && peer.horizon.hlc() < awaited) {
+            peer.stream.show_anew(ctx.now);
+        } else if ctx
+            .peers
+            .iter()
+            .all(|peer| peer.links.is_live() && peer.stream.horizon.hlc() < awaited)
+        {
             tracing::warn!(
                 "all members that had removed tombstones without this node have lost data: keys of \
                  databases 1 and 2 that they had deleted may be back"
@@ -127,7 +133,7 @@ impl HorizonParts<'_> {
     pub(crate) fn maybe_resume_quorum(&mut self, ctx: &mut Exchange<'_>) {
         let horizon = &mut ctx.replica.horizon;
         if let Some(needed) = horizon.needed() {
-            let peers = ctx.peers.iter().filter(|peer| peer.horizon.hlc() >= needed);
+            let peers = ctx.peers.iter().filter(|peer| peer.stream.horizon.hlc() >= needed);
             let holders = peers.map(|peer| peer.id).chain([ctx.members.me()]).collect();
             let has_it = !horizon.is_behind() && horizon.hlc() >= needed;
             if !has_it || !ctx.peers.quorums.is_covered(holders) {
@@ -148,7 +154,7 @@ impl Removal {
         let horizon = &mut ctx.replica.horizon;
         if horizon.source() == Some((member, Step::Copying)) {
             horizon.set_source(member, Step::Checking);
-            ctx.peers.get_mut(member).into_iter().for_each(|peer| peer.show_anew(ctx.now));
+            ctx.peers.get_mut(member).into_iter().for_each(|peer| peer.stream.show_anew(ctx.now));
         } else if horizon.hlc() > 0 && !self.is_under_way() {
             // The pass may have brought a tombstone from below the horizon.
             self.sweep_leftovers(ctx.replica);
@@ -194,7 +200,11 @@ impl Removal {
             let held = replica.store.get(*db, key).filter(|_| gives_up);
             if let Some(held) = held.filter(is_unique) {
                 if unmerged.is_full() {
-                    return ctx.peers.get_mut(from).into_iter().for_each(|p| p.show_anew(ctx.now));
+                    return ctx
+                        .peers
+                        .get_mut(from)
+                        .into_iter()
+                        .for_each(|p| p.stream.show_anew(ctx.now));
                 }
                 unmerged.push(&held);
             }

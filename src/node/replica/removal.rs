@@ -130,14 +130,14 @@ impl Removal {
         if begins {
             say(Word::RepairPassBegun(from.0));
             ctx.replica.horizon.on_pass_begun(from);
-            peer.on_pass_begun(takes_old_table);
+            peer.stream.on_pass_begun(takes_old_table);
         }
-        let (incarnation, epoch) = (peer.cursor.incarnation, peer.epoch);
+        let (incarnation, epoch) = (peer.stream.cursor.incarnation, peer.stream.epoch);
         match ctx.replica.watermarks.on_told(from, told) {
             News::Donor => {
                 reached(Hook::WatermarkDonorFound);
-                peer.repair.need_anew();
-                peer.repair_at = ctx.now.mono;
+                peer.stream.repair.need_anew();
+                peer.stream.repair_at = ctx.now.mono;
             }
             News::Higher => {
                 ctx.replica.log_watermark();
@@ -176,7 +176,7 @@ impl Removal {
         }
         self.begin();
         for peer in ctx.peers.iter_mut() {
-            peer.show_anew(ctx.now);
+            peer.stream.show_anew(ctx.now);
         }
     }
 

@@ -62,7 +62,7 @@ struct Attempt {
 }
 
 const fn is_connected(peer: &Peer) -> bool {
-    peer.live && peer.inbound.is_some()
+    peer.links.is_live() && peer.links.accepted().is_some()
 }
 
 impl Rounds {
@@ -202,14 +202,14 @@ impl Rounds {
         if (size <= ctx.setup.limits.tombstones_size_max && !is_contested)
             || self.attempt.is_some()
             || ctx.now.mono < self.next
-            || ctx.peers.iter().all(|peer| peer.live)
+            || ctx.peers.iter().all(|peer| peer.links.is_live())
         {
             return false;
         }
         let (me, clock) = (ctx.members.me(), ctx.replica.clock());
         is_contested
             || (!parts.removal.is_under_way()
-                && ctx.peers.iter().all(|peer| !peer.live || peer.id > me)
+                && ctx.peers.iter().all(|peer| !peer.links.is_live() || peer.id > me)
                 && COVERED.into_iter().any(|db| ctx.replica.store.has_dead_until(db, clock)))
     }
 
@@ -228,10 +228,10 @@ impl Rounds {
         parts.removal.raise_watermark(ctx.replica, parts.cluster);
         let has_shown = std::mem::replace(&mut self.has_shown, true);
         let mut ends = Vec::new();
-        for peer in ctx.peers.iter_mut().filter(|peer| peer.live) {
-            ends.push((peer.id, peer.outbox.end()));
+        for peer in ctx.peers.iter_mut().filter(|peer| peer.links.is_live()) {
+            ends.push((peer.id, peer.stream.outbox.end()));
             if !has_shown {
-                peer.show_anew(ctx.now);
+                peer.stream.show_anew(ctx.now);
             }
         }
         self.attempt =
@@ -249,7 +249,9 @@ impl Rounds {
         }
         let has = |(id, end): &(NodeId, u64)| {
             let mut peers = ctx.peers.iter();
-            peers.any(|peer| peer.id == *id && peer.is_caught_up() && peer.outbox.acked() >= *end)
+            peers.any(|peer| {
+                peer.id == *id && peer.stream.is_caught_up() && peer.stream.outbox.acked() >= *end
+            })
         };
         let has_handed_over = ends.iter().all(has);
         let is_promised = ctx.replica.promise() >= round.hlc;
@@ -275,8 +277,8 @@ impl Rounds {
         reached(Hook::HorizonRaised);
         let limit = ctx.setup.limits.tombstones_size_max;
         (self.attempt, self.next) = (None, ctx.now.mono + ctx.setup.timing.heartbeat);
-        for peer in ctx.peers.iter_mut().filter(|peer| !peer.live) {
-            if peer.horizon.leave_out() {
+        for peer in ctx.peers.iter_mut().filter(|peer| !peer.links.is_live()) {
+            if peer.stream.horizon.leave_out() {
                 tracing::warn!(
                     "{} is away, and tombstones have passed their limit of {limit} bytes: they are \
                      now removed without it. When it returns it compares databases 1 and 2 anew",
@@ -298,7 +300,7 @@ impl Rounds {
 
 /// Returns this node and its connected peers, or `None` if this node can't take part in a round among them.
 fn participants(ctx: &Exchange<'_>, cluster: &Cluster) -> Option<Votes> {
-    let is_away = |peer: &Peer| !peer.live && peer.inbound.is_none();
+    let is_away = |peer: &Peer| !peer.links.is_live() && peer.links.accepted().is_none();
     let fits = |peer: &Peer| is_connected(peer) || is_away(peer);
     let members = ctx.peers.in_reach().with([ctx.members.me()].into_iter().collect());
     let can = cluster.votes()

@@ -77,7 +77,7 @@ impl Taking {
         let (ctx, at_ms) = (&mut bench.ctx, self.moving.at_ms);
         let before = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
         let record = ctx.replica.set(ctx.now, db, key, value, expires_at_ms);
-        ctx.peers.iter_mut().for_each(|peer| _ = peer.outbox.push_record(record));
+        ctx.peers.iter_mut().for_each(|peer| _ = peer.stream.outbox.push_record(record));
         let after = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
         self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
     }

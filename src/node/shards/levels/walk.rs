@@ -69,7 +69,7 @@ impl Walk {
         });
         for (db, key) in keys {
             if let Some(record) = ctx.replica.delete_if(ctx.now, (db, &key), is_no_tombstone) {
-                ctx.peers.iter_mut().for_each(|peer| _ = peer.outbox.push_record(record));
+                ctx.peers.iter_mut().for_each(|peer| _ = peer.stream.outbox.push_record(record));
             }
         }
         is_over

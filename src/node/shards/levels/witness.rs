@@ -127,7 +127,7 @@ impl Witness {
             // Sync, because the other shard deletes its copy on the strength of this node's digest.
             replica.group_commit.force_sync();
         }
-        let stream = |peer: &Peer| (peer.id, peer.generation, peer.outbox.end());
+        let stream = |peer: &Peer| (peer.id, peer.stream.generation, peer.stream.outbox.end());
         let (batch, streams) =
             (replica.group_commit.wait_for_all(), bench.ctx.peers.iter().map(stream));
         count.end = Some(End { batch, streams: streams.collect(), tells_at: Instant::ZERO });
@@ -138,8 +138,10 @@ impl Witness {
         let (now, ctx) = (bench.ctx.now.mono, &bench.ctx);
         // The digest does not cover tombstones, and one that arrived late could hide a later write.
         let has_arrived = |(id, generation, end): &(NodeId, u64, u64)| {
-            let has = |peer: &Peer| peer.generation > *generation || peer.outbox.acked() >= *end;
-            ctx.peers.get(*id).is_none_or(|peer| peer.is_whole() && has(peer))
+            let has = |peer: &Peer| {
+                peer.stream.generation > *generation || peer.stream.outbox.acked() >= *end
+            };
+            ctx.peers.get(*id).is_none_or(|peer| peer.stream.is_whole() && has(peer))
         };
         if end.tells_at <= now
             && end.batch.is_none_or(|batch| ctx.replica.group_commit.is_durable(batch))
