@@ -29,14 +29,16 @@
 //! 1. `os/reactor.rs` reads the socket and calls [`node::Node::handle_bytes`].
 //! 2. [`node::conn::Connection`] parses the request ([`base::proto`]), finds its [command](data::command), and
 //!    checks the user and the room in memory and on disk (`node/capacity/`). `node/conn/strong.rs` hands it to the
-//!    client's session (`node/strong/session.rs`), which keeps it until it is answered.
-//! 3. At the end of the turn `Engine::serve` (`node/strong/serve.rs`) takes it. A follower forwards it to the leader.
-//! 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the table,
+//!    client's session (`node/strong/client/session.rs`), which keeps it until it is answered.
+//! 3. At the end of the turn `Engine::serve` (`node/strong/engine/requests.rs`) takes it. A follower forwards it to the
+//! leader. 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the
+//! table,
 //!    keeps the undo, and adds the change to the entry of this turn.
 //! 5. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
-//!    majority has it on disk. Followers then apply its changes (`node/strong/applied.rs`). A large entry is split
-//!    into pieces, which are committed together.
-//! 6. `node/strong/settle.rs` releases the reply. A follower finds the reply to what it forwarded in the entry.
+//!    majority has it on disk. Followers then apply its changes (`node/strong/replication/applied.rs`). A large entry
+//!    is split into pieces, which are committed together.
+//! 6. `node/strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the
+//! entry.
 //!    If the cluster makes no progress, `node/deadlines.rs` decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2

@@ -18,7 +18,6 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("src/data: Store", 4),
     ("src/data: Tx", 6),
     ("src/node: Connection", 15),
-    ("src/node: Engine", 18),
     ("src/node: Exchange", 4),
     ("src/node: Executor", 10),
     ("src/node: Node", 15),

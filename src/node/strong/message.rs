@@ -33,9 +33,9 @@ net::messages! {
         12 Gone { incarnation: u64, number: u64 },
         /// The replies to forwarded requests, for a lagging member: see [`ReplyList`].
         3 Replies { incarnation: u64, number: u64, replies: &'a [u8] as Rest },
-        /// A leader of protocol 18 will be silent for a while: see [`super::upgrade`].
+        /// A leader of protocol 18 will be silent for a while: see [`crate::strong::protocol18`].
         4 Busy { term: Term },
-        /// The leader may be silent for `span`. This replaces its earlier notices: see [`super::upgrade`].
+        /// The leader may be silent for `span`. This replaces its earlier notices: see [`crate::strong::protocol18`].
         13 Holds { term: Term, span: Millis },
         /// The leader is receiving many bytes of requests, which may delay the pings of their sender. Added in protocol
         /// 19.
@@ -53,8 +53,8 @@ net::messages! {
         8 Declined { number: u64 },
         /// The hashes of keys that the clients of a follower have used, u64 each.
         9 Used(hashes: &'a [u8] as Rest),
-        /// The number of the sender's clients that have [subscribed](super::subscriptions) to each channel or pattern.
-        /// Covers all names if `is_whole`, and otherwise only the changed counts.
+        /// The number of the sender's clients that have [subscribed](crate::strong::pubsub::subscriptions) to each
+        /// channel or pattern. Covers all names if `is_whole`, and otherwise only the changed counts.
         14 Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] as Rest },
         /// The memory limit that a follower exceeds, and the name of its eviction policy.
         15 Limit { size: u64, policy: Policy as PolicyName },
@@ -106,7 +106,7 @@ impl Message<'_> {
     }
 }
 
-/// Returns the name, for traces, of a message reassembled from [`Frame::Strong`](crate::wire::Frame::Strong) parts, or
+/// Returns the name, for traces, of a message reassembled from [`Frame::Strong`](net::wire::Frame::Strong) parts, or
 /// None if it can't be decoded. No frame has one of these names.
 #[must_use]
 pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {

@@ -1,95 +1,79 @@
-//! The strong databases, which share one Raft log (`docs/protocol.md`).
+//! The strong databases, which share one Raft log (`docs/protocol.md#the-raft-log`).
 //!
-//! The leader runs requests, the log carries their changes, and replies wait for the commit. A follower forwards
-//! writes, and answers reads itself once it has a read index.
+//! The leader runs a batch of requests on its tables at once, and logs their changes. It holds the replies until those
+//! changes are committed, and undoes them if it is deposed first. Followers only apply changes. A follower forwards
+//! writes to the leader and finds their replies in the log; it answers reads itself once it has a read index.
 //!
-//! This module knows nothing of connections, links or files. The node hands it requests, messages and the tables, and
-//! takes replies, messages and records from it at the end of each turn.
+//! This module knows nothing of connections, sockets or files, and a client is only a number to it. The node owns the
+//! tables and an [`Engine`], and runs each turn like this:
+//!
+//! ```text
+//!   submit, on_frame, on_written   requests, messages of other members, completions of the disk
+//!   end_turn                                runs requests, appends and applies entries, retries and fails attempts
+//!   poll_over, take_frames, write     replies, messages for other members, records for the disk
+//! ```
+//!
+//! An *origin node* is a node of any shard that has a link to this shard's leader, to relay requests or move slots.
+//!
+//! Each module uses only those above it in this table.
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `session`, `sessions` | the requests of each client until they are answered |
-//! | `applied` | which entries are applied to the tables, and a leader's undo information |
-//! | `notes` | the replies in an entry, from which a follower learns the outcome of its requests |
-//! | `request_id`, `job` | the id of a batch that another node has sent; a batch as the leader sees it |
-//! | `reply_path` | how the replies to a batch get back to its client |
-//! | `inbox` | the requests that followers have forwarded to a leader |
-//! | `waits` | the commands that are blocked at a leader |
-//! | `suspect` | the error for a request that may have stopped its leader |
-//! | `upgrade` | the limits and notices that nodes of the previous release need |
-//! | `subscriptions` | the subscriber counts of each member |
-//! | `news` | committed entries for Pub/Sub subscribers and client-side caching |
-//! | `copies` | snapshots for followers that are far behind |
-//! | `digests` | the check that all members have the same keys |
-//! | `founding`, `founder` | the first entries, which import the keys of a release before Raft |
-//! | `hooks` | the clock and the callback that a driver provides for long requests |
-//! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
-//! | `log_reader` | the search for entries on disk, for followers that are far behind |
-//! | `stored` | the format of the log and of checkpoints |
-//! | `saved`, `replay` | the snapshot in a backup; reading a directory without a node |
-//! | `report` | log statistics for operators |
+//! | `request_id`, `turn` | the id of a batch from another node; the inputs and the budget of a turn |
 //! | `message`, `post` | the messages between members, and their framing |
-//! | `shard` | support for being one of several shards |
-//! | `engine` | the `Engine`, which ties all of these together |
-//! | `serve`, `settle` | engine methods that start attempts to run requests, and that end them |
-//! | `lead`, `waking` | engine methods that run requests at a leader, and that block and unblock clients |
-//! | `telling` | engine methods that send subscriber counts and hand out committed entries |
-//! | `talk`, `disk`, `export` | engine methods that handle messages, replay and write the log, and serve backups |
+//! | `digests` | the check that all members have the same keys |
+//! | `upgrade` | the import of the keys of a release before Raft |
+//! | `format` | the contents of entries, checkpoints and backups |
+//! | `replication` | Raft, the entries that are applied, the disk, and snapshots for followers |
+//! | `pubsub` | subscriber counts, and committed entries for subscribers and caching clients |
+//! | `shard` | what every member keeps if there are several shards |
+//! | `client` | the requests of this node's clients, until they are answered |
+//! | `protocol18` | the limits and notices that nodes of the previous release need |
+//! | `leader` | what only a leader has |
+//! | `engine` | the interface, and the order of a turn |
 
-mod applied;
-mod copies;
+mod client;
 mod digests;
-mod disk;
 mod engine;
-mod export;
-mod founder;
-mod founding;
-
-mod hooks;
-mod inbox;
-mod job;
-mod lead;
-mod log_reader;
-
+mod format;
+mod leader;
 mod message;
-mod news;
-mod notes;
-mod pieces;
 mod post;
-mod replay;
-mod reply_path;
-mod report;
+pub(crate) mod protocol18;
+mod pubsub;
+mod replication;
 mod request_id;
-mod saved;
-mod serve;
-mod session;
-mod sessions;
-mod settle;
 mod shard;
-mod stored;
-mod subscriptions;
-mod suspect;
-mod talk;
-mod telling;
+mod turn;
 mod upgrade;
-mod waits;
-mod waking;
 
-pub(crate) use engine::{Engine, Turn};
-pub use hooks::RequestWatcher;
+pub(crate) use client::{
+    attempts::suspect_replies,
+    forwarding::Routed,
+    session::{Batch, Ending, Moment, Outcome},
+    spread::Spread,
+};
+pub(crate) use engine::{messages::Heard, state::Engine};
+pub use format::{
+    backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
+    pieces::CHANGE_SIZE_MAX,
+    replay::{ChangeCounts, Replay},
+};
+pub(crate) use leader::origins::Said;
 pub use message::name_of_message;
 pub(crate) use message::{ReplyList, Waited};
-pub(crate) use news::{Address, Item};
-pub use pieces::CHANGE_SIZE_MAX;
-pub use replay::{ChangeCounts, Replay};
-
+pub(crate) use protocol18::{self as while_mixed, limits_while_mixed};
+pub(crate) use pubsub::{
+    backlog::{Released, Succession, notes_in},
+    events::{Address, Item},
+    notices::{Interest, Notice},
+    served::Served,
+    subscriptions::Subscriptions,
+};
 pub use request_id::{Guest, RequestId, Sender};
-pub use saved::{BackupReader, BackupWriter, Keys, MalformedPart, Piece};
-pub(crate) use session::{Batch, Ending, Moment, Outcome};
-pub(crate) use shard::{Certainty, Setback, unsure};
-pub(crate) use shard::{Interest, Notice, Released, Served, Spread, Succession, notes_in};
-pub(crate) use shard::{Obstacle, Routed, Said, Transfer};
-pub(crate) use subscriptions::Subscriptions;
-pub(crate) use suspect::suspect_replies;
-pub(crate) use talk::Heard;
-pub(crate) use upgrade::{limits_while_mixed, requests as while_mixed};
+pub(crate) use shard::{
+    rollback::{Certainty, Setback, unsure},
+    transfer::{Obstacle, Transfer},
+};
+pub use turn::RequestWatcher;
+pub(crate) use turn::Turn;

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
-use super::message::Message;
-use crate::wire::{FRAME_HEAD, Frame};
+use crate::strong::message::Message;
 use base::{buffer::make_room, limits::RequestLimits, record::NodeId};
+use net::wire::{FRAME_HEAD, Frame};
 
 /// Maximum message bytes in one frame: what a slow link carries well within a heartbeat.
 const PART_SIZE_MAX: usize = 64 * 1024;
@@ -70,6 +70,7 @@ impl Post {
 
     /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers, and then clears
     /// them.
+    #[inline]
     pub(super) fn take(&mut self, mut show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         for (&(to, is_answer), frames) in
             self.frames.iter_mut().filter(|(_, frames)| !frames.is_empty())

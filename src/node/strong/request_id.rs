@@ -29,7 +29,6 @@ pub struct Guest(pub u64);
 impl RequestId {
     /// Returns the three numbers that encode the id in a log entry or a `Busy` frame.
     #[inline]
-    #[must_use]
     pub const fn to_fields(self) -> (NodeId, u64, u64) {
         match self.sender {
             Sender::Follower { member, incarnation } => (member, incarnation, self.number),
@@ -39,7 +38,6 @@ impl RequestId {
 
     /// The inverse of [`RequestId::to_fields`].
     #[inline]
-    #[must_use]
     pub const fn from_fields(member: NodeId, incarnation: u64, number: u64) -> Self {
         let sender = match member {
             ENCODED_GUEST => Sender::Guest(Guest(incarnation)),
@@ -49,7 +47,6 @@ impl RequestId {
     }
 
     /// Returns the follower that has forwarded the batch, or `None` if a guest has relayed it.
-    #[must_use]
     pub const fn follower(self) -> Option<NodeId> {
         match self.sender {
             Sender::Follower { member, .. } => Some(member),

@@ -1,135 +1,107 @@
-//! Compatibility with members and shards that still run protocol 18. The next release can delete this module.
+//! The upgrade from a release before Raft: the *initial import*, which takes the first entries of every log
+//! (`docs/protocol.md#founding`).
 //!
-//! Such a node supports neither [`Busy`](crate::Busy) frames nor entries in pieces. It considers a silent leader dead,
-//! unless the leader has first sent a *notice* of how long it may be silent. So while such a node is in the cluster,
-//! requests have the limits of protocol 18, and a leader sends a notice before every request that could take long. It
-//! renews the notice while more such requests arrive, and withdraws it when they stop. The notices of a leader of
-//! protocol 18 are honoured.
+//! A directory of such a release, or of a backup that it made, has an *old table*: the records of database 0 with their
+//! versions. A leader that has merged the old tables of enough members appends the result, slot by slot, before it runs
+//! any request. The next leader continues with the first slot that is not committed. The last of these entries sets the
+//! base of all versions. A new cluster has only that last entry.
 
-pub(super) mod notice;
-pub(crate) mod requests;
-
-use super::{
-    engine::{Engine, Turn},
-    message::Message,
-};
 use base::{
-    limits::RequestLimits,
-    record::{NodeId, VALUE_SIZE_MAX},
-    time::{Instant, Millis},
+    record::{
+        Db, Version,
+        fields::{Body, Fields},
+    },
+    rng::Rng,
+    slot::Slot,
 };
-use data::tx::Requests;
-use notice::Notice;
+use data::store::{
+    PageCursor, Store,
+    strong::{Change, StrongDb},
+};
 use raft::Term;
 
-/// How long a leader may be silent after [`Message::Busy`]. Followers may need as long to apply its changes.
-pub(super) const OLD_NOTICE: Millis = Millis(2000);
-/// The span of the notice before a script or a transaction, including time to undo it, and before most commands on
-/// collections.
-const SHORT_NOTICE: Millis = Millis(3000);
-/// The span of the notice before one of [`WHOLE_COLLECTIONS`]. No node accepts a longer one.
-const LONG_NOTICE: Millis = Millis(260_000);
-/// The name prefixes of the commands that protocol 18 lets run for longer than a script.
-const WHOLE_COLLECTIONS: [&str; 13] = [
-    "georadius",
-    "geosearchstore",
-    "lpos",
-    "lrem",
-    "sdiff",
-    "sinter",
-    "sort",
-    "sunion",
-    "zdiff",
-    "zinter",
-    "zrangestore",
-    "zremrange",
-    "zunion",
-];
+/// An import entry is closed once it has this many bytes of records.
+const ENTRY_SIZE: usize = 256 * 1024;
+/// The gap between the versions of an old table and those of the log, in the high half of a version. Ballots that no
+/// disk has recorded may have been used, and clients may hold fencing tokens from them.
+const ABOVE_OLD: u64 = 1 << 48;
+/// Number of values from which the version base is randomly chosen, so that two clusters don't give the same version to
+/// different data.
+const BASES: u64 = 1 << 32;
 
-/// Returns the request limits that apply while any node runs protocol 18.
-pub(crate) fn limits_while_mixed(own: RequestLimits) -> RequestLimits {
-    RequestLimits {
-        value_size_max: own.value_size_max.min(VALUE_SIZE_MAX),
-        reply_size_max: own.reply_size_max.min(500 << 20),
-        // The largest entry that such a node can put into a checkpoint.
-        changes_size_max: own.changes_size_max.min(58 << 20),
-        time_max: own.time_max.min(Millis(1800)),
+/// The progress of the import.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Import {
+    /// The log contains the old records of all slots before this one.
+    pub(crate) next_slot: u32,
+    /// Added to the leader's term to form the high half of a version, so versions jump when terms do (L12). It is 0
+    /// before the last import entry.
+    pub(super) version_base: u64,
+}
+
+impl Import {
+    #[inline]
+    pub(crate) const fn is_done(self) -> bool {
+        self.version_base > 0
+    }
+
+    pub(super) fn encode(self, out: Body<'_>) -> Body<'_> {
+        out.u32(self.next_slot).u64(self.version_base)
+    }
+
+    pub(super) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        Some(Self { next_slot: fields.u32()?, version_base: fields.u64()? })
     }
 }
 
-impl Engine {
-    /// Sends, renews or withdraws the notice for the queued requests. Returns false if they must wait until the notice
-    /// has been sent.
-    #[cold]
-    pub(super) fn has_given_notice(&mut self, turn: &Turn<'_>) -> bool {
-        let (now, heartbeat) = (turn.now.mono, self.timing.heartbeat);
-        let Some(term) = self.raft.leads() else {
-            self.work.notice = None;
-            return true;
-        };
-        let own =
-            self.sessions.queued().filter_map(|link| self.sessions.get(link)?.batches.front());
-        let waiting = own.map(|batch| &batch.requests).chain(self.inbox.requests());
-        let needed = waiting.filter_map(span_for).max().filter(|_| turn.is_mixed);
-        let fresh = self
-            .work
-            .notice
-            .filter(|notice| notice.term == term && now < notice.sent_at + heartbeat);
-        let Some(span) = needed else {
-            if fresh.is_none() && self.work.notice.take().is_some() {
-                self.announce(term, Millis(0));
-            }
-            return true;
-        };
-        let enough = fresh.filter(|notice| notice.span >= span);
-        let holds_from = enough.map_or(now + Millis(1), |notice| notice.holds_from);
-        if enough.is_none_or(|notice| notice.sent_at + Millis(heartbeat.0 / 2) <= now) {
-            self.work.notice = Some(Notice { term, span, sent_at: now, holds_from });
-            self.announce(term, span);
-        }
-        holds_from <= now
+/// A leader's cursor in its old table.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Importer {
+    slot: u32,
+    page: PageCursor,
+    /// The highest version known to the old tables.
+    highest: Version,
+    is_done: bool,
+}
+
+impl Importer {
+    /// Continues after the committed part of the import.
+    pub(super) fn new(committed: Import, highest: Version) -> Self {
+        Self { slot: committed.next_slot, page: PageCursor::default(), highest, is_done: false }
     }
 
-    /// Returns when requests can start to run under the notice or, after that, when it is to be withdrawn.
-    pub(super) fn notice_due(&self) -> Option<Instant> {
-        let Notice { sent_at, holds_from, .. } = self.work.notice?;
-        Some(if self.now < holds_from { holds_from } else { sent_at + self.timing.heartbeat })
+    /// Whether the last import entry has been written.
+    pub(super) const fn is_done(&self) -> bool {
+        self.is_done
     }
 
-    /// Takes the span of the notice sent in this turn, for the nodes of other shards.
-    pub(crate) const fn take_announced(&mut self) -> Option<Millis> {
-        self.work.announced.take()
-    }
-
-    /// Handles the leader's notice that it may be silent for `span`. Returns the span that is granted.
-    pub(super) fn on_notice(
+    /// Appends the puts of the next entry. Returns the progress that this entry must record.
+    pub(super) fn write(
         &mut self,
-        turn: &mut Turn<'_>,
-        leader: NodeId,
-        span: Millis,
-    ) -> Millis {
-        let span = span.min(LONG_NOTICE);
-        self.raft.expect_at(turn.now.mono + span, leader, turn.rng);
-        self.deadlines.expect_progress_at(turn.now.mono + span);
-        span
-    }
-
-    fn announce(&mut self, term: Term, span: Millis) {
-        let notice = Message::Holds { term, span };
-        self.raft.followers().for_each(|(member, ..)| self.post.send(member, &notice));
-        self.work.announced = Some(span);
-    }
-}
-
-/// Returns the span of the notice that these requests need, if any.
-fn span_for(requests: &Requests) -> Option<Millis> {
-    let span = |at| {
-        let called = requests.called(at);
-        if WHOLE_COLLECTIONS.iter().any(|name| called.name.starts_with(name)) {
-            return Some(LONG_NOTICE);
+        old: &Store,
+        term: Term,
+        rng: &mut Rng,
+        entry: &mut Vec<u8>,
+    ) -> Import {
+        while self.slot < old.slots() && entry.len() < ENTRY_SIZE {
+            let rest = old.page(Db::STRONG, Slot(self.slot), self.page, |record| {
+                self.highest = self.highest.max(record.version);
+                if record.value.is_some() {
+                    Change::Put { db: StrongDb::FIRST, record }.encode(entry);
+                }
+                entry.len() < ENTRY_SIZE
+            });
+            self.page = rest.unwrap_or_default();
+            self.slot += u32::from(rest.is_none());
         }
-        let may_be_long = called.needs_types || called.runs_script() || called.name == "exec";
-        may_be_long.then_some(SHORT_NOTICE)
-    };
-    (0..requests.len()).filter_map(span).max()
+        self.is_done = self.slot >= old.slots();
+        let version_base = if self.is_done { self.version_base(term, rng) } else { 0 };
+        Import { next_slot: self.slot, version_base }
+    }
+
+    fn version_base(&self, term: Term, rng: &mut Rng) -> u64 {
+        let highest = (self.highest.to_bits() >> 64) as u64;
+        let above = if highest < term.0 { 0 } else { highest.saturating_add(ABOVE_OLD) };
+        above.saturating_add(BASES + rng.below(BASES))
+    }
 }

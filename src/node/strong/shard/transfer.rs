@@ -20,8 +20,8 @@ net::messages! {
         /// The receiver is to own these slots in this epoch. If they are released, nobody serves them until it does.
         1 Begin { slots: Slots, epoch: u32 where epoch < u32::MAX / 2, is_released: bool },
         /// A part of the snapshot of the slots' keys, or of the changes committed since. A single note is a piece of a
-        /// large change ([`crate::strong::pieces`]). A leader that runs a release before protocol 19 answers a note
-        /// with [`Obstacle::Misfit`], and keeps the link.
+        /// large change ([`crate::strong::format::pieces`]). A leader that runs a release before protocol 19 answers a
+        /// note with [`Obstacle::Misfit`], and keeps the link.
         2 Changes(changes: Vec<u8> as Rest),
         /// The release of the slots is committed, and all changes before it were sent. The fields are the sending
         /// shard, and an index after which its log has no Pub/Sub messages for channels in these slots.
