@@ -140,8 +140,8 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
         line("raft", &describe_raft(strong));
     }
     let (records, tombstones) = (verified.records, verified.tombstones);
-    let text = format!("{records}, {tombstones} of them tombstones; a key may have several");
-    line("records", &text);
+    let counts = format!("{records}, {tombstones} of them tombstones; a key may have several");
+    line("records", &counts);
     line("flushes", &flushes);
     let (promises, drops, copied) = (verified.promises, verified.drops, verified.copied);
     if promises + drops + copied > 0 {
@@ -164,9 +164,9 @@ fn describe(DirectoryScan { verified, strong, malformed }: &DirectoryScan, flush
     }
     if let Some(cut) = &verified.cut {
         let (file, offset, bytes) = (&cut.file, cut.offset, cut.bytes);
-        let text =
+        let torn =
             format!("{file}, byte {offset}: {bytes} bytes of an unfinished write; no damage");
-        line("torn end", &text);
+        line("torn end", &torn);
     }
     verified.findings.iter().for_each(|finding| line("found", finding));
     if let Some(malformed) = malformed {
