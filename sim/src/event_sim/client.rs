@@ -328,7 +328,7 @@ impl World<'_> {
         if is_wait && keeps && self.overcounted.is_none() {
             let stores = self.hosts.iter().map(|host| host.node.as_ref().map(|node| node.store()));
             let stores = stores.take(self.membership.maps.newest().next_id.into());
-            self.overcounted = wait::check(step, &stores.collect::<Vec<_>>()).err();
+            self.overcounted = wait::check(step, &self.history, &stores.collect::<Vec<_>>()).err();
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The oracle checks a WAIT when the reply arrives, for the acknowledged writes of the same step. A running node lacks
 //! a write if its record of the key is older. A node that is down may have the write on its disk, and a node with a
-//! newer flush counts as having it.
+//! newer flush counts as having it. So does a node without a record of a key that was deleted meanwhile, because it may
+//! have collected the tombstone.
 
 use base::record::{Db, Version};
 use data::store::Store;
@@ -17,7 +18,7 @@ const ORACLE: &str = "waited";
 
 /// Checks the last request in `step`, the requests of one step, if it is a WAIT. `stores` has the data of each node, or
 /// `None` for a node that is down.
-pub fn check(step: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
+pub fn check(step: &[Entry], history: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
     let Some((last, before)) = step.split_last() else { return Ok(()) };
     let (Op::Wait { .. }, Outcome::Count(count)) = (&last.op, &last.outcome) else {
         return Ok(());
@@ -27,7 +28,11 @@ pub fn check(step: &[Entry], stores: &[Option<&Store>]) -> Result<(), Failure> {
         let Op::Set { key, value } = &entry.op else { continue };
         let Some(version) = version_of(db, key, value, stores) else { continue };
         let others = stores.iter().enumerate().filter(|(node, _)| *node != last.node);
-        let holders = others.filter(|(_, store)| store.is_none_or(|s| has(s, db, key, version)));
+        let was_deleted = history.iter().any(|other| may_delete(other, entry, key));
+        let holds = |store: &Store| {
+            has(store, db, key, version) || (was_deleted && store.get(db, key.as_bytes()).is_none())
+        };
+        let holders = others.filter(|(_, store)| store.is_none_or(holds));
         let holders = holders.count() as i64;
         if holders < *count {
             let (node, value) = (last.node, brief(Some(value.as_bytes())));
@@ -45,6 +50,13 @@ fn version_of(db: Db, key: &str, value: &str, stores: &[Option<&Store>]) -> Opti
     let held = stores.iter().flatten().filter_map(|store| store.get(db, key.as_bytes()));
     let held = held.filter(|record| record.value == Some(value.as_bytes()));
     held.map(|record| record.version).min()
+}
+
+/// Whether `other` is a DEL of `key` that may have taken effect after `write`.
+fn may_delete(other: &Entry, write: &Entry, key: &str) -> bool {
+    matches!(&other.op, Op::Del { key: deleted } if deleted == key)
+        && other.db == write.db
+        && other.end_us.is_none_or(|end| end >= write.start_us)
 }
 
 fn has(store: &Store, db: Db, key: &str, version: Version) -> bool {
@@ -79,7 +91,7 @@ mod tests {
         let set = set("k", "v1", 0, (0, Some(1)));
         let op = Op::Wait { replicas: 1, for_ms: 1 };
         let wait = Entry { op, outcome: Outcome::Count(count), ..set.clone() };
-        check(&[set, wait], stores)
+        check(&[set, wait], &[], stores)
     }
 
     #[test]
@@ -110,6 +122,6 @@ mod tests {
         let op = Op::Wait { replicas: 1, for_ms: 1 };
         let wait = Entry { op, outcome: Outcome::Count(1), ..refused.clone() };
         let asked = store(Some(b"v1"), 5);
-        assert_eq!(check(&[refused, wait], &[Some(&asked), Some(&nothing)]), Ok(()));
+        assert_eq!(check(&[refused, wait], &[], &[Some(&asked), Some(&nothing)]), Ok(()));
     }
 }

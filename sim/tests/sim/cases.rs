@@ -41,6 +41,12 @@ fn a_frozen_leader_wakes_after_another_has_run_its_request() {
 }
 
 #[test]
+fn wait_may_count_a_node_that_has_collected_the_tombstone_of_a_later_delete() {
+    let case = Case::from_json(include_str!("deleted_during_wait.json")).expect("a case");
+    assert_eq!(run_twice(&case, Simulator::Event).failure, None);
+}
+
+#[test]
 fn a_leader_without_a_majority_counts_its_committed_keys() {
     let case = Case::from_json(include_str!("cut_off_leader_counts_keys.json")).expect("a case");
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
