@@ -29,17 +29,17 @@
 //! 1. `os/reactor.rs` reads the socket and calls [`node::Node::handle_bytes`].
 //! 2. [`node::conn::Connection`] parses the request ([`base::proto`]), finds its [command](data::command), and
 //!    checks the user and the room in memory and on disk (`node/capacity/`). `node/conn/strong.rs` hands it to the
-//!    client's session (`node/strong/client/session.rs`), which keeps it until it is answered.
-//! 3. At the end of the turn `Engine::serve` (`node/strong/engine/requests.rs`) takes it. A follower forwards it to the
+//!    client's session (`strong/client/session.rs`), which keeps it until it is answered.
+//! 3. At the end of the turn `Engine::serve` (`strong/engine/requests.rs`) takes it. A follower forwards it to the
 //! leader. 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the
 //! table,
 //!    keeps the undo, and adds the change to the entry of this turn.
 //! 5. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
-//!    majority has it on disk. Followers then apply its changes (`node/strong/replication/applied.rs`). A large entry
+//!    majority has it on disk. Followers then apply its changes (`strong/replication/applied.rs`). A large entry
 //!    is split into pieces, which are committed together.
-//! 6. `node/strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the
+//! 6. `strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the
 //! entry.
-//!    If the cluster makes no progress, `node/deadlines.rs` decides when the request fails.
+//!    If the cluster makes no progress, `strong/deadlines.rs` decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2
 //!
@@ -71,7 +71,8 @@
 //! | [`log`] | frames, segments, checkpoints, backups | commands, peers |
 //! | `net` | links between nodes, dialing, frames, and the tables of messages | what a message means |
 //! | `cluster` | the members, the cluster's identity, and whether this node votes | keys, commands, links |
-//! | [`node`] | connections, peers, the strong databases, databases 1 and 2, members, what operators ask | the system |
+//! | `strong` | the strong databases: batches on Raft, blocked clients, snapshots, slot moves | connections |
+//! | [`node`] | connections, peers, databases 1 and 2, members, what operators ask | the system |
 //! | [`os`] | the reactor, the keepalive thread, sockets, files, TLS, signals | the command line |
 //! | this program | flags, the configuration file and the subcommands, in [`cli`] | |
 //!
@@ -107,7 +108,7 @@
 //! | displaced | of a node: its directory may be the wrong one, so it serves no data |
 //! | stream | the writes of databases 1 and 2 that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
-//! | session, in `node/strong/` | the requests of one client that are not answered yet |
+//! | session, in `strong/` | the requests of one client that are not answered yet |
 //! | outbox | the part of a stream that the peer has not acknowledged |
 //! | group commit | one batch of log entries per turn, synced together |
 //! | in flight | written, but not yet durable at a majority |

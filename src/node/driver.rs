@@ -214,10 +214,3 @@ impl Found {
         }
     }
 }
-
-/// A part of the log that the disk is to read, with [`log::read_chunk`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub struct LogRead {
-    pub from: log::Cursor,
-    pub size: usize,
-}

@@ -35,7 +35,6 @@
 //! | `replica` | this node's copy of the data, and the logging of its changes |
 //! | `strong` | the strong databases, on Raft |
 //! | `quorum` | the operations of database 1 |
-//! | `deadlines` | how long the requests of `strong` and `quorum` wait for a majority and for progress |
 //! | the crate `cluster` | the members, the identity of the cluster, and whether this node votes |
 //! | `membership` | the pending requests to change the membership |
 //! | `failover` | an operator's pending request to transfer the leadership |
@@ -61,13 +60,13 @@ pub use crate::{
     client::state::Connected,
     commands::Loading,
     driver::{
-        Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, LogRead, NodeConfig,
-        Origin, Proof, SentinelOptions,
+        Access, Action, Addresses, Append, ClusterOptions, Found, LinkId, NodeConfig, Origin,
+        Proof, SentinelOptions,
     },
     node::Node,
     numbering::StrongDatabases,
     replica::{checkpoint::ImagePart, hlc_ms},
-    strong::{Guest, RequestId, RequestWatcher, Sender},
+    strong::{Guest, LogRead, RequestId, RequestWatcher, Sender},
 };
 
 pub mod backup;
@@ -84,7 +83,6 @@ mod client;
 mod cluster;
 mod commands;
 mod ctx;
-mod deadlines;
 mod directory;
 mod discovery;
 mod dispatch;

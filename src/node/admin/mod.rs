@@ -8,7 +8,6 @@ use crate::{
 use base::{limits::Timing, time::Instant};
 
 mod can_stop;
-pub(crate) mod count;
 pub(crate) mod cross_slot;
 mod diagnosis;
 pub(crate) mod expiry;

@@ -42,7 +42,7 @@ pub use {
     gate::Wait,
     input::{Input, Server},
     notes::Note,
-    submission::{After, Submission},
+    strong::{After, Submission, Ticket},
 };
 
 mod chosen;
@@ -58,11 +58,6 @@ mod refusal;
 mod replies;
 mod session;
 mod spliced;
-mod submission;
-
-/// Identifies a deferred reply among those of its connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Ticket(pub u64);
 
 /// Whether a reply is written or deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

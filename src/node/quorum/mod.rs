@@ -23,7 +23,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use crate::{
     chains::Chains,
     ctx::Ctx,
-    deadlines::Deadlines,
     inflight::{Inflight, Number},
     quorum::{
         questions::Questions,
@@ -32,6 +31,7 @@ use crate::{
     },
     refusal::Refusal,
     reply_to::{IN_DOUBT, ReplyTo},
+    strong::Deadlines,
     wire::{self, Frame},
 };
 use base::{

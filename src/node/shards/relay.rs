@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     LinkId, cluster,
-    deadlines::Deadlines,
+    strong::Deadlines,
     strong::{Said, Setback, Waited, suspect_replies},
 };
 use base::{

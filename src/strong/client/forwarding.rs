@@ -1,0 +1,262 @@
+//! Attempts that leave this node: a follower forwards a batch to its leader (L6), and a batch for other shards is
+//! handed to the node's router. Either way the requests stay in their session until they have replies.
+
+use super::{
+    session::{Attempt, Batch, Class, Outcome, Session},
+    sessions::Sessions,
+};
+use crate::{
+    message::{Message, Waited},
+    post::Post,
+    replication::raft_log::RaftLog,
+};
+use base::{
+    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    record::NodeId,
+    slot::Slot,
+    time::Instant,
+};
+use data::{
+    store::strong::Tables,
+    tx::{Extent, Replies, Route, Verdict},
+};
+use net::LinkId;
+use raft::Term;
+
+/// A batch that the router has to answer.
+#[derive(Debug)]
+pub struct Routed<'a> {
+    pub batch: &'a Batch,
+    /// The block state, if the batch is a blocking command.
+    pub wait: Option<Waited<'a>>,
+    /// Since when the first request has been waiting.
+    pub since: Instant,
+    /// Whether a write that was forwarded within this shard is in doubt, and must not be overtaken (L7).
+    pub is_fenced: bool,
+}
+
+/// To the leader of this shard.
+impl Sessions {
+    /// Forwards a client's first batch. `is_behind` asks for the replies in a message as well as in the log.
+    pub(crate) fn forward(
+        &mut self,
+        client: LinkId,
+        is_behind: bool,
+        log: &RaftLog,
+        post: &mut Post,
+    ) {
+        let number = self.last_number + 1;
+        let (Some(session), Some(leader)) = (self.get_mut(client), log.raft.leader()) else {
+            return;
+        };
+        reached(Hook::Forwarded);
+        session.attempt = Attempt::Sent { term: log.raft.term(), number };
+        session.is_hidden = false;
+        self.last_number = number;
+        self.sent.insert(number, client);
+        self.send(client, leader, is_behind, log, post);
+    }
+
+    /// Resends the batches forwarded in the leader's term. Called for a new link to the leader, since they may not have
+    /// arrived.
+    pub(crate) fn forward_again(&self, leader: NodeId, log: &RaftLog, post: &mut Post) {
+        let is_behind = !log.is_whole() || log.is_held_by_disk();
+        for client in self.sent.values().copied() {
+            let blocks = || self.get(client).is_some_and(|session| session.block.is_some());
+            if !(planted(Mutant::WaitsNotResent) && blocks()) {
+                self.send(client, leader, is_behind, log, post);
+            }
+        }
+    }
+
+    /// Sends a client's batch, if it is forwarded in the current term.
+    pub(crate) fn send(
+        &self,
+        client: LinkId,
+        leader: NodeId,
+        is_behind: bool,
+        log: &RaftLog,
+        post: &mut Post,
+    ) {
+        let Some(&Session {
+            attempt: Attempt::Sent { term, number }, ref batches, ref block, ..
+        }) = self.get(client)
+        else {
+            return;
+        };
+        let Some(batch) = batches.front().filter(|_| term == log.raft.term()) else { return };
+        let (incarnation, wait) =
+            (log.incarnation, block.as_ref().map(|block| block.to_wire(log.now)));
+        let message =
+            Message::Forward { term, incarnation, number, is_behind, wait, requests: &[] };
+        post.send_with(leader, &message, |out| batch.requests.encode(batch.first, out));
+    }
+
+    /// Returns the client of a forwarded batch whose replies are starting in the log.
+    pub(crate) fn on_found_in_log(&mut self, number: u64, now: Instant) -> Option<LinkId> {
+        let client = self.sent.remove(&number)?;
+        self.unblock(client, now);
+        Some(client)
+    }
+
+    /// Handles the replies that a leader has sent in a message. Returns false if there are too many.
+    pub(crate) fn on_replies(&mut self, number: u64, replies: Replies, now: Instant) -> bool {
+        let Some(client) = self.sent.get(&number).copied() else { return true };
+        let Some(session) = self.get_mut(client) else { return false };
+        if session
+            .batches
+            .front()
+            .is_none_or(|batch| batch.first + replies.len() > batch.requests.len())
+        {
+            return false;
+        }
+        session.replies = replies;
+        session.on_leader_replied(Attempt::Over(Outcome::Answered));
+        self.sent.remove(&number);
+        self.unblock(client, now);
+        true
+    }
+
+    /// Handles the leader's message that a forwarded command is blocked. If the command was sent before `term`, its
+    /// client does not count as blocked.
+    pub(crate) fn on_blocked_at_leader(&mut self, number: u64, saved: &[u8], term: Term) {
+        let Some(client) = self.sent.get(&number).copied() else { return };
+        let Some(session) = self.get_mut(client) else { return };
+        let is_current =
+            matches!(session.attempt, Attempt::Sent { term: sent, .. } if sent == term);
+        if session.save_block_state(saved) && is_current {
+            self.block(client);
+        }
+    }
+
+    /// Handles a command that has blocked at this node, which is the leader.
+    pub(crate) fn on_blocked_here(&mut self, client: LinkId, saved: &[u8]) {
+        let Some(session) = self.get_mut(client) else { return };
+        session.save_block_state(saved);
+        session.attempt = Attempt::Blocked;
+        self.block(client);
+    }
+
+    /// Records that the leader has been running a forwarded batch for a long time (L14).
+    pub(crate) fn on_running_long(&mut self, number: u64) {
+        if let Some(client) = self.sent.get(&number).copied()
+            && let Some(session) = self.get_mut(client)
+        {
+            session.is_suspect = true;
+        }
+    }
+
+    /// Puts blocked commands back under the request deadline once their leader is gone, and tells the leader about
+    /// abandoned ones.
+    pub(crate) fn follow_leader(&mut self, log: &RaftLog, post: &mut Post) {
+        let term = log.raft.term();
+        let is_lost = log.raft.leads().is_none() && !log.is_serving();
+        if std::mem::replace(&mut self.blocked_in, term) != term || is_lost {
+            self.unblock_all(log.now);
+        }
+        // An unreachable leader may come back with its blocked commands, and is told then.
+        let Some(leader) = log.raft.leader() else { return };
+        while let Some((sent_in, number)) = self.abandoned.pop() {
+            if sent_in == term && !flawed(Flaw::ServesTheGone) {
+                post.send(leader, &Message::Gone { incarnation: log.incarnation, number });
+            }
+        }
+    }
+}
+
+/// To the router of a cluster with shards.
+impl Sessions {
+    /// Hands the first batch of a client to the router, unless this shard serves it. Returns false if it runs here.
+    /// `is_unverified` means that this shard serves nothing (S11).
+    pub(crate) fn route(
+        &mut self,
+        client: LinkId,
+        leads: bool,
+        is_unverified: bool,
+        tables: &Tables,
+    ) -> bool {
+        let Some(session) = self.get_mut(client) else { return false };
+        let Some(batch) = session.batches.front() else { return false };
+        if !session.is_routed {
+            // No other node could answer an export, so it keeps waiting.
+            if is_unverified && batch.class == Class::Export {
+                return true;
+            }
+            // The router uses a different link to the leader, so the leader must first refuse the batch on this one
+            // (L7).
+            let is_fenced = session.is_fenced && !leads && batch.class != Class::Copy;
+            if is_fenced && (is_unverified || has_share_here(batch, tables)) {
+                return false;
+            }
+            if !is_unverified && !is_elsewhere(batch, session.is_fenced, tables) {
+                return false;
+            }
+        }
+        session.attempt = Attempt::Routed;
+        self.routed.push_back(client);
+        true
+    }
+
+    /// Returns the client's batch if the router has its attempt.
+    pub(crate) fn routed_batch(&self, client: LinkId, now: Instant) -> Option<Routed<'_>> {
+        let session =
+            self.get(client).filter(|session| matches!(session.attempt, Attempt::Routed))?;
+        let batch = session.batches.front()?;
+        Some(Routed {
+            batch,
+            wait: session.block.as_ref().map(|block| block.to_wire(now)),
+            since: batch.places.front()?.since.max(session.progress_at).min(now),
+            is_fenced: session.is_fenced,
+        })
+    }
+
+    /// Ends a routed attempt. With `keeps`, the next attempt goes to the router too.
+    pub(crate) fn on_routed_replies(
+        &mut self,
+        client: LinkId,
+        replies: Replies,
+        keeps: bool,
+        now: Instant,
+    ) {
+        let Some(session) = self.get_mut(client) else { return };
+        session.replies = replies;
+        session.attempt = Attempt::Over(Outcome::Answered);
+        session.is_routed = keeps;
+        self.unblock(client, now);
+    }
+
+    /// Records that a routed command is blocked with the state `saved` or, if that is `None`, no longer blocked.
+    pub(crate) fn on_routed_block(&mut self, client: LinkId, saved: Option<&[u8]>, now: Instant) {
+        if saved.zip(self.get_mut(client)).is_some_and(|(saved, of)| of.save_block_state(saved)) {
+            self.block(client);
+        } else {
+            self.unblock(client, now);
+        }
+    }
+}
+
+/// Whether another shard serves a request of the batch.
+fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: &Tables) -> bool {
+    let Some(layout) = tables.sharded() else { return false };
+    // In these cases only the first request is checked. Later ones start a new attempt when this shard stops before
+    // them.
+    let is_in_order = is_fenced || requests.context.extent == Extent::Shard;
+    let end = if is_in_order { first + 1 } else { requests.len() };
+    (*first..end).any(|at| requests.verdict(at, layout) == Verdict::Elsewhere)
+}
+
+/// Whether the first request spans several shards, including this one.
+#[cold]
+fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
+    let Some(layout) = tables.sharded().filter(|_| !flawed(Flaw::SplitsPastFence)) else {
+        return false;
+    };
+    match requests.route(*first, tables.slots()) {
+        Route::Every => true,
+        Route::Split => {
+            let keys = requests.called(*first).keys_of(requests.args(*first));
+            keys.iter().any(|(key, _)| layout.serves(Slot::of(key, tables.slots()).0))
+        }
+        Route::Anywhere | Route::CrossSlot | Route::First | Route::Slot(_) => false,
+    }
+}

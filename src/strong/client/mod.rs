@@ -1,0 +1,20 @@
+//! The requests of this node's clients, from their submission to their replies.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `submission` | a request as the node submits it |
+//! | `session` | the queue of one client: its batches, and the attempt to run the first of them |
+//! | `sessions` | the sessions of all clients, listed by the state of their attempt |
+//! | `forwarding` | attempts that go to the leader, or to the router of a cluster with shards |
+//! | `attempts` | when an attempt has succeeded, is retried, or fails |
+//! | `reads`, `export` | attempts that read this node's tables; those for a backup |
+//! | `spread` | how many members hold a write that another shard has acknowledged |
+
+pub(crate) mod attempts;
+pub(crate) mod export;
+pub(crate) mod forwarding;
+pub(crate) mod reads;
+pub(crate) mod session;
+pub(crate) mod sessions;
+pub(crate) mod spread;
+pub(crate) mod submission;

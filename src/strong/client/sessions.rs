@@ -1,0 +1,415 @@
+//! The sessions of all clients, and the queues that list them by the state of their attempt.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use super::{
+    session::{Attempt, Batch, Outcome, Session},
+    submission::Submission,
+};
+use crate::deadlines::Deadlines;
+use base::time::{Earliest, Instant, Millis};
+use data::{
+    store::strong::Tables,
+    tx::{Excerpt, Replies},
+};
+use net::LinkId;
+use raft::Term;
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Sessions {
+    /// All sessions, indexed by client.
+    all: Vec<Option<Box<Session>>>,
+    /// The sessions that can start an attempt, in the order in which they became ready.
+    queued: VecDeque<LinkId>,
+    /// The sessions with an attempt in progress.
+    running: Vec<LinkId>,
+    /// The sessions whose attempt has finished.
+    finished: VecDeque<LinkId>,
+    /// The sessions with a forwarded attempt, by the attempt's increasing number.
+    pub(super) sent: BTreeMap<u64, LinkId>,
+    /// The number of the last forwarded attempt.
+    pub(super) last_number: u64,
+    /// The sessions that were handed to the shard router, which has not looked at them yet.
+    pub(crate) routed: VecDeque<LinkId>,
+    /// The sessions whose command is blocked at the leader, numbered in the order in which they blocked. They are in
+    /// none of the lists above.
+    blocked: BTreeMap<LinkId, u64>,
+    last_blocked: u64,
+    /// The term in which the blocked sessions started to block.
+    pub(super) blocked_in: Term,
+    /// The term and number of each forwarded blocking command whose reply is not wanted any more.
+    pub(crate) abandoned: Vec<(Term, u64)>,
+    /// The excerpts of the replies that were dropped in this turn.
+    pub(crate) dropped: Vec<Excerpt>,
+    /// Bytes of the requests of all sessions that [count](Session::counts).
+    size: usize,
+
+    pub(crate) deadlines: Deadlines,
+    /// The shortest time after which a request can be overdue.
+    timeout: Millis,
+    /// No request is overdue before this time.
+    pub(super) check_at: Option<Instant>,
+    /// Whether a session can continue at once, in another turn.
+    pub(crate) wants_turn: bool,
+}
+
+impl Sessions {
+    pub(crate) fn new(timeout: Millis) -> Self {
+        Self {
+            all: Vec::new(),
+            queued: VecDeque::new(),
+            running: Vec::new(),
+            finished: VecDeque::new(),
+            sent: BTreeMap::new(),
+            last_number: 0,
+            routed: VecDeque::new(),
+            blocked: BTreeMap::new(),
+            last_blocked: 0,
+            blocked_in: Term::default(),
+            abandoned: Vec::new(),
+            dropped: Vec::new(),
+            size: 0,
+            deadlines: Deadlines::default(),
+            timeout,
+            check_at: None,
+            wants_turn: false,
+        }
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        if self.wants_turn {
+            Some(Instant::ZERO)
+        } else {
+            self.check_at.filter(|_| self.busy() > 0)
+        }
+    }
+
+    /// Makes sure that a request which starts waiting `now` is checked against its deadline.
+    #[inline]
+    pub(crate) fn watch_deadlines(&mut self, now: Instant) {
+        self.check_at.get_or_insert(now + self.timeout);
+    }
+
+    #[inline(always)]
+    pub(crate) fn submit(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
+        self.watch_deadlines(now);
+        let session = self.open(client);
+        let added = session.push(now, request);
+        let is_queued = session.is_queued;
+        self.size += if session.counts() { added } else { 0 };
+        if !is_queued {
+            self.update(client);
+        }
+    }
+
+    /// Removes the session of a closed connection. Its attempt in progress may still take effect.
+    pub(crate) fn remove(&mut self, client: LinkId, tables: &mut Tables) {
+        let Some(mut session) = self.all.get_mut(client.index()).and_then(Option::take) else {
+            return;
+        };
+        session.replies.take_excerpts(&mut self.dropped);
+        if let Some(export) = &mut session.export {
+            export.abandon(tables);
+        }
+        self.size -= if session.counts() { session.size } else { 0 };
+        self.blocked.remove(&client);
+        match session.attempt {
+            Attempt::Listing(listing, _) => tables.end_image(listing.image),
+            Attempt::Sent { term, number } => {
+                self.sent.remove(&number);
+                self.abandoned.extend(session.block.map(|_| (term, number)));
+            }
+            _ => {}
+        }
+        if session.is_running || (!session.batches.is_empty() && !session.is_blocked) {
+            self.queued.retain(|other| *other != client);
+            self.running.retain(|other| *other != client);
+            self.finished.retain(|other| *other != client);
+        }
+    }
+
+    #[inline]
+    pub(crate) fn get(&self, client: LinkId) -> Option<&Session> {
+        self.all.get(client.index())?.as_deref()
+    }
+
+    /// Returns the blocking commands that have started.
+    pub(crate) fn blocking_batches(&self) -> impl Iterator<Item = &Batch> {
+        let blocking = self.all.iter().flatten().filter(|session| session.block.is_some());
+        blocking.filter_map(|session| session.batches.front())
+    }
+
+    /// Returns a session. [`Sessions::update`] must be called after a change to its attempt.
+    #[inline]
+    pub(crate) fn get_mut(&mut self, client: LinkId) -> Option<&mut Session> {
+        self.all.get_mut(client.index())?.as_deref_mut()
+    }
+
+    /// Puts a session into the list for the state of its attempt.
+    pub(crate) fn update(&mut self, client: LinkId) {
+        let Some(Some(session)) = self.all.get_mut(client.index()) else { return };
+        if !session.dropped.is_empty() {
+            self.dropped.append(&mut session.dropped);
+        }
+        match session.attempt {
+            _ if session.is_blocked => {}
+            Attempt::Waiting
+                if session.is_paused || session.batches.is_empty() || session.is_queued => {}
+            Attempt::Waiting => {
+                session.is_queued = true;
+                self.queued.push_back(client);
+            }
+            Attempt::Over(_) if self.finished.back() == Some(&client) => {}
+            Attempt::Over(_) => self.finished.push_back(client),
+            _ if std::mem::replace(&mut session.is_running, true) => {}
+            _ => self.running.push(client),
+        }
+    }
+
+    /// Returns the session of a client, and creates it if there is none.
+    #[inline(always)]
+    pub(crate) fn open(&mut self, client: LinkId) -> &mut Session {
+        if self.all.len() <= client.index() {
+            self.all.resize_with(client.index() + 1, || None);
+        }
+        self.all[client.index()].get_or_insert_default()
+    }
+
+    #[inline]
+    pub(crate) fn blocked_count(&self) -> usize {
+        self.blocked.len()
+    }
+
+    /// Returns the number of keys that clients are blocked on, and how many of those keys would unblock a client by
+    /// being deleted.
+    pub(crate) fn blocking_keys(&self) -> (usize, usize) {
+        let mut all = Vec::new();
+        let batches = self.blocked.keys().filter_map(|client| self.get(*client)?.batches.front());
+        for Batch { requests, first, .. } in batches {
+            let called = requests.called(*first);
+            let keys = called.keys_of(requests.args(*first)).into_iter();
+            // The second key of BLMOVE and BRPOPLPUSH is the destination.
+            let count = if matches!(called.name, "blmove" | "brpoplpush") { 1 } else { keys.len() };
+            let (db, outlasts) = (requests.context.db, called.name != "xreadgroup");
+            all.extend(keys.take(count).map(|(key, _)| ((db, key), outlasts)));
+        }
+        all.sort_unstable();
+        all.dedup_by_key(|(key, _)| *key);
+        (all.len(), all.iter().filter(|(_, outlasts)| !outlasts).count())
+    }
+
+    /// Marks a session as blocked at the leader.
+    pub(crate) fn block(&mut self, client: LinkId) {
+        let Some(Some(session)) = self.all.get_mut(client.index()) else { return };
+        self.size -= if session.counts() { session.size } else { 0 };
+        session.is_blocked = true;
+        self.last_blocked += 1;
+        self.blocked.entry(client).or_insert(self.last_blocked);
+    }
+
+    /// Unmarks a blocked session, because its command has ended or its leader is gone. The time spent blocked counts
+    /// neither toward its deadline nor as latency.
+    pub(crate) fn unblock(&mut self, client: LinkId, now: Instant) {
+        if let Some(Some(session)) = self.all.get_mut(client.index())
+            && std::mem::take(&mut session.is_blocked)
+        {
+            self.blocked.remove(&client);
+            self.size += if session.counts() { session.size } else { 0 };
+            session
+                .batches
+                .iter_mut()
+                .flat_map(|batch| &mut batch.places)
+                .for_each(|place| place.since = now);
+            if matches!(session.attempt, Attempt::Blocked) {
+                session.restart();
+            }
+        }
+        self.update(client);
+    }
+
+    /// Unblocks all blocked sessions except those that the shard router has, so that they go to the next leader in
+    /// their original order.
+    pub(crate) fn unblock_all(&mut self, now: Instant) {
+        if self.blocked.is_empty() {
+            return;
+        }
+        let is_own = |client: &LinkId| {
+            self.get(*client).is_some_and(|of| !matches!(of.attempt, Attempt::Routed))
+        };
+        let mut all = Vec::from_iter(
+            self.blocked
+                .iter()
+                .filter(|(client, _)| is_own(client))
+                .map(|(client, at)| (*at, *client)),
+        );
+        all.sort_unstable();
+        for (_, client) in all {
+            self.unblock(client, now);
+            self.watch_deadlines(now);
+            self.wants_turn = true;
+        }
+    }
+
+    /// Returns the number of sessions that have a SNAPSHOT in progress.
+    pub(crate) fn exports(&self) -> usize {
+        self.all.iter().flatten().filter(|session| session.export.is_some()).count()
+    }
+
+    pub(crate) fn miscounted(&self) -> usize {
+        self.size.abs_diff(
+            self.all
+                .iter()
+                .flatten()
+                .filter(|session| session.counts())
+                .map(|session| session.size)
+                .sum(),
+        )
+    }
+
+    #[inline]
+    pub(crate) const fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Returns the number of sessions whose requests wait for something other than their client.
+    #[inline]
+    pub(crate) fn busy(&self) -> usize {
+        self.queued.len() + self.running.len() + self.finished.len()
+    }
+
+    pub(crate) fn queued(&self) -> impl ExactSizeIterator<Item = LinkId> {
+        self.queued.iter().copied()
+    }
+
+    /// Returns the first batch of each session that can start an attempt.
+    pub(crate) fn queued_batches(&self) -> impl Iterator<Item = &Batch> {
+        self.queued().filter_map(|client| self.get(client)?.batches.front())
+    }
+
+    /// Removes and returns the next session that can start an attempt.
+    pub(crate) fn pop_queued(&mut self) -> Option<LinkId> {
+        let client = self.queued.pop_front()?;
+        self.get_mut(client)?.is_queued = false;
+        Some(client)
+    }
+
+    /// Calls `visit` for each session with an attempt in progress, and updates the lists afterwards.
+    pub(crate) fn for_each_attempt(&mut self, mut visit: impl FnMut(&mut Session)) {
+        let mut running = std::mem::take(&mut self.running);
+        running.retain(|client| {
+            let Some(Some(session)) = self.all.get_mut(client.index()) else { return false };
+            if session.is_blocked {
+                session.is_running = false;
+                return false;
+            }
+            let number = if let Attempt::Sent { term, number } = session.attempt {
+                Some((term, number))
+            } else {
+                None
+            };
+            let was_running = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
+            if was_running {
+                visit(session);
+            }
+            if let Some((term, number)) =
+                number.filter(|_| !matches!(session.attempt, Attempt::Sent { .. }))
+            {
+                self.sent.remove(&number);
+                self.abandoned.extend(session.block.as_ref().map(|_| (term, number)));
+            }
+            session.is_running = !matches!(session.attempt, Attempt::Over(_) | Attempt::Waiting);
+            let stays = session.is_running;
+            if was_running && !stays {
+                self.update(*client);
+            }
+            stays
+        });
+        self.running = running;
+    }
+
+    /// Calls `visit` for each session that can start an attempt.
+    pub(crate) fn for_each_queued(&mut self, mut visit: impl FnMut(&mut Session)) {
+        for _ in 0..self.queued.len() {
+            let Some(client) = self.pop_queued() else { return };
+            if let Some(session) = self.get_mut(client) {
+                visit(session);
+            }
+            self.update(client);
+        }
+    }
+
+    /// Returns since when the longest-waiting request has been waiting.
+    pub(crate) fn oldest(&self) -> Option<Instant> {
+        self.queued
+            .iter()
+            .chain(&self.running)
+            .filter_map(|client| self.get(*client)?.waits_since())
+            .min()
+    }
+
+    /// Returns the next finished attempt. [`Sessions::on_delivered`] must be called next.
+    #[inline]
+    pub(crate) fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+        let is_finished = |client: &LinkId| {
+            self.get(*client).is_some_and(|session| matches!(session.attempt, Attempt::Over(_)))
+        };
+        let skipped = self.finished.iter().take_while(|client| !is_finished(client)).count();
+        let client = self.finished.drain(..self.finished.len().min(skipped + 1)).nth(skipped)?;
+        let session = self.get_mut(client)?;
+        if session.wants_error {
+            session.turn_timeout_into_error();
+        }
+        let Attempt::Over(outcome) = session.attempt else { return None };
+        Some((client, session.batches.front()?, &session.replies, outcome))
+    }
+
+    pub(crate) fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
+        let Some(session) = self.get_mut(client) else { return };
+        let (Attempt::Over(outcome), Some(batch)) = (&session.attempt, session.batches.front())
+        else {
+            return;
+        };
+        let end = match *outcome {
+            Outcome::Answered => {
+                session.progress_at = now;
+                batch.first + session.replies.len()
+            }
+            Outcome::Failed { end, is_in_doubt } => {
+                session.is_fenced |= is_in_doubt;
+                end
+            }
+        };
+        let (freed, was_paused) = (session.on_delivered(end), session.is_paused);
+        self.size -= if was_paused { 0 } else { freed };
+        self.set_paused(client, is_paused);
+        self.update(client);
+        if let Some(since) = self.get(client).and_then(Session::waits_since) {
+            self.wants_turn = true;
+            self.check_at = Earliest::of(self.check_at, Some(since + self.timeout));
+        }
+    }
+
+    /// Resumes a paused client that has read enough of its output.
+    #[inline]
+    pub(crate) fn resume(&mut self, client: LinkId) {
+        if self.get(client).is_some_and(|session| session.is_paused) {
+            self.set_paused(client, false);
+            self.wants_turn = true;
+            self.check_at = Some(Instant::ZERO);
+        }
+    }
+
+    /// Sets whether the client has too much unread output. While it has, its session starts no attempt.
+    fn set_paused(&mut self, client: LinkId, is_paused: bool) {
+        let Some(session) = self.get_mut(client).filter(|session| session.is_paused != is_paused)
+        else {
+            return;
+        };
+        session.is_paused = is_paused;
+        // After a pause, the deadline restarts in the next turn.
+        session.progress_at = if is_paused { session.progress_at } else { Instant::FAR };
+        let size = if session.is_blocked { 0 } else { session.size };
+        self.size = if is_paused { self.size - size } else { self.size + size };
+        self.update(client);
+    }
+}

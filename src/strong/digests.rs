@@ -1,0 +1,135 @@
+//! Checks that all members have equal tables, a few slots at a time.
+//!
+//! The leader periodically ends an entry with the digest of some slots. A member that applies the entry has the same
+//! state at that point, so it must compute the same digest. A difference is reported, and never silently repaired.
+
+use base::{
+    record::fields::{Body, Fields},
+    time::{Instant, Millis},
+};
+use data::store::strong::{StrongDb, Tables};
+use raft::Position;
+
+/// Minimum time between two digests. A digest that has covered a multiple of `SIZE` is followed by the same multiple of
+/// this pause.
+const PAUSE: Millis = Millis(100);
+/// No more slots are added to a digest once it has covered this many bytes: a tenth of a millisecond of work.
+const SIZE: usize = 256 * 1024;
+/// Slots larger than this many bytes are skipped, because hashing them would stall the turn.
+const SLOT_SIZE_MAX: usize = 32 * 1024 * 1024;
+
+/// The digest of the slots `first..end` of a database.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Digest {
+    db: StrongDb,
+    first: u32,
+    end: u32,
+    sum: u128,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct Digests {
+    /// On a leader: the database and slot at which the next digest starts. `due` is its earliest time.
+    next: (StrongDb, u32),
+    due: Instant,
+    /// Number of the leader's digests that this node has checked. `differed` counts those that did not match.
+    pub checked: u64,
+    pub differed: u64,
+}
+
+impl Digest {
+    pub(crate) fn encode(&self, out: Body<'_>) {
+        out.u8(self.db.number()).u32(self.first).u32(self.end).rest(&self.sum.to_le_bytes());
+    }
+
+    pub(crate) fn decode(fields: &mut Fields<'_>) -> Option<Self> {
+        let (db, first, end) = (StrongDb::new(fields.u8()?)?, fields.u32()?, fields.u32()?);
+        Some(Self { db, first, end, sum: u128::from_le_bytes(fields.rest()?.try_into().ok()?) })
+    }
+}
+
+impl Digests {
+    /// On a leader: returns the next digest, if one is due.
+    pub(crate) fn poll(&mut self, now: Instant, tables: &Tables) -> Option<Digest> {
+        if now < self.due {
+            return None;
+        }
+        let (db, first) = self.next;
+        let end = if tables.counts(db).keys == 0 { tables.slots() } else { first };
+        let (mut digest, mut size, mut next) = (Digest { db, first, end, sum: 0 }, 0, end);
+        while size < SIZE && next < tables.slots() {
+            let (sum, more) = tables.digest_of(db, next, SLOT_SIZE_MAX);
+            (next, size) = (next + 1, size + more);
+            let Some(sum) = sum else { break };
+            (digest.sum, digest.end) = (digest.sum.wrapping_add(sum), next);
+        }
+        let after = StrongDb::new(db.number() + 1).unwrap_or_default();
+        self.next = if next < tables.slots() { (db, next) } else { (after, 0) };
+        self.due = now + Millis(PAUSE.0 * (size / SIZE).max(1) as u64);
+        Some(digest)
+    }
+
+    /// Compares a digest from the entry being applied with this node's tables, and counts and logs a mismatch.
+    pub(crate) fn check(
+        &mut self,
+        at: Position,
+        Digest { db, first, end, sum }: Digest,
+        tables: &Tables,
+    ) {
+        let add =
+            |own: u128, slot| Some(own.wrapping_add(tables.digest_of(db, slot, SLOT_SIZE_MAX).0?));
+        let filled = if tables.counts(db).keys == 0 { 0 } else { tables.slots() };
+        self.checked += 1;
+        if (first..end.min(filled)).try_fold(0, add) != Some(sum) {
+            self.differed += 1;
+            // The same slots differ again in each pass, so not every mismatch is logged.
+            if self.differed.is_power_of_two() {
+                let (database, slots) = (db.number(), first..end);
+                tracing::error!(entry = %at, database, ?slots, "keys of this node differ from the leader's");
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::{Db, Record, Version};
+
+    /// Returns tables whose keys are all in one slot, like those of a queue with a hash tag.
+    fn tables(keys: usize, value: &[u8]) -> Tables {
+        let mut tables = Tables::new(4, 1);
+        for key in (0..keys).map(|at| format!("{{jobs}}{at}")) {
+            let (key, version, value) = (key.as_bytes(), Version::from_bits(1), Some(value));
+            let record = Record {
+                db: Db::STRONG,
+                key,
+                version,
+                expires_at_ms: None,
+                value,
+                is_collection: false,
+            };
+            tables.put(StrongDb::FIRST, tables.key(key), &record);
+        }
+        tables
+    }
+
+    #[test]
+    fn a_large_slot_is_followed_by_a_long_pause() {
+        for (value_size, pauses) in [(1, 1), (SIZE, 10)] {
+            let mut digests = Digests::default();
+            digests.poll(Instant::ZERO, &tables(10, &vec![0; value_size])).unwrap();
+            assert_eq!(digests.due, Instant::ZERO + Millis(pauses * PAUSE.0));
+        }
+    }
+
+    #[test]
+    fn an_empty_database_differs_from_one_with_a_key() {
+        for (leader, member) in [(0, 0), (0, 1), (1, 0), (1, 1)] {
+            let mut digests = Digests::default();
+            let digest = digests.poll(Instant::ZERO, &tables(leader, b"v")).unwrap();
+            digests.check(Position::default(), digest, &tables(member, b"v"));
+            assert_eq!(digests.differed, u64::from(leader != member));
+        }
+    }
+}

@@ -1,0 +1,667 @@
+//! What the engine gets from other members and from other shards, and what it sends to them.
+
+use super::state::Engine;
+use crate::{
+    client::{forwarding::Routed, session::BlockState, spread::Spread},
+    format::parts::{Part, SnapshotReader},
+    leader::{
+        origins::{Due, Said},
+        state::Leader,
+    },
+    message::{Message, Waited, decode_replies},
+    protocol18,
+    pubsub::{notices::Interest, tracked::Tracked},
+    replication::snapshots::Content,
+    request_id::{Guest, RequestId},
+    shard::{
+        rollback::{Certainty, Setback},
+        state::{Shard, log_layout},
+        transfer::{Obstacle, Progress, Transfer},
+    },
+    turn::Turn,
+};
+use base::{
+    members::Map,
+    probe::{Flaw, Hook, flawed, reached},
+    record::NodeId,
+    rng::Rng,
+    shards::{Layout, ShardId},
+    slot::Slot,
+    time::{Instant, Millis},
+};
+use data::{
+    command::eviction::Policy,
+    store::strong::Tables,
+    tx::{Replies, Route},
+};
+use net::LinkId;
+use raft::{Fitness, Index, Mark, Term, Unfit};
+use std::sync::Arc;
+
+const MALFORMED: &str = "a message about the strong databases can't be read";
+
+/// What the node must do about a message.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Heard {
+    /// The sender may be silent for this long.
+    Busy(Millis),
+    /// The data exceeds the sender's memory limit, given here with its eviction policy. A limit of 0 means that the
+    /// data is within it again.
+    Limit(u64, Policy),
+    Nothing,
+    /// The sender's clients have used the keys with these hashes: see [`Engine::tell_used`].
+    Used(Vec<u8>),
+}
+
+/// The links to other members.
+impl Engine {
+    /// Handles this node's outgoing link to a member coming up.
+    pub fn on_connected(&mut self, member: NodeId) {
+        self.connected.add(member);
+        self.log.raft.on_connected(member);
+        self.subscriptions.on_connected(member);
+        if self.log.raft.leader() == Some(member) {
+            self.sessions.forward_again(member, &self.log, &mut self.post);
+        }
+    }
+
+    pub fn on_disconnected(&mut self, member: NodeId) {
+        self.connected.retract(member);
+        self.log.raft.on_disconnected(member);
+        self.post.on_disconnected(member);
+    }
+
+    /// Handles the closing or replacement of the link that a member has dialed.
+    pub fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
+        self.post.take_begun(member);
+        self.subscriptions.on_silenced(member);
+        self.log.subscribed = self.subscriptions.subscribed_members();
+        if let Some(leader) = self.leader.as_mut().filter(|_| !flawed(Flaw::ServesTheSilent)) {
+            leader.suspend(member);
+        }
+        self.log.raft.on_silenced(now, member, rng);
+        if matches!(self.log.content, Content::Loading { from: (leader, _), .. } if leader == member)
+        {
+            tracing::warn!(
+                "the leader's snapshot has broken off; this node can't lead until it gets another one, or is restarted"
+            );
+            self.log.content = Content::Missing;
+        }
+    }
+
+    /// Records that a member's next message is in transit: it is long, or queued behind other data that is still
+    /// arriving.
+    pub fn on_receiving(&mut self, turn: &mut Turn<'_>, from: NodeId) {
+        self.log.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
+        if self.log.raft.leader() == Some(from) {
+            self.sessions.deadlines.on_progress(turn.now.mono);
+        }
+    }
+
+    /// Handles a `Busy` frame: `member` is in a long turn, in which it is running `request`, if any.
+    pub fn on_busy(&mut self, turn: &mut Turn<'_>, member: NodeId, request: Option<RequestId>) {
+        self.log.raft.on_sign_of_life(turn.now.mono, member, turn.rng);
+        if let Some(id) = request
+            && id == RequestId::of_follower(self.log.me, self.log.incarnation, id.number)
+        {
+            self.sessions.on_running_long(id.number);
+        }
+    }
+
+    /// Handles the end of a long turn on this node. Returns the time until which the other members may be silent.
+    pub fn on_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
+        self.log.on_long_turn();
+        // A follower with protocol 18 is silent while it applies what took this leader so long.
+        let is_awaited = turn.is_mixed && self.log.raft.leads().is_some();
+        let until = turn.now.mono + if is_awaited { protocol18::FIXED_NOTICE } else { Millis(0) };
+        self.log.raft.on_long_turn(until, turn.rng);
+        until
+    }
+
+    /// Restarts the deadlines and retention times, because this node, or one that it may be waiting for, has been busy
+    /// until now.
+    pub fn postpone(&mut self, now: Instant) {
+        self.sessions.deadlines.postpone(now);
+        self.shard.logged_replies.postpone(now);
+        self.shard.backlog.postpone(now);
+    }
+
+    /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers.
+    #[inline]
+    pub fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
+        self.post.take(show);
+    }
+}
+
+/// Requests to the leader.
+impl Engine {
+    /// Sends the leader, which does the evicting, the hashes of the keys that this node's clients have used.
+    pub fn tell_used(&mut self, keys: &[u8]) {
+        if let Some(leader) = self.log.other_leader() {
+            self.post.send(leader, &Message::Used(keys));
+        }
+    }
+
+    /// Sends the leader the memory limit that it should evict down to: see [`Heard::Limit`].
+    pub fn tell_limit(&mut self, size: u64, policy: Policy) {
+        if let Some(leader) = self.log.other_leader() {
+            self.post.send(leader, &Message::Limit { size, policy });
+        }
+    }
+
+    /// Asks the leader to append a configuration. It does so unless another configuration change is in progress.
+    pub fn suggest(&mut self, map: &Map) {
+        match self.log.other_leader() {
+            Some(leader) => self.post.send(leader, &Message::Suggest(&map.encode())),
+            None => self.log.propose_configuration(map),
+        }
+    }
+
+    /// Asks the leader to transfer leadership to `to`, or to any member if that is `None`. The leader does so if that
+    /// member can lead.
+    pub fn ask_for_transfer(&mut self, now: Instant, to: Option<NodeId>) {
+        let term = self.log.raft.term();
+        match self.log.other_leader() {
+            Some(leader) => self.post.send(leader, &Message::Transfer { term, to }),
+            None => self.log.begin_transfer(now, term, to),
+        }
+        self.wants_turn = true;
+    }
+}
+
+/// Messages from other members.
+impl Engine {
+    /// Handles a frame. `is_answer` means that it came on the link that this node has dialed.
+    ///
+    /// # Errors
+    /// If the message is malformed or impossible. The link must then be closed.
+    pub fn on_frame(
+        &mut self,
+        turn: &mut Turn<'_>,
+        (from, is_answer): (NodeId, bool),
+        (is_last, part): (bool, &[u8]),
+    ) -> Result<Heard, &'static str> {
+        let is_request = !is_answer && self.log.raft.leads().is_some();
+        if is_request && !turn.is_mixed && self.post.has_received_much(from, part.len()) {
+            self.post.send(from, &Message::Receiving);
+        }
+        if !is_last {
+            self.on_receiving(turn, from);
+            return check(!is_answer && self.post.on_part(from, part)).map(|()| Heard::Nothing);
+        }
+        let mut begun = if is_answer { None } else { self.post.take_begun(from) };
+        if let Some(begun) = &mut begun {
+            begun.extend_from_slice(part);
+        }
+        let message = Message::decode(begun.as_deref().unwrap_or(part)).ok_or(MALFORMED)?;
+        self.on_message(turn, from, message)
+    }
+
+    fn on_message(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: NodeId,
+        message: Message<'_>,
+    ) -> Result<Heard, &'static str> {
+        let (now, own_term) = (turn.now.mono, self.log.raft.term());
+        match message {
+            Message::Raft(bytes) => self.on_raft_message(turn, from, bytes)?,
+            Message::Forward { term, incarnation, number, is_behind, wait, requests } => {
+                self.follow_role(turn.tables);
+                // Ignore requests for an earlier term. Their node sends them to the new leader once it knows that they
+                // were not logged.
+                if let Some(leader) = self.leader.as_mut().filter(|leader| leader.term == term) {
+                    let id = RequestId::of_follower(from, incarnation, number);
+                    let block = wait.map(|wait| BlockState::from_wire(now, wait));
+                    check(leader.on_forwarded(
+                        id,
+                        is_behind,
+                        block,
+                        requests,
+                        &mut self.post,
+                        turn.tables,
+                    ))?;
+                }
+            }
+            Message::Gone { incarnation, number } => {
+                if let Some(leader) = &mut self.leader {
+                    leader.cancel(RequestId::of_follower(from, incarnation, number), turn.tables);
+                }
+            }
+            // These are about requests of an earlier incarnation of this node.
+            Message::Replies { incarnation, .. } | Message::Waits { incarnation, .. }
+                if incarnation != self.log.incarnation => {}
+            Message::Waits { number, memo, .. } => {
+                self.sessions.on_blocked_at_leader(number, memo, own_term)
+            }
+            Message::Replies { number, replies, .. } => {
+                let replies = decode_replies(replies).ok_or(MALFORMED)?;
+                check(self.sessions.on_replies(number, replies, self.log.now))?;
+            }
+            Message::Busy { term } | Message::Holds { term, .. } if term != own_term => {}
+            Message::Busy { .. } => {
+                return Ok(self.on_notice(turn, from, protocol18::FIXED_NOTICE));
+            }
+            Message::Holds { span, .. } => return Ok(self.on_notice(turn, from, span)),
+            Message::Receiving => self.sessions.deadlines.on_progress(now),
+            Message::Suggest(map) => {
+                self.log.propose_configuration(&Map::decode(map).ok_or(MALFORMED)?)
+            }
+            Message::Transfer { term, to } => self.log.begin_transfer(now, term, to),
+            Message::Limit { size, policy } => return Ok(Heard::Limit(size, policy)),
+            Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
+            Message::Subscriptions { incarnation, number, is_whole, counts } => {
+                let is_read =
+                    self.subscriptions.on_counts(from, incarnation, number, is_whole, counts);
+                self.log.subscribed = self.subscriptions.subscribed_members();
+                check(is_read)?;
+            }
+            Message::Copy { term, number, part } => {
+                self.on_snapshot_part(turn, from, term, number, part)?
+            }
+            Message::Copied { number, size } => self.snapshots.on_acknowledged(from, number, size),
+            Message::Declined { number } => self.snapshots.on_declined(now, from, number),
+        }
+        Ok(Heard::Nothing)
+    }
+
+    /// Handles the leader's notice that it may be silent for `span`.
+    fn on_notice(&mut self, turn: &mut Turn<'_>, leader: NodeId, span: Millis) -> Heard {
+        let span = span.min(protocol18::LONG_NOTICE);
+        self.log.raft.expect_at(turn.now.mono + span, leader, turn.rng);
+        self.sessions.deadlines.expect_progress_at(turn.now.mono + span);
+        Heard::Busy(span)
+    }
+
+    fn on_raft_message(
+        &mut self,
+        turn: &mut Turn<'_>,
+        from: NodeId,
+        bytes: &[u8],
+    ) -> Result<(), &'static str> {
+        let message = raft::Message::decode(bytes).ok_or(MALFORMED)?;
+        let had_leader = self.log.raft.leader().is_some();
+        match self.log.raft.handle(turn.now.mono, from, message, turn.rng) {
+            // A disaster recovery start has continued without entries that are committed here. This node is marked as
+            // recovering, so nobody relies on those entries.
+            Err(Unfit::CONTRADICTION) if self.log.raft.promise().mark != Mark::None => {
+                tracing::warn!(
+                    "the cluster has gone on from a log that lacks writes which this node has; it takes the leader's \
+                    copy"
+                );
+                self.log.discard_tables();
+            }
+            outcome => outcome.map_err(|unfit| unfit.0)?,
+        }
+        if !had_leader && self.log.raft.leader() == Some(from) {
+            // This node may have had a new link while it knew of no leader.
+            self.sessions.forward_again(from, &self.log, &mut self.post);
+        }
+        Ok(())
+    }
+
+    /// Handles the next part of the snapshot that the leader of `term` sends under `number`.
+    fn on_snapshot_part(
+        &mut self,
+        turn: &mut Turn<'_>,
+        leader: NodeId,
+        term: Term,
+        number: u64,
+        bytes: &[u8],
+    ) -> Result<(), &'static str> {
+        self.log.raft.on_sign_of_life(turn.now.mono, leader, turn.rng);
+        let is_free = !self.disk.is_writing_checkpoint() && !self.needs_checkpoint();
+        match (Part::decode(bytes).ok_or(MALFORMED)?, &mut self.log.content) {
+            (Part::Begin(head), _)
+                if is_free && self.log.raft.wants_snapshot(term, &head.snapshot) =>
+            {
+                tracing::info!(entry = %head.snapshot.last, "this node is far behind, and loads the leader's snapshot");
+                reached(Hook::SnapshotBegun);
+                // Entries that are already committed here may still answer requests, so apply them first.
+                self.follow_log(turn);
+                self.sessions.advance(turn, &self.log, &mut self.lua);
+                self.sessions.hide_attempts(head.snapshot.last.term, self.log.now);
+                self.news.skip_to(self.log.committed().index);
+                self.log.raft.set_fitness(Fitness::Void);
+                let reader = SnapshotReader::begin(head, turn.tables);
+                self.log.content =
+                    Content::Loading { from: (leader, number), size: bytes.len() as u64, reader };
+            }
+            (part @ (Part::Keys(_) | Part::Piece(_)), Content::Loading { from, size, reader })
+                if *from == (leader, number) =>
+            {
+                check(reader.on_keys(&part, turn.tables))?;
+                *size += bytes.len() as u64;
+                self.post.send(leader, &Message::Copied { number, size: *size });
+            }
+            (Part::End { parts }, Content::Loading { from, reader, .. })
+                if *from == (leader, number) =>
+            {
+                check(reader.is_whole(parts))?;
+                self.log.content = Content::Loaded(reader.head.clone());
+            }
+            (Part::Begin(_) | Part::End { .. } | Part::Keys(_) | Part::Piece(_), _) => {
+                self.post.send(leader, &Message::Declined { number });
+            }
+            (Part::Adopted | Part::Backup(_) | Part::Numbers { .. } | Part::Raft(_), _) => {
+                return Err(MALFORMED);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Origin nodes, which relay requests or move slots to this shard.
+impl Engine {
+    /// Returns the term in which this node serves origin nodes, if it does.
+    pub fn hosts(&self) -> Option<Term> {
+        self.current_leader().filter(|_| self.log.has_copy()).map(|leader| leader.term)
+    }
+
+    /// Returns the leader's state if it serves origin nodes in `term`.
+    fn leader_of(&mut self, term: Term) -> Option<&mut Leader> {
+        let serves = self.hosts() == Some(term);
+        self.leader.as_deref_mut().filter(|_| serves)
+    }
+
+    /// Queues a relayed batch. Returns false if the bytes are not valid requests.
+    pub fn on_relayed(
+        &mut self,
+        now: Instant,
+        (origin, term, number): (Guest, Term, u64),
+        block: Option<Waited<'_>>,
+        requests: &[u8],
+    ) -> bool {
+        let is_held = self.shard.is_held;
+        let Some(leader) = self.leader_of(term) else { return true };
+        if leader.inbox.is_full() || is_held {
+            leader.origins.respond(Due::Now, origin, number, Said::Replies(Replies::default()));
+            return true;
+        }
+        let block = block.map(|block| BlockState::from_wire(now, block));
+        leader.inbox.push(RequestId::of_guest(origin, number), true, block, requests)
+    }
+
+    /// Handles a question about the outcome of a batch. The batch was addressed to `term`, at a time when entry `since`
+    /// was committed.
+    pub fn on_inquired(
+        &mut self,
+        (origin, term, number): (Guest, Term, u64),
+        since: Index,
+        tables: &Tables,
+    ) {
+        if let Some(leader) =
+            self.hosts().filter(|own| term <= *own).and_then(|own| self.leader_of(own))
+        {
+            leader.cancel(RequestId::of_guest(origin, number), tables);
+            leader.origins.on_inquiry(origin, number, since);
+        }
+    }
+
+    /// Unblocks a relayed blocking command, after CLIENT UNBLOCK or when its client has closed its side.
+    pub fn end_relayed_wait(&mut self, origin: Guest, number: u64, tables: &Tables) {
+        if let Some(leader) = &mut self.leader {
+            leader.on_resent(
+                RequestId::of_guest(origin, number),
+                true,
+                true,
+                &mut self.post,
+                tables,
+            );
+        }
+    }
+
+    /// Drops a relayed batch, unless it has already run.
+    pub fn drop_relayed(&mut self, origin: Guest, number: u64, tables: &Tables) {
+        if let Some(leader) = &mut self.leader {
+            leader.cancel(RequestId::of_guest(origin, number), tables);
+        }
+    }
+
+    /// Handles an update on which keys the clients of an origin node cache.
+    pub fn on_interest(&mut self, (origin, term): (Guest, Term), interest: Interest<'_>) {
+        let committed = self.log.committed().index;
+        if let Some(leader) = self.leader_of(term) {
+            leader.origins.tracked.on_interest(origin, interest, committed);
+        }
+    }
+
+    /// Handles a message from the leader of a shard that gives slots to this one.
+    pub fn on_transfer(
+        &mut self,
+        (origin, term): (Guest, Term),
+        transfer: Transfer,
+        tables: &Tables,
+    ) {
+        if self.hosts() == Some(term)
+            && let Some(leader) = &mut self.leader
+        {
+            leader.moves.on_transfer(origin, transfer, &self.log, tables, &mut leader.origins);
+        }
+    }
+
+    /// Drops all state of an origin node whose link has closed.
+    pub fn on_guest_gone(&mut self, origin: Guest, tables: &Tables) {
+        if let Some(leader) = &mut self.leader {
+            leader.forget_origin(origin, tables);
+        }
+        self.wants_turn = true;
+    }
+
+    /// Returns the next response to send, with its receiver and the number that it refers to.
+    #[inline]
+    pub fn poll_said(&mut self) -> Option<(Guest, u64, Said)> {
+        self.leader.as_mut()?.origins.poll()
+    }
+
+    /// Returns the notices about cached keys that this leader has for origin nodes.
+    #[inline]
+    pub fn tracked(&mut self) -> UnsentNotices<'_> {
+        UnsentNotices(self.leader.as_mut().map(|leader| &mut leader.origins.tracked))
+    }
+
+    /// Returns the hashes of the keys that origin nodes have used since the last call. `is_wanted` says whether to keep
+    /// recording them.
+    pub fn take_used_by_guests(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
+        std::mem::replace(&mut self.leader.as_mut()?.origins.used, is_wanted.then(Vec::new))
+    }
+
+    /// Returns for how long this leader has announced in this turn that it may be silent, for nodes with protocol 18.
+    #[inline]
+    pub fn take_announced(&mut self) -> Option<Millis> {
+        self.leader.as_mut()?.notices.announced.take()
+    }
+}
+
+/// The router, which sends the requests of this node's clients to other shards.
+impl Engine {
+    /// Returns the next client whose routed attempt has started, or who is to be unblocked.
+    #[inline]
+    pub fn poll_routed(&mut self) -> Option<LinkId> {
+        self.sessions.routed.pop_front()
+    }
+
+    #[inline]
+    pub fn has_routed(&self) -> bool {
+        !self.sessions.routed.is_empty()
+    }
+
+    /// Returns the client's batch if the router has its attempt.
+    pub fn routed(&self, client: LinkId, now: Instant) -> Option<Routed<'_>> {
+        self.sessions.routed_batch(client, now)
+    }
+
+    /// Ends a routed attempt with at least one reply, for a prefix of the requests. With `keeps`, the next attempt goes
+    /// to the router too.
+    pub fn on_routed(&mut self, now: Instant, client: LinkId, replies: Replies, keeps: bool) {
+        self.sessions.on_routed_replies(client, replies, keeps, now);
+    }
+
+    /// Records that the client's command is blocked at a shard's leader, with the state `saved`. `None` means that it
+    /// has stopped being blocked there.
+    pub fn on_routed_wait(&mut self, now: Instant, client: LinkId, saved: Option<&[u8]>) {
+        self.sessions.on_routed_block(client, saved, now);
+    }
+
+    /// Records that another shard has run a write of this client.
+    pub fn on_written_abroad(&mut self, client: LinkId, spread: Spread) {
+        if let Some(session) = self.sessions.get_mut(client) {
+            session.spread = Some(session.spread.unwrap_or(spread).least(spread));
+        }
+    }
+
+    /// Returns the weakest replication guarantee among the client's writes at other shards, if there were any.
+    pub fn written_abroad(&self, client: LinkId) -> Option<Spread> {
+        self.sessions.get(client)?.spread
+    }
+
+    /// Returns the slot of a client's last request, which is a batch of its own.
+    pub fn last_slot(&self, client: LinkId, slots: u32) -> Option<Slot> {
+        let route = self.sessions.get(client)?.batches.back()?.requests.route(0, slots);
+        if let Route::Slot(slot) = route { Some(slot) } else { None }
+    }
+}
+
+/// The shard state, and slot moves to other shards.
+impl Engine {
+    /// Returns the newest shard state that is known to be committed.
+    #[inline]
+    pub fn committed_layout(&self) -> Option<&Arc<Layout>> {
+        self.shard.committed_layout()
+    }
+
+    /// Whether the committed shard state is that of one shard among several.
+    pub fn is_sharded(&self) -> bool {
+        self.shard.is_one_of_several()
+    }
+
+    /// Logs the shard state that `change` returns, if this node leads and the previous one is committed.
+    pub fn change_layout(
+        &mut self,
+        turn: &mut Turn<'_>,
+        change: impl FnOnce(Option<&Layout>) -> Option<Layout>,
+    ) {
+        self.follow_log(turn);
+        if Shard::may_change_layout(&self.log, turn.tables)
+            && let Some(layout) = change(turn.tables.layout())
+        {
+            self.propose_layout(turn, &layout);
+        }
+    }
+
+    /// Like [`Engine::change_layout`], but also while the shard state is unverified, and `review` may change any owner.
+    pub fn review_layout(
+        &mut self,
+        turn: &mut Turn<'_>,
+        review: impl FnOnce(Option<&Layout>, Certainty) -> Option<Layout>,
+    ) {
+        self.follow_log(turn);
+        if Shard::has_committed_layout(&self.log, turn.tables)
+            && let Some(layout) =
+                review(turn.tables.layout(), self.shard.certainty(&self.log, turn.tables))
+            && let Some(leader) = &mut self.leader
+        {
+            leader.moves.start_over(turn.tables.slots());
+            self.propose_layout(turn, &layout);
+        }
+    }
+
+    fn propose_layout(&mut self, turn: &mut Turn<'_>, layout: &Layout) {
+        log_layout(turn, &mut self.log, layout);
+        self.log.propose(turn.tables);
+        if let Some(leader) = &mut self.leader {
+            leader.blocked.on_new_layout();
+        }
+        self.wants_turn = true;
+    }
+
+    /// Records that the link to a shard's leader is up or down. Everything in transit is lost with a link.
+    pub fn on_reach(&mut self, shard: ShardId, is_reachable: bool) {
+        if is_reachable {
+            self.shard.reachable.insert(shard);
+        } else {
+            self.shard.reachable.remove(&shard);
+            self.shard.transfers.retain(|(to, _)| *to != shard);
+            if let Some(leader) = &mut self.leader {
+                leader.moves.departures.on_unreachable(shard);
+            }
+        }
+        self.wants_turn = true;
+    }
+
+    /// Handles a shard's response to an attempt to move slots there.
+    pub fn on_progress(&mut self, now: Instant, attempt: (ShardId, u64), progress: Progress) {
+        if let Some(Leader { moves, .. }) = self.leader.as_deref_mut() {
+            moves.departures.on_progress(now, attempt, progress, &self.log, &mut moves.throttle);
+        }
+    }
+
+    /// Returns the next message of an outgoing slot move, with the shard that it is for.
+    #[inline]
+    pub fn poll_transfer(&mut self) -> Option<(ShardId, Transfer)> {
+        self.shard.transfers.pop_front()
+    }
+
+    /// Returns a shard that refuses this shard's slots, and the reason.
+    pub fn obstacle(&self) -> Option<(ShardId, Obstacle)> {
+        self.leader.as_ref()?.moves.departures.obstacle()
+    }
+
+    /// Sets the error for writes that add data. It is `None` unless this node has no room for more keys.
+    pub const fn set_shortage(&mut self, shortage: Option<&'static str>) {
+        self.shard.shortage = shortage;
+    }
+
+    /// Whether this node serves no slot in any database, as of the last turn.
+    #[inline]
+    pub const fn is_held(&self) -> bool {
+        self.shard.is_held
+    }
+
+    /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.
+    pub fn setback(&self) -> Option<Setback> {
+        self.shard.rollback(self.hosts().is_some())
+    }
+
+    /// See [`Setback::Forgotten`].
+    #[inline]
+    pub const fn is_forgotten(&self) -> bool {
+        self.shard.is_forgotten
+    }
+
+    pub const fn set_forgotten(&mut self, is_forgotten: bool) {
+        self.shard.is_forgotten = is_forgotten;
+    }
+
+    /// See [`Setback::Orphans`].
+    pub const fn set_orphans(&mut self, has_orphans: bool) {
+        self.shard.has_orphans = has_orphans;
+    }
+
+    /// Records that a disaster recovery start is about to elect a leader.
+    pub fn on_disaster(&mut self, all_have_what_was_synced: bool) {
+        let is_whole = all_have_what_was_synced || flawed(Flaw::ServesUnsure);
+        self.shard.synced_in = is_whole.then(|| self.log.raft.term());
+    }
+}
+
+/// The notices about cached keys that are not sent yet. Only a leader has any.
+#[derive(Debug)]
+pub struct UnsentNotices<'a>(Option<&'a mut Tracked>);
+
+impl UnsentNotices<'_> {
+    /// Returns the origin nodes that have unsent notices.
+    #[inline]
+    pub fn owed(self) -> impl Iterator<Item = Guest> {
+        self.0.into_iter().flat_map(|tracked| tracked.unnotified())
+    }
+
+    /// Returns the unsent notices for an origin node, with their serial number.
+    pub fn take(self, origin: Guest) -> Option<(u64, Vec<u8>)> {
+        self.0?.take(origin)
+    }
+}
+
+const fn check(is_valid: bool) -> Result<(), &'static str> {
+    if is_valid { Ok(()) } else { Err(MALFORMED) }
+}

@@ -1,0 +1,576 @@
+//! The path of a request through the engine: it is submitted, an attempt is started for its batch, the leader runs the
+//! batch, a follower finds the replies in the log, and the node collects them.
+
+use smallvec::SmallVec;
+
+use super::state::Engine;
+use crate::{
+    client::{
+        export::export,
+        reads::{count_subscribers, list_committed, read, read_committed},
+        session::{Attempt, Batch, Class, Confirmation, Ending, Moment, Outcome, Session},
+        submission::Submission,
+    },
+    format::notes::Note,
+    leader::{
+        job::{Job, JobId, Source},
+        origins::{Due, Said},
+        reply_path::{ReplyPath, end_attribution},
+    },
+    message::{Message, encode_replies},
+    replication::raft_log::ENTRY_SIZE_MAX,
+    request_id::{RequestId, Sender},
+    shard::state::Shard,
+    turn::{Budget, Turn},
+};
+use base::{
+    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    record::Version,
+    time::Instant,
+};
+use data::{
+    crossings::Crossings,
+    messages::Events,
+    store::{
+        PREFETCH_MAX,
+        strong::{StrongDb, Tables},
+    },
+    tx::{Excerpt, Mode, Options, Replies, Stop, Tx, Wait},
+};
+use net::LinkId;
+use raft::Round;
+
+/// This node's clients.
+impl Engine {
+    /// Adds a request to its client's queue.
+    #[inline(always)]
+    pub fn submit(&mut self, now: Instant, client: LinkId, request: &Submission<'_>) {
+        self.sessions.submit(now, client, request);
+    }
+
+    /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
+    /// [`Engine::on_delivered`] must be called next.
+    #[inline]
+    pub fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+        self.sessions.poll_finished()
+    }
+
+    /// Records that the replies from [`Engine::poll_over`] were delivered. `is_paused` means that the client must read
+    /// its output before it gets more.
+    #[inline]
+    pub fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
+        self.sessions.on_delivered(now, client, is_paused);
+    }
+
+    /// Resumes a paused client that has read enough of its output.
+    #[inline]
+    pub fn unblock(&mut self, client: LinkId) {
+        self.sessions.resume(client);
+    }
+
+    /// Drops the requests of a client that has disconnected. An attempt in progress may still take effect.
+    pub fn forget(&mut self, client: LinkId, tables: &mut Tables) {
+        self.wants_turn |= self.is_waiting(client) || self.subscriptions.has_unsent();
+        if let Some(leader) = &mut self.leader {
+            leader.blocked.remove(JobId::Client(client), tables);
+        }
+        self.sessions.remove(client, tables);
+    }
+
+    /// Asks the leader to unblock a client, unless it has already served that client.
+    pub fn end_wait(&mut self, client: LinkId, ending: Ending, tables: &Tables) {
+        let session = self.sessions.open(client);
+        if !session.end_block(ending) {
+            return;
+        }
+        self.wants_turn = true;
+        if matches!(session.attempt, Attempt::Routed) {
+            self.sessions.routed.push_back(client);
+        } else if let Some(leader) = &mut self.leader
+            && let Some(job) = leader.blocked.renew(JobId::Client(client), true, tables)
+        {
+            job.expire();
+        } else if let Some(leader) = self.log.raft.leader() {
+            self.sessions.send(client, leader, !self.log.is_whole(), &self.log, &mut self.post);
+        }
+    }
+
+    /// Returns the next `Excerpt` that belonged to a delivered or dropped reply.
+    #[inline]
+    pub fn poll_dropped(&mut self) -> Option<Excerpt> {
+        self.sessions.dropped.pop()
+    }
+
+    /// Returns a client's unanswered batches of requests, oldest first.
+    pub fn open_batches(&mut self, client: LinkId) -> impl Iterator<Item = &mut Batch> {
+        self.sessions.get_mut(client).into_iter().flat_map(|session| &mut session.batches)
+    }
+
+    /// Returns the number of clients with requests in progress, and the size of those requests in bytes.
+    #[inline]
+    pub fn load(&self) -> (usize, usize) {
+        (self.sessions.busy(), self.sessions.size())
+    }
+
+    /// Returns the error in the accounting of request bytes, which should be 0.
+    pub fn left_over(&self) -> usize {
+        self.sessions.miscounted()
+    }
+
+    /// Returns the number of clients that are waiting for a leader.
+    pub fn parked(&self) -> usize {
+        if self.log.is_serving() { 0 } else { self.sessions.queued().len() }
+    }
+
+    /// Returns the number of this node's clients that are blocked on a key.
+    #[inline]
+    pub fn waiting(&self) -> usize {
+        self.sessions.blocked_count()
+    }
+
+    /// Whether the client is blocked on a key.
+    pub fn is_waiting(&self, client: LinkId) -> bool {
+        self.sessions.get(client).is_some_and(|session| session.is_blocked)
+    }
+
+    /// Whether the client's blocking command was told to end, and has no reply yet.
+    pub fn is_ending_wait(&self, client: LinkId) -> bool {
+        let block = self.sessions.get(client).and_then(|session| session.block.as_ref());
+        block.is_some_and(|block| block.is_expired)
+    }
+
+    /// Whether one of the client's requests is blocked on a key, or may block later.
+    pub fn may_wait(&self, client: LinkId) -> bool {
+        self.sessions.get(client).is_some_and(|session| session.batches.iter().any(Batch::blocks))
+    }
+
+    /// Returns the number of keys that this node's clients are blocked on, and how many of those keys would unblock a
+    /// client by being deleted.
+    pub fn awaited_keys(&self) -> (usize, usize) {
+        self.sessions.blocking_keys()
+    }
+
+    /// Returns the cross-slot requests: the scripts and transactions that have needed several slots, and the commands
+    /// that are still blocked on several.
+    pub fn crossings(&self, slots: u32) -> Crossings {
+        let mut found = self.lua.crossings.clone();
+        for batch in self.sessions.blocking_batches() {
+            batch.requests.judge(batch.first, slots, &mut found);
+        }
+        found
+    }
+
+    /// Returns the current point in the history of a client's session.
+    pub fn moment(&self, client: LinkId) -> Moment {
+        self.sessions.get(client).map_or_else(Moment::default, |session| session.moment)
+    }
+
+    /// Whether all of the client's replies since `since`, and all future ones, certainly reflect the locally committed
+    /// change with version `change`.
+    pub fn shows(&self, client: LinkId, since: Moment, change: Version) -> bool {
+        self.sessions.get(client).is_some_and(|session| session.shows(since, change))
+    }
+
+    /// Evicts a key. Returns false if this node can't do so at the moment. [`Engine::propose`] must be called
+    /// afterwards.
+    pub fn evict(&mut self, turn: &mut Turn<'_>, db: StrongDb, key: &[u8]) -> bool {
+        self.follow_log(turn);
+        let key = turn.tables.key(key);
+        let is_served = turn.tables.layout().is_none_or(|layout| layout.serves(key.slot.0));
+        let (Some(leader), Some(mode), true) =
+            (&mut self.leader, self.log.writing_mode(), is_served)
+        else {
+            return false;
+        };
+        let options = Options { waiters: Some(&mut leader.blocked.queues), ..turn.options(mode) };
+        let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
+        tx.select(db);
+        let existed = tx.delete(key);
+        if existed {
+            tx.notify((Events::EVICTED, "evicted"), key);
+        }
+        existed
+    }
+
+    /// Proposes the changes collected so far as one Raft entry.
+    pub fn propose(&mut self, tables: &Tables) {
+        self.log.propose(tables);
+    }
+}
+
+/// Starting attempts.
+impl Engine {
+    /// Starts the attempts of the queued batches, as far as the turn's budget allows. A leader alternates between the
+    /// batches of other nodes and those of its own clients, and then does its background work.
+    pub(super) fn serve(&mut self, turn: &mut Turn<'_>) {
+        let budget = &mut Budget::default();
+        let may_run = self.has_given_notice(turn);
+        let queued = self.sessions.queued().len();
+        let has_requests = queued > 0 || self.has_remote_jobs();
+        let mut own = queued;
+        while may_run && self.serve_due_blocked(turn, budget) {
+            let runs_remote = self.has_remote_jobs()
+                && self.log.takes_writes()
+                && !Shard::is_unverified(&self.log, turn.tables);
+            if own == 0 && !runs_remote {
+                break;
+            } else if budget.is_spent(&self.lua) {
+                self.wants_turn = true;
+                break;
+            }
+            if runs_remote
+                && let Some(job) = self.leader.as_mut().and_then(|leader| leader.inbox.pop())
+            {
+                self.run_job(turn, job, budget);
+                if !self.serve_due_blocked(turn, budget) {
+                    break;
+                }
+            }
+            if own > 1 && (queued - own).is_multiple_of(PREFETCH_MAX) {
+                // Clients without pipelines have one request each, so their keys are loaded together.
+                let batches = self.sessions.queued_batches();
+                turn.tables.prefetch(
+                    batches.map(|of| (of.requests.context.db, of.requests.likely_key(of.first))),
+                );
+            }
+            if own > 0
+                && let Some(client) = self.sessions.pop_queued()
+            {
+                self.begin_attempt(turn, client, budget);
+                self.sessions.update(client);
+            }
+            own = own.saturating_sub(1);
+        }
+        if let Some(leader) = &mut self.leader {
+            self.expired += leader.expiry.run(turn, &mut self.log, &mut leader.blocked.queues);
+            leader.origins.answer_inquiries(&self.log, &self.shard.logged_replies);
+            self.wants_turn |=
+                leader.move_slots(turn, &mut self.log, &mut self.shard, has_requests);
+        }
+        self.log.propose(turn.tables);
+    }
+
+    fn has_remote_jobs(&self) -> bool {
+        self.leader.as_ref().is_some_and(|leader| !leader.inbox.is_empty())
+    }
+
+    /// Warns the nodes with protocol 18 of queued requests that may take long. Returns false if the requests must wait
+    /// until that notice has been sent.
+    fn has_given_notice(&mut self, turn: &Turn<'_>) -> bool {
+        let Some(leader) = &mut self.leader else { return true };
+        let own = self.sessions.queued_batches().map(|batch| &batch.requests);
+        let queued = own.chain(leader.inbox.requests());
+        leader.notices.give(turn, queued, &self.log, &mut self.post)
+    }
+
+    /// Decides where a client's first batch runs, and starts that. If it can't run yet, it stays queued.
+    fn begin_attempt(&mut self, turn: &mut Turn<'_>, client: LinkId, budget: &mut Budget) {
+        let Some(session) = self.sessions.get_mut(client) else { return };
+        let Some(class) = session.begin_attempt(turn.now.mono) else { return };
+        let (log, lua, leads) = (&mut self.log, &mut self.lua, self.leader.is_some());
+        if class == Class::Own {
+            let own = self.subscriptions.own();
+            return budget.add(count_subscribers(session, turn, own, lua, &log.limits), 0);
+        }
+        if session.is_routed || turn.tables.layout().is_some() {
+            let is_unverified = Shard::is_unverified(log, turn.tables);
+            if self.sessions.route(client, leads, is_unverified, turn.tables) {
+                return;
+            }
+        }
+        let exports = if class == Class::Export { self.sessions.exports() } else { 0 };
+        let Some(session) = self.sessions.get_mut(client) else { return };
+        let (is_serving, has_copy) = (log.is_serving(), log.has_copy());
+        let has_majority = || log.raft.leader().is_some() || log.raft.reaches_quorum();
+        let is_listing = matches!(class, Class::Keys | Class::Scan);
+        let is_local =
+            class == Class::Copy || (is_listing && (!has_majority() || session.has_waited));
+        match class {
+            Class::Keyless => {
+                budget.add(read(session, turn, Mode::Keyless, None, lua, &log.limits), 0)
+            }
+            Class::Export => return export(session, exports, log, turn.tables),
+            Class::Keys
+                if leads
+                    && has_copy
+                    && (is_local || is_serving)
+                    && turn.tables.sharded().is_none() =>
+            {
+                return list_committed(session, turn, log, !is_local);
+            }
+            _ if is_listing && leads && has_copy && session.has_waited => {
+                read_committed(session, turn, log, lua, budget);
+            }
+            _ if is_local && (has_copy || (self.is_new && log.is_whole())) => {
+                budget.add(read(session, turn, Mode::Copy, log.raft.leads(), lua, &log.limits), 0);
+            }
+            _ if !is_serving || (leads && class == Class::Write && !log.has_room()) => return,
+            _ if leads => {
+                let job = Job::new(Source::Client(client), session.block.clone());
+                return self.run_job(turn, job, budget);
+            }
+            _ => {
+                // A follower that is behind can't wait for its own log to deliver the replies.
+                let is_behind = !has_copy
+                    || log.raft.leader_commit() > log.raft.commit()
+                    || log.is_held_by_disk();
+                if (is_listing || class == Class::Read) && !is_behind && !session.is_fenced {
+                    session.attempt = Attempt::Asked(log.raft.ask());
+                    return;
+                }
+                let is_behind = is_behind || log.is_disk_stuck_for(log.timing.silence);
+                return self.sessions.forward(client, is_behind, log, &mut self.post);
+            }
+        }
+        // A local read may have started KEYS, or found that it needs another kind of attempt.
+        self.wants_turn |= matches!(session.attempt, Attempt::Listing(..) | Attempt::Waiting);
+    }
+}
+
+/// Running batches, at the leader.
+impl Engine {
+    /// Runs a batch for the first time.
+    fn run_job(&mut self, turn: &mut Turn<'_>, job: Job, budget: &mut Budget) {
+        if let Some(wait) = self.run_watched(turn, &job, budget)
+            && let Some(leader) = &mut self.leader
+        {
+            leader.block(job, wait, &mut self.sessions, &mut self.post, turn.tables);
+        }
+        if self.log.is_entry_full() {
+            self.log.propose(turn.tables);
+        }
+    }
+
+    /// Calls [`Engine::run_batch`], and lets the driver know meanwhile if the batch is another node's (L14).
+    fn run_watched(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
+        let (JobId::Remote(id), Some(watcher)) = (job.id(), self.hooks.watcher) else {
+            return self.run_batch(turn, job, budget);
+        };
+        watcher(Some(id));
+        let wait = self.run_batch(turn, job, budget);
+        watcher(None);
+        wait
+    }
+
+    /// Runs as many requests of a batch as fit into the entry that is being built, and sends their replies on their
+    /// way. Returns what the batch waits for if it blocks.
+    fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
+        let mode = self.log.leader_mode()?;
+        let mut path = ReplyPath::of(job);
+        let is_relayed = matches!(path, ReplyPath::Guest { .. });
+        let (requests, _) = job.requests(&self.sessions)?;
+        if is_relayed {
+            self.leader.as_mut()?.origins.record_use(requests);
+        }
+        self.log.reserve(requests.size());
+        let begin = path.log_begin(turn.now.wall_ms, &mut self.log.entry);
+        let mut replies = job.reply_buffer(&mut self.sessions);
+        let mut saw = Version::NONE;
+
+        // Each pass runs requests until one of them unblocks a client, which is then served before the next request.
+        let (stop, wait) = loop {
+            let (requests, first) = job.requests(&self.sessions)?;
+            let options = Options {
+                audience: Some(&self.subscriptions.audience),
+                waiters: Some(&mut self.leader.as_mut()?.blocked.queues),
+                may_block: job.block.as_ref().is_some_and(|block| !block.is_expired),
+                block_state: job.block.as_ref().and_then(|block| block.saved.as_deref()),
+                shortage: self.shard.shortage_for(is_relayed),
+                shares_values: matches!(path, ReplyPath::Client(_)),
+                whole_size_max: path.whole_size_max(&self.log.limits),
+                ..turn.options(mode)
+            };
+            let version = turn.tables.version();
+            let attribution = path.attribute(requests, &mut self.log.entry);
+            let mut tx = Tx::new(turn.tables, &mut self.log.entry, turn.rng, options);
+            let goes_on = |tx: &mut Tx<'_>, replies: &Replies, at| {
+                path.log_reply(requests, at, replies, tx)
+                    && replies.size() < self.log.limits.output_pause
+                    && tx.entry().len() < ENTRY_SIZE_MAX
+            };
+            let next = first + replies.len();
+            let stop = requests.run(next, &mut tx, &mut self.lua, &mut replies, goes_on);
+            let outcome = tx.finish();
+            end_attribution(attribution, &mut self.log.entry);
+            saw = saw.max(outcome.saw);
+            self.expired += outcome.expired;
+            budget.add_outcome(&outcome);
+            if let ReplyPath::Client(client) = path {
+                self.news.on_changed(client, version, outcome.saw);
+            }
+            if stop != Stop::Ready || !self.serve_unblocked(turn, budget) {
+                break (stop, outcome.wait);
+            }
+            path.log_unblocked(&mut self.log.entry);
+        };
+
+        // A follower learns from notes without a reply that this shard does not serve its first request.
+        let is_refused = stop == Stop::Elsewhere;
+        if replies.is_empty() && !(is_refused && matches!(path, ReplyPath::Follower { .. })) {
+            self.log.entry.drain(begin);
+            self.return_nothing(&path, replies, is_refused);
+            return wait;
+        }
+        let logged_size = self.log.entry.len() - begin.start;
+        budget.add(&replies, logged_size);
+        path.log_end(&replies, &mut self.log.entry);
+        self.return_replies(path, replies, (logged_size == 0).then_some(saw));
+        None
+    }
+
+    /// Handles a batch whose first request has blocked or, if `is_refused`, belongs to another shard.
+    fn return_nothing(&mut self, path: &ReplyPath, replies: Replies, is_refused: bool) {
+        self.wants_turn |= is_refused;
+        match (path, &mut self.leader) {
+            (ReplyPath::Client(client), _) => {
+                let session = self.sessions.open(*client);
+                session.replies = replies;
+                session.is_routed |= is_refused;
+            }
+            (ReplyPath::Guest { guest, number, .. }, Some(leader)) if is_refused => {
+                leader.origins.respond(Due::Now, *guest, *number, Said::Replies(replies));
+            }
+            (ReplyPath::Follower { .. } | ReplyPath::Guest { .. }, _) => {}
+        }
+    }
+
+    /// Holds the replies until the next entry is committed. If the batch has logged nothing, `only_saw` is the newest
+    /// version that it has seen: the replies then wait for the commit of that, and for a confirmation (L3, L4).
+    fn return_replies(&mut self, path: ReplyPath, replies: Replies, only_saw: Option<Version>) {
+        let Some(leader) = &mut self.leader else { return };
+        let at = self.log.next_position();
+        let mut confirm = |is_skipped| if is_skipped { Round(0) } else { self.log.raft.confirm() };
+        match path {
+            ReplyPath::Client(client) => {
+                let session = self.sessions.open(client);
+                session.replies = replies;
+                session.on_leader_replied(only_saw.map_or(Attempt::Logged(at), |saw| {
+                    let round = confirm(planted(Mutant::LeaderUnconfirmed));
+                    Attempt::Confirming(Confirmation { term: at.term, round, saw })
+                }));
+                self.sessions.update(client);
+            }
+            ReplyPath::Follower { id, member, is_behind, .. } => {
+                self.log.awaiting.add(member);
+                if is_behind {
+                    let (_, incarnation, number) = id.to_fields();
+                    let mut message = Vec::new();
+                    Message::Replies { incarnation, number, replies: &[] }.encode(&mut message);
+                    encode_replies(&replies, &mut message);
+                    leader.inbox.reply_after(at.index, member, message);
+                }
+            }
+            ReplyPath::Guest { guest, number, last_write, logged } => {
+                let due = only_saw.map_or(Due::Committed(at.index), |saw| {
+                    Due::Confirmed(confirm(flawed(Flaw::RelaysUnconfirmed)), saw)
+                });
+                leader.origins.respond(due, guest, number, Said::Replies(replies));
+                if last_write.is_some() {
+                    let id = RequestId::of_guest(guest, number);
+                    self.shard.logged_replies.add(self.log.now, at.index, id, logged);
+                }
+            }
+        }
+    }
+
+    /// Serves the blocked clients that are due. They come first: no other request may see a changed key before the
+    /// clients blocked on it are served. Returns false if some are left for the next turn.
+    #[inline]
+    fn serve_due_blocked(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) -> bool {
+        let due_at = self.leader.as_ref().and_then(|leader| leader.blocked.next_timer());
+        let is_done = due_at.is_none_or(|at| at > turn.now.mono)
+            || !self.log.takes_writes()
+            || self.serve_blocked(turn, turn.now.mono, budget);
+        self.wants_turn |= !is_done;
+        is_done
+    }
+
+    /// Serves the clients that the last request has unblocked. Returns false if some are left.
+    fn serve_unblocked(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) -> bool {
+        flawed(Flaw::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget)
+    }
+
+    /// Runs the blocked commands whose keys have changed, and those that have timed out at `now`. Returns false if some
+    /// are left, because the entry is full or the turn's budget is spent.
+    fn serve_blocked(&mut self, turn: &mut Turn<'_>, now: Instant, budget: &mut Budget) -> bool {
+        while !self.log.is_entry_full() && !budget.is_spent(&self.lua) {
+            let job = self.leader.as_mut().and_then(|leader| leader.blocked.poll(now, turn.tables));
+            let Some(job) = job else { return true };
+            budget.add_request();
+            let stays_blocked = self.run_watched(turn, &job, budget).is_some();
+            let Some(leader) = &mut self.leader else { return true };
+            if stays_blocked {
+                leader.blocked.put_back(job);
+                continue;
+            }
+            reached(Hook::WaitEnded);
+            leader.blocked.remove(job.id(), turn.tables);
+            if let JobId::Client(client) = job.id() {
+                self.sessions.unblock(client, turn.now.mono);
+            }
+            self.sessions.watch_deadlines(turn.now.mono);
+        }
+        false
+    }
+}
+
+/// Finding replies in the log, at a follower.
+impl Engine {
+    /// Applies entries, and extracts the replies to this node's forwarded requests from them.
+    pub(super) fn apply_entries(&mut self, turn: &mut Turn<'_>) {
+        let (me, now) = (self.log.me, turn.now.mono);
+        let own = Sender::Follower { member: me, incarnation: self.log.incarnation };
+        let whole_size_max = self.log.limits.reply_slice();
+        let mut version = turn.tables.version();
+        // A stack of the batches whose notes have started: the client and the leader's time, or `None` for those of
+        // other nodes. The notes of an unblocked command may be nested in those of another batch.
+        let mut begun = SmallVec::<[Option<(LinkId, u64)>; 2]>::new();
+        self.log.apply(turn.tables, |tables, at, note| {
+            let before = std::mem::replace(&mut version, tables.version());
+            self.shard.logged_replies.on_note(now, at.index, &note);
+            if let Note::Begin { id, wall_ms } = note {
+                let is_own = id.sender == own
+                    || (id.follower() == Some(me) && planted(Mutant::TakesEarlierReplies));
+                let client = is_own.then(|| self.sessions.on_found_in_log(id.number, now));
+                return begun.push(client.flatten().map(|client| (client, wall_ms)));
+            }
+            let found =
+                if matches!(note, Note::End(_)) { begun.pop() } else { begun.last().copied() };
+            let Some((client, wall_ms)) = found.flatten() else { return };
+            let Some(session) = self.sessions.get_mut(client) else { return };
+            let Session { batches, replies, block, .. } = session;
+            let Some(batch) = batches.front() else { return };
+            let next = batch.first + replies.len();
+            match note {
+                Note::Reply(reply) if next < batch.requests.len() => {
+                    replies.push(reply);
+                    self.news.on_changed(client, before, version);
+                }
+                Note::Read if next < batch.requests.len() => {
+                    // The leader has finished the request, so no clock limits it here.
+                    let options = Options {
+                        limits: turn.limits,
+                        audience: Some(&self.subscriptions.audience),
+                        may_block: false,
+                        block_state: block.as_ref().and_then(|block| block.saved.as_deref()),
+                        shares_values: true,
+                        whole_size_max,
+                        ..Options::new(Mode::Copy, wall_ms)
+                    };
+                    let changes = &mut Vec::new();
+                    let tx = &mut Tx::new(tables, changes, turn.rng, options);
+                    batch.requests.run(next, tx, &mut self.lua, replies, |_, _, _| false);
+                }
+                Note::Failed(call) => replies.failures.push(call),
+                Note::End(lookups) => {
+                    replies.lookups = lookups;
+                    session.on_leader_replied(Attempt::Logged(at));
+                    if session.replies.is_empty() {
+                        self.sessions.update(client);
+                    }
+                }
+                _ => {}
+            }
+        });
+    }
+}

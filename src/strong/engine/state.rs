@@ -1,0 +1,618 @@
+//! The parts of the engine, the order in which a turn runs them, and what the node asks about them.
+
+use crate::{
+    client::sessions::Sessions,
+    count::Count,
+    digests::Digests,
+    format::notes::Note,
+    leader::state::Leader,
+    message::Message,
+    post::Post,
+    pubsub::{backlog::Backlog, events::News, subscriptions::Subscriptions},
+    replication::{
+        disk::Disk,
+        log_reader::LogReader,
+        raft_log::RaftLog,
+        snapshots::{Content, SnapshotSends},
+    },
+    shard::state::Shard,
+    turn::{Hooks, Turn},
+    upgrade::{Import, Importer},
+};
+use base::{
+    limits::{Limits, Timing},
+    members::{Map, Members, Quorums, Votes},
+    probe::{Hook, reached},
+    record::{NodeId, Version},
+    rng::Rng,
+    time::{Earliest, Instant, Millis},
+};
+use data::{
+    lua,
+    store::{Store, strong::Tables},
+};
+use raft::{Body, Campaign, Index, Mark, Position, Question, Raft, Round, Term, Vote};
+
+/// An election counts as stuck after this many failure-detection timeouts.
+const SILENCES_UNTIL_STUCK: u64 = 4;
+
+/// The strong databases of one member.
+#[derive(Clone, Debug, Hash)]
+pub struct Engine {
+    pub(super) log: RaftLog,
+    pub(super) disk: Disk,
+    pub log_reader: LogReader,
+    pub(super) snapshots: SnapshotSends,
+    pub(super) sessions: Sessions,
+    /// Present while this node leads, as of the last call of [`Engine::follow_role`].
+    pub(super) leader: Option<Box<Leader>>,
+    pub(super) shard: Shard,
+    pub(super) post: Post,
+    pub lua: lua::Engine,
+    pub subscriptions: Subscriptions,
+    pub news: News,
+    pub hooks: Hooks,
+
+    /// Whether databases 1 and 2 are strong databases too.
+    pub all_are_strong: bool,
+    /// Whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables are
+    /// then valid for local reads.
+    pub is_new: bool,
+    /// The members to which this node's outgoing link is up.
+    pub connected: Votes,
+    /// Whether work is left over that can continue at once, in another turn.
+    pub(super) wants_turn: bool,
+    /// Number of expired keys that this node has deleted.
+    pub expired: u64,
+    /// Number of elections that this node has started, not counting pre-votes, and the term of the last one.
+    pub elections: (Count, Term),
+    /// The last term in which this node had a leader that served requests.
+    served_in: Option<Term>,
+    /// Since when this node has had no leader, although it is connected to a quorum of the committed configuration.
+    leaderless_since: Option<Instant>,
+}
+
+/// How far a follower lags behind the leader's log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Lag {
+    pub entries: u64,
+    /// Size of the missing entries that the leader has in memory.
+    pub bytes: u64,
+    /// Whether some missing entries are not in the leader's memory, so that the follower needs them from disk or a
+    /// snapshot. A new leader assumes this until the follower has answered.
+    pub is_far: bool,
+}
+
+/// Startup and settings.
+impl Engine {
+    pub fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
+        Self {
+            log: RaftLog::new(members, limits, timing),
+            disk: Disk::default(),
+            log_reader: LogReader::default(),
+            snapshots: SnapshotSends::default(),
+            sessions: Sessions::new(timing.request),
+            leader: None,
+            shard: Shard::default(),
+            post: Post::default(),
+            lua: lua::Engine::new(&limits),
+            subscriptions: Subscriptions::default(),
+            news: News::default(),
+            hooks: Hooks::default(),
+            all_are_strong: false,
+            is_new: false,
+            connected: Votes::default(),
+            wants_turn: false,
+            expired: 0,
+            elections: Default::default(),
+            served_in: None,
+            leaderless_since: None,
+        }
+    }
+
+    /// Replays one part of the checkpoint or the log, before [`Engine::start`].
+    pub fn recover(&mut self, part: &[u8], tables: &mut Tables) {
+        self.disk.recover(part, &mut self.log, tables);
+    }
+
+    /// Adopts the backup in this directory, if any, as the cluster's data. Called when the cluster is bootstrapped.
+    pub fn adopt_backup(&mut self, tables: &Tables) {
+        self.disk.adopt_backup(&mut self.log, tables);
+    }
+
+    /// Starts taking part in Raft, or continues under a higher incarnation.
+    pub fn start(&mut self, turn: &mut Turn<'_>, incarnation: u64) {
+        self.disk.drop_backup(&mut self.log, turn.tables);
+        if !self.log.is_started() && !self.log.is_whole() {
+            tracing::error!(
+                "the checkpoint of the strong databases is damaged; this node needs a leader's copy"
+            );
+            self.log.content = Content::Missing;
+            self.log.raft.set_damaged();
+        }
+        if let (false, changes @ 1..) = (self.log.is_started(), turn.tables.skipped()) {
+            tracing::warn!(
+                changes,
+                "changes in the log don't fit their collection, and are left out"
+            );
+        }
+        if incarnation > self.log.incarnation {
+            self.sessions.disown_attempts(&self.log);
+            self.log.incarnation = incarnation;
+            self.subscriptions.set_incarnation(incarnation);
+            self.log.update_fitness(turn);
+            self.log.raft.start(turn.now.mono, incarnation, turn.rng);
+        }
+    }
+
+    /// Tells Raft that this node may have lost data that it acknowledged (L10), or takes part in a disaster recovery
+    /// start (L12).
+    pub fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
+        self.disk.drop_backup(&mut self.log, turn.tables);
+        self.log.raft.set_mark(turn.now.mono, mark, turn.rng);
+    }
+
+    /// See [`Raft::learn_map`].
+    pub fn learn_map(&mut self, map: &Map) {
+        self.log.raft.learn_map(map);
+    }
+}
+
+/// The end of a turn.
+impl Engine {
+    /// Runs the queued requests, lets Raft send and commit, and ends the attempts whose outcome is known.
+    pub fn end_turn(&mut self, turn: &mut Turn<'_>) {
+        self.wants_turn = false;
+        self.sessions.wants_turn = false;
+        self.disk.writes_due = self.disk.writes_due.max(turn.now.mono);
+        self.log.on_turn(turn);
+
+        // Requests run on the newest state, and in time for Raft to send their entry in this turn.
+        let was_importing = self.founds();
+        self.log.raft.advance();
+        self.follow_log(turn);
+        self.sessions.follow_leader(&self.log, &mut self.post);
+        self.share_subscriptions();
+        self.serve(turn);
+
+        let was_serving = self.log.is_serving();
+        self.log.raft.end_turn(turn.now.mono, turn.rng);
+        self.follow_log(turn);
+        self.watch_majority(turn.now.mono);
+        // Ask for another turn, because no other event may trigger one for this work.
+        self.wants_turn |=
+            (self.founds() && !was_importing) || (self.log.is_serving() && !was_serving);
+        self.sessions.advance(turn, &self.log, &mut self.lua);
+        self.sessions.follow_leader(&self.log, &mut self.post);
+        self.send_messages(turn);
+
+        // Everything that reads the committed entries must do so before Raft drops them from memory.
+        let committed = self.log.committed().index;
+        self.wants_turn |= self.shard.follow(&self.log, turn.tables);
+        if let Some(leader) = &mut self.leader {
+            leader.origins.follow(&self.log);
+            leader.moves.departures.scan_entries(&self.log, turn.tables);
+        }
+        self.news.follow(&self.log.raft, committed);
+        self.log.raft.compact(committed);
+        self.log_reader.plan(&self.log.raft, self.log.limits.log_read_size);
+    }
+
+    /// Returns when the next turn is due, unless an input comes first.
+    pub fn next_timer(&self) -> Option<Instant> {
+        let mut due = Earliest::NONE;
+        due.now_if(self.wants_turn);
+        due.maybe(self.sessions.next_timer());
+        if let Some(leader) = &self.leader {
+            due.maybe(leader.notices.next_timer(&self.log));
+            due.maybe(leader.expiry.due_at);
+            due.maybe(leader.blocked.next_timer().filter(|_| self.log.takes_writes()));
+            due.maybe(leader.moves.next_timer());
+        }
+        due.maybe(self.snapshots.next_timer());
+        due.maybe(self.log.raft.next_timer());
+        due.maybe(self.log.raft.next_write().filter(|due| *due > self.disk.writes_due));
+        due.get()
+    }
+
+    /// Brings the leader's state and the tables in line with this node's role and commit index.
+    pub(super) fn follow_log(&mut self, turn: &mut Turn<'_>) {
+        self.follow_role(turn.tables);
+        if self.log.is_whole() {
+            self.shard.logged_replies.before_entries(self.log.committed().index);
+            self.apply_entries(turn);
+            self.shard.logged_replies.after_entries(turn.now.mono, self.log.committed().index);
+        }
+        self.log.mark_if_unreadable(turn);
+    }
+
+    /// Drops the leader's state if its term has ended, and creates it if this node has been elected.
+    pub(super) fn follow_role(&mut self, tables: &mut Tables) {
+        let leads = self.log.raft.leads();
+        if self.leader.as_ref().map(|leader| leader.term) == leads {
+            return;
+        }
+        let role = if leads.is_some() { "leads" } else { "no longer leads" };
+        tracing::info!(term = self.log.raft.term().0, "this node {role}");
+        reached(if leads.is_some() { Hook::Elected } else { Hook::SteppedDown });
+        if let Some(mut deposed) = self.leader.take() {
+            deposed.moves.departures.fail();
+            deposed.moves.departures.end(&mut self.shard, tables);
+        }
+        self.leader = leads.map(|term| Box::new(Leader::new(term, tables.slots())));
+        // What all members keep may rest on entries that are about to be undone, or applied again.
+        self.sessions.unblock_all(self.log.now);
+        self.subscriptions.on_new_term();
+        self.news.on_new_term();
+        self.shard.logged_replies.undo(self.log.committed().index);
+        self.wants_turn = true;
+    }
+
+    /// Sends this node's subscription changes and, on a leader, logs those received.
+    fn share_subscriptions(&mut self) {
+        if self.subscriptions.has_unsent() && self.log.is_started() {
+            let members = self.log.raft.map().those(|member| self.connected.contains(member.id));
+            self.subscriptions.send(members, &mut self.post);
+        }
+        if self.subscriptions.has_unlogged() && self.log.writing_mode().is_some() {
+            let waiting = self.subscriptions.log(self.log.me, &mut self.log.entry);
+            self.log.awaiting = self.log.awaiting.with(waiting);
+        }
+    }
+
+    /// Tells the deadlines whether there is a majority, and whether it makes progress.
+    fn watch_majority(&mut self, now: Instant) {
+        let (raft, deadlines) = (&self.log.raft, &mut self.sessions.deadlines);
+        if self.log.is_serving() {
+            self.served_in = Some(raft.term());
+            self.leaderless_since = None;
+            return deadlines.observe(now, true, raft.progress());
+        }
+        let in_reach = self.connected.with(Votes::from_iter([self.log.me]));
+        let could_elect =
+            self.log.is_started() && Quorums::of(raft.committed_map()).is_met(in_reach);
+        let is_leaderless = could_elect && raft.leader().is_none();
+        self.leaderless_since =
+            is_leaderless.then(|| self.leaderless_since.unwrap_or(self.log.now));
+        // A new term starts only after a pre-vote or a leadership transfer, so a majority was reachable. The election
+        // waits for several disks in sequence, which may all be slow.
+        let is_electing = could_elect && self.served_in.is_some_and(|served| served < raft.term());
+        deadlines.observe(now, is_electing, raft.progress());
+    }
+
+    fn send_messages(&mut self, turn: &mut Turn<'_>) {
+        while let Some((to, message)) = self.log.raft.poll_message() {
+            self.count_sent(&message);
+            self.post.send_encoded(to, message.body.is_answer(), |out| {
+                Message::Raft(&[]).encode(out);
+                message.encode(out);
+            });
+        }
+        while let Some(leader) = &mut self.leader
+            && let Some((to, message)) = leader.inbox.poll_reply(self.log.raft.commit())
+        {
+            self.post.send_encoded(to, false, |out| *out = message);
+        }
+        while self.log.is_whole()
+            && let Some((to, snapshot)) = self.log.raft.poll_snapshot()
+        {
+            tracing::info!(member = %to, entry = %snapshot.last, "a member is far behind, and gets a snapshot");
+            let writer = self.log.begin_snapshot(turn.tables);
+            self.snapshots.begin(to, snapshot.last.index, writer, turn.tables);
+        }
+        let size = self.log.limits.checkpoint_slice;
+        self.snapshots.run(turn.now.mono, &mut self.log.raft, turn.tables, &mut self.post, size);
+    }
+
+    fn count_sent(&mut self, message: &raft::Message) {
+        match message.body {
+            Body::Campaign(Campaign { is_pre_vote: true, .. }) => reached(Hook::PreVoteSent),
+            Body::Campaign(_)
+                if std::mem::replace(&mut self.elections.1, message.term) < message.term =>
+            {
+                reached(Hook::Stood);
+                self.elections.0.add();
+            }
+            Body::Stand => reached(Hook::TransferSent),
+            Body::Vote(Vote { is_pre_vote: true, is_granted: false, .. }) => {
+                reached(Hook::PreVoteRefused)
+            }
+            Body::Vote(Vote { is_pre_vote: false, is_granted: true, .. }) => {
+                reached(Hook::VoteSent)
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The initial import, which brings the keys of a release before Raft into the log.
+impl Engine {
+    /// Returns the committed progress of the import.
+    #[inline]
+    pub const fn founding(&self) -> Import {
+        self.log.import()
+    }
+
+    /// Whether this node is the leader and still has import entries to append.
+    #[inline]
+    pub fn founds(&self) -> bool {
+        let is_left = |leader: &Leader| leader.importer.is_none_or(|importer| !importer.is_done());
+        !self.log.import().is_done()
+            && self.current_leader().is_some_and(is_left)
+            && self.log.raft.is_serving()
+            && self.log.is_whole()
+    }
+
+    /// Returns the followers that have acknowledged entries to this leader. They can't be downgraded to a release
+    /// before Raft.
+    pub fn followers_heard(&self) -> Votes {
+        let followers = self.log.raft.followers().filter(|(_, matched, _)| matched.0 > 0);
+        followers.map(|(member, ..)| member).collect()
+    }
+
+    /// Appends the next import entry, unless too much of the log is uncommitted or not durable. `highest` is a version
+    /// above all that this node has promised.
+    pub fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
+        let has_room = self.log.unsettled_size() <= self.log.limits.entries_window;
+        let Some(leader) = self.leader.as_mut().filter(|_| has_room) else { return };
+        let highest = highest.max(store.strong.version());
+        let importer =
+            leader.importer.get_or_insert_with(|| Importer::new(self.log.import(), highest));
+        let mut entry = Vec::new();
+        Note::Import(importer.write(store, leader.term, rng, &mut entry)).encode(&mut entry);
+        self.log.raft.propose(entry, usize::MAX);
+    }
+}
+
+/// The disk.
+impl Engine {
+    #[inline]
+    pub fn has_unwritten(&self) -> bool {
+        self.disk.has_unwritten(&self.log, self.all_are_strong)
+    }
+
+    /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Returns whether the write must
+    /// be synced. [`Engine::on_written`] must be called before the next call.
+    pub fn write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
+        self.disk.write_adoption(out);
+        self.write_numbering(out);
+        let cluster = self.shard.committed_layout().map(|layout| layout.plan.cluster);
+        self.disk.write_records(&mut self.log, cluster, room, out)
+    }
+
+    /// Appends the record that says whether the numbers 1 and 2 name strong databases, if that has changed.
+    pub fn write_numbering(&mut self, out: &mut Vec<u8>) {
+        self.disk.write_numbering(self.all_are_strong, out);
+    }
+
+    /// Makes every new commit index due for writing at once. Called when this node is stopping.
+    pub const fn write_all(&mut self) {
+        self.disk.writes_due = Instant::FAR;
+    }
+
+    /// See [`Raft::write_commit`].
+    pub fn write_commit(&mut self, index: Index) -> bool {
+        self.log.raft.write_commit(index)
+    }
+
+    /// Handles the completion of all writes that were handed to the disk.
+    pub fn on_written(&mut self, now: Instant, rng: &mut Rng) {
+        self.disk.on_written(now, &mut self.log, rng);
+    }
+
+    pub fn on_log_read(&mut self, chunk: &log::Chunk) {
+        self.log_reader.on_read(&mut self.log.raft, chunk);
+        self.wants_turn = true;
+    }
+
+    /// Whether a received snapshot only needs a checkpoint to take effect.
+    #[inline]
+    pub const fn needs_checkpoint(&self) -> bool {
+        matches!(self.log.content, Content::Loaded(_))
+    }
+
+    #[inline]
+    pub fn may_begin_checkpoint(&self) -> bool {
+        self.disk.may_begin_checkpoint(&self.log)
+    }
+
+    /// Starts a checkpoint. The log must start a new segment at the same time.
+    pub fn begin_checkpoint(&mut self, tables: &mut Tables) {
+        self.disk.begin_checkpoint(&mut self.log, tables);
+    }
+
+    /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
+    pub fn write_checkpoint(
+        &mut self,
+        tables: &mut Tables,
+        size: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        self.disk.write_checkpoint(tables, self.all_are_strong, size, out)
+    }
+
+    /// Ends the checkpoint. `is_saved` is true if it is durable, and false if it has failed.
+    pub fn end_checkpoint(&mut self, tables: &mut Tables, is_saved: bool) {
+        self.disk.end_checkpoint(&mut self.log, tables, is_saved);
+    }
+}
+
+/// Status.
+impl Engine {
+    #[inline]
+    pub const fn raft(&self) -> &Raft {
+        &self.log.raft
+    }
+
+    /// Starts the question of a follower for a read index. See [`Raft::ask`].
+    pub const fn ask_read_index(&mut self) -> Question {
+        self.log.raft.ask()
+    }
+
+    /// Starts a round that confirms this leader. See [`Raft::confirm`].
+    pub fn confirm_leadership(&mut self) -> Round {
+        self.log.raft.confirm()
+    }
+
+    /// Returns the leader's state, unless Raft has changed its role since that was created.
+    pub(super) fn current_leader(&self) -> Option<&Leader> {
+        self.leader.as_deref().filter(|leader| self.log.raft.leads() == Some(leader.term))
+    }
+
+    /// Returns the incarnation with which the engine was started, or 0 before that.
+    #[inline]
+    pub const fn incarnation(&self) -> u64 {
+        self.log.incarnation
+    }
+
+    #[inline]
+    pub const fn is_started(&self) -> bool {
+        self.log.is_started()
+    }
+
+    /// Whether the tables match the log.
+    #[inline]
+    pub const fn is_whole(&self) -> bool {
+        self.log.is_whole()
+    }
+
+    /// Whether the tables match the log, and include all keys of the initial import.
+    #[inline]
+    pub const fn has_copy(&self) -> bool {
+        self.log.has_copy()
+    }
+
+    /// Whether there is a leader ready to serve, so that a new request is likely to succeed.
+    #[inline]
+    pub fn is_serving(&self) -> bool {
+        self.log.is_serving()
+    }
+
+    /// Whether this node leads, and is not too far ahead of the commit index or its disk.
+    pub fn takes_writes(&self) -> bool {
+        self.log.takes_writes()
+    }
+
+    /// Returns the last committed entry that has been applied to the tables.
+    #[inline]
+    pub const fn applied(&self) -> Position {
+        self.log.committed()
+    }
+
+    /// Whether databases 1 and 2 were strong databases according to the log.
+    pub const fn were_all_strong(&self) -> bool {
+        self.disk.were_all_strong
+    }
+
+    /// Whether databases 1 and 2 are about to become strong, which they were not in this directory's last run.
+    pub const fn hides_levels(&self) -> bool {
+        self.all_are_strong && !self.disk.were_all_strong
+    }
+
+    /// Whether the log contains entries that releases before protocol 19 can't read.
+    pub const fn has_logged_pieces(&self) -> bool {
+        self.log.raft.has_had_pieces()
+    }
+
+    /// Whether this node is the leader, and another member could take over.
+    pub fn can_hand_over(&self) -> bool {
+        self.log.raft.successor(self.log.now).is_some()
+    }
+
+    /// Whether this node has all of the cluster's initial data, and counts toward a quorum.
+    pub const fn has_recovered(&self) -> bool {
+        self.is_started() && matches!(self.log.raft.promise().mark, Mark::None) && self.has_copy()
+    }
+
+    /// Whether the tables contain everything that the leader had committed as of its last message.
+    pub fn has_caught_up(&self) -> bool {
+        let is_current = self.applied().term == self.log.raft.term() && self.unapplied() == 0;
+        self.has_recovered() && self.is_serving() && is_current
+    }
+
+    /// Whether this node will keep receiving committed entries, as far as it can tell.
+    pub fn follows_log(&self) -> bool {
+        (self.is_serving() || self.log.raft.is_sole_voter()) && self.is_whole()
+    }
+
+    /// Whether elections have been failing for a long time. That can happen although a majority of the adopted
+    /// configuration votes, because Raft uses a joint configuration as soon as it is in a log.
+    pub fn finds_no_leader(&self) -> bool {
+        let timeout = Millis(SILENCES_UNTIL_STUCK * self.log.timing.silence.0);
+        self.leaderless_since.is_some_and(|since| since + timeout <= self.log.now)
+    }
+
+    /// Whether the cluster is making progress, so that whatever waits for the log should go on waiting.
+    pub fn is_progressing(&self, now: Instant) -> bool {
+        self.sessions.deadlines.is_progressing(now, &self.log.timing)
+    }
+
+    /// Whether a large request is being replicated to a majority, and has made progress recently.
+    pub fn replicates_pieces(&self) -> bool {
+        self.log.raft.has_open_pieces() && self.is_progressing(self.log.now)
+    }
+
+    /// Formats the term and leader like the ballots of earlier releases.
+    pub fn ballot(&self) -> String {
+        let raft = &self.log.raft;
+        let leader = raft.leader().or_else(|| raft.promise().vote).unwrap_or(NodeId(0));
+        format!("{}@{leader}", raft.term().0)
+    }
+
+    /// On a leader: returns the index up to which a follower's log is known to match.
+    pub fn matched(&self, member: NodeId) -> Option<Index> {
+        self.log.raft.followers().find(|(id, ..)| *id == member).map(|(_, matched, _)| matched)
+    }
+
+    /// Returns how far a follower lags, or `None` if this node is not its leader.
+    pub fn lacks(&self, member: NodeId) -> Option<Lag> {
+        let (raft, matched) = (&self.log.raft, self.matched(member)?);
+        let entries = raft.last().index.0.saturating_sub(matched.0);
+        let is_far = entries > 0 && raft.entry(matched.next()).is_none();
+        Some(Lag { entries, bytes: raft.size_after(matched), is_far })
+    }
+
+    /// Returns the number of entries that this node knows to be committed but has not applied.
+    pub fn unapplied(&self) -> u64 {
+        self.log.raft.leader_commit().0.saturating_sub(self.applied().index.0)
+    }
+
+    /// Returns an index that no acknowledged write comes after. `None` unless this node is a leader that has committed
+    /// in its term.
+    pub fn acknowledged(&self) -> Option<Index> {
+        (self.log.raft.leads() == Some(self.applied().term)).then(|| self.log.raft.commit())
+    }
+
+    /// Returns the number of committed changes that are not in a checkpoint yet.
+    pub const fn unsaved(&self) -> u64 {
+        self.log.unsaved()
+    }
+
+    /// Returns the size in bytes of the entries in memory.
+    pub fn entries_size(&self) -> u64 {
+        self.log.raft.size_after(Index(0))
+    }
+
+    pub const fn digests(&self) -> &Digests {
+        &self.log.digests
+    }
+}
+
+/// The parts that the node's clients use directly.
+impl Engine {
+    /// Requests another turn, to send subscription changes that were made at the end of this one.
+    pub const fn on_late_subscriptions(&mut self) {
+        self.wants_turn = true;
+    }
+
+    /// Returns the entries that were committed since the last call, and this node's id and incarnation for
+    /// [`News::items`].
+    pub fn take_news(&mut self) -> (News, (NodeId, u64)) {
+        (self.news.take(self.log.committed_version()), (self.log.me, self.log.incarnation))
+    }
+
+    /// Returns the Pub/Sub messages that the nodes of other shards may still need.
+    pub const fn backlog(&self) -> &Backlog {
+        &self.shard.backlog
+    }
+}

@@ -1,0 +1,15 @@
+//! The stored formats of the strong databases.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `notes` | what an entry contains besides changes, such as the replies to forwarded requests |
+//! | `parts` | the log, checkpoints and snapshots |
+//! | `pieces` | large values in checkpoints, snapshots, backups and slot moves |
+//! | `backup` | the snapshot in a backup |
+//! | `replay` | reading a directory without a node |
+
+pub(crate) mod backup;
+pub(crate) mod notes;
+pub(crate) mod parts;
+pub(crate) mod pieces;
+pub(crate) mod replay;

@@ -1,0 +1,104 @@
+//! Notes: the records among an entry's changes that tell a follower the outcome of the requests it has forwarded (L6).
+//!
+//! ```text
+//!   begin   member u16, incarnation u64, number u64, the leader's time in Unix milliseconds u64
+//!   reply   the bytes of the next reply
+//!   read    nothing: the follower runs the next request itself, at this point among the changes (L8)
+//!   failed  a command of a script: see [`FailedCall::encode`]
+//!   served  nothing: the changes since the last note are those of unblocked commands
+//!   end     hits u32, misses u32
+//!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
+//!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
+//!   message, listening  see [`data::messages`]
+//!   heard   member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
+//! ```
+//! Each note starts with its kind (u8). The leader may run only a prefix of the requests. If a request unblocks a
+//! blocked command, the notes of that command, from `begin` to `end`, come before those of the next request. A blocked
+//! command of the leader's own client has no notes, so `served` follows.
+
+use crate::{digests::Digest, request_id::RequestId, upgrade::Import};
+use base::record::{
+    NodeId,
+    fields::{Body, Fields},
+};
+use data::{lua::FailedCall, messages::MESSAGE_NOTE, store::strong::Change, tx::Lookups};
+
+const IMPORT: u8 = 5;
+const DIGEST: u8 = 6;
+const HEARD: u8 = MESSAGE_NOTE + 1;
+const FAILED: u8 = 12;
+const SERVED: u8 = 13;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Note<'a> {
+    Begin { id: RequestId, wall_ms: u64 },
+    Digest(Digest),
+    End(Lookups),
+    Failed(FailedCall),
+    Import(Import),
+    Heard { member: NodeId, incarnation: u64, number: u64 },
+    Read,
+    Reply(&'a [u8]),
+    Served,
+}
+
+impl<'a> Note<'a> {
+    #[inline]
+    pub(crate) fn encode(&self, changes: &mut Vec<u8>) {
+        let mut bytes = Vec::new();
+        match *self {
+            Self::Begin { id, wall_ms } => {
+                let (member, incarnation, number) = id.to_fields();
+                Body::of(&mut bytes).node(member).u64(incarnation).u64(number).u64(wall_ms);
+                Change::encode_note(1, &[&bytes], changes);
+            }
+            Self::Digest(digest) => {
+                digest.encode(Body::of(&mut bytes));
+                Change::encode_note(DIGEST, &[&bytes], changes);
+            }
+            Self::Failed(call) => {
+                call.encode(Body::of(&mut bytes));
+                Change::encode_note(FAILED, &[&bytes], changes);
+            }
+            Self::Import(import) => {
+                import.encode(Body::of(&mut bytes));
+                Change::encode_note(IMPORT, &[&bytes], changes);
+            }
+            Self::Heard { member, incarnation, number } => {
+                Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
+                Change::encode_note(HEARD, &[&bytes], changes);
+            }
+            Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
+            Self::Read => Change::encode_note(3, &[], changes),
+            Self::Served => Change::encode_note(SERVED, &[], changes),
+            Self::End(Lookups { hits, misses }) => {
+                Body::of(&mut bytes).u32(hits).u32(misses);
+                Change::encode_note(4, &[&bytes], changes);
+            }
+        }
+    }
+
+    #[inline]
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        Some(match fields.u8()? {
+            1 => Self::Begin {
+                id: RequestId::from_fields(fields.node()?, fields.u64()?, fields.u64()?),
+                wall_ms: fields.u64()?,
+            },
+            HEARD => Self::Heard {
+                member: fields.node()?,
+                incarnation: fields.u64()?,
+                number: fields.u64()?,
+            },
+            2 => Self::Reply(fields.rest()?),
+            3 => Self::Read,
+            SERVED => Self::Served,
+            DIGEST => Self::Digest(Digest::decode(&mut fields)?),
+            FAILED => Self::Failed(FailedCall::decode(&mut fields)?),
+            IMPORT => Self::Import(Import::decode(&mut fields)?),
+            4 => Self::End(Lookups { hits: fields.u32()?, misses: fields.u32()? }),
+            _ => return None,
+        })
+    }
+}

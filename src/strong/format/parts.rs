@@ -1,0 +1,205 @@
+//! The format of the strong databases in the log and in checkpoints: a sequence of parts, each of which is one entry of
+//! the crate `log`.
+//!
+//! ```text
+//!   kind u8, then  1 raft   a record of Raft
+//!                  2 begin  the version of the tables u128, the progress of the import, a snapshot record of Raft
+//!                  3 keys   puts and edits, as changes are encoded
+//!                  4 end    the number of parts with keys or pieces, u64
+//!                  5 numbers  whether all databases are strong, u8
+//!                  6 backup   a version u128, at least that of each key
+//!                  7 adopted  nothing
+//!                  8 piece    a piece of a large put or edit, in the format of the module `pieces`
+//! ```
+//! The log contains Raft records and `numbers`. A checkpoint contains a snapshot, from `begin` to `end`, followed by
+//! the term and vote (the promise) and the entries after the snapshot. A follower that is far behind is sent a snapshot
+//! in the same parts.
+//!
+//! The snapshot in a backup starts with `backup` instead. In a restored directory that snapshot takes effect only if
+//! `adopted` follows before any Raft record, because the node may instead be replacing a lost disk in a running
+//! cluster.
+
+use super::pieces::{ChangePiece, Joiner, SliceKind, Slices};
+use crate::upgrade::Import;
+use base::record::{
+    Version,
+    fields::{Body, Fields},
+};
+use data::store::strong::Tables;
+use raft::{Record, Snapshot};
+
+const RAFT: u8 = 1;
+const BEGIN: u8 = 2;
+pub(crate) const KEYS: u8 = 3;
+pub(crate) const END: u8 = 4;
+const NUMBERS: u8 = 5;
+const BACKUP: u8 = 6;
+const ADOPTED: u8 = 7;
+pub(crate) const PIECE: u8 = 8;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Part<'a> {
+    /// The cluster starts from the backup in this directory.
+    Adopted,
+    Backup(Version),
+    Begin(Head),
+    End {
+        parts: u64,
+    },
+    Keys(&'a [u8]),
+    /// Whether databases 1 and 2 are strong databases from here on.
+    Numbers {
+        all_are_strong: bool,
+    },
+    Piece(ChangePiece<'a>),
+    Raft(Record),
+}
+
+/// The header of a snapshot, which describes the state that it captures.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(crate) struct Head {
+    pub(crate) version: Version,
+    pub(crate) import: Import,
+    pub(crate) snapshot: Snapshot,
+}
+
+impl<'a> Part<'a> {
+    pub(crate) fn encode_record(record: &Record, out: &mut Vec<u8>) {
+        out.push(RAFT);
+        record.encode(out);
+    }
+
+    pub(crate) fn encode_adopted(out: &mut Vec<u8>) {
+        out.push(ADOPTED);
+    }
+
+    pub(crate) fn encode_backup(version: Version, out: &mut Vec<u8>) {
+        Body::of(out).u8(BACKUP).version(version);
+    }
+
+    pub(crate) fn encode_begin(Head { version, import, snapshot }: Head, out: &mut Vec<u8>) {
+        import.encode(Body::of(out).u8(BEGIN).version(version));
+        Record::Snapshot(snapshot).encode(out);
+    }
+
+    pub(crate) fn encode_numbers(all_are_strong: bool, out: &mut Vec<u8>) {
+        Body::of(out).u8(NUMBERS).flag(all_are_strong);
+    }
+
+    pub(crate) fn decode(bytes: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(bytes);
+        let part = match fields.u8()? {
+            RAFT => Self::Raft(Record::decode(fields.rest()?)?),
+            BEGIN => {
+                let (version, import) = (fields.version()?, Import::decode(&mut fields)?);
+                let Record::Snapshot(snapshot) = Record::decode(fields.rest()?)? else {
+                    return None;
+                };
+                Self::Begin(Head { version, import, snapshot })
+            }
+            ADOPTED => Self::Adopted,
+            BACKUP => Self::Backup(fields.version()?),
+            KEYS => Self::Keys(fields.rest()?),
+            PIECE => Self::Piece(ChangePiece::decode(fields.rest()?)?),
+            END => Self::End { parts: fields.u64()? },
+            NUMBERS => Self::Numbers { all_are_strong: fields.flag()? },
+            _ => return None,
+        };
+        fields.is_empty().then_some(part)
+    }
+}
+
+/// Produces the parts of a snapshot.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct SnapshotWriter {
+    /// The first part, until it is written.
+    first: Vec<u8>,
+    slices: Slices,
+    parts: u64,
+    is_done: bool,
+}
+
+impl SnapshotWriter {
+    pub(crate) fn new(head: Head, slices: Slices) -> Self {
+        let mut first = Vec::new();
+        Part::encode_begin(head, &mut first);
+        Self { first, slices, parts: 0, is_done: false }
+    }
+
+    pub(crate) fn for_backup(version: Version, slices: Slices) -> Self {
+        let mut first = Vec::new();
+        Part::encode_backup(version, &mut first);
+        Self { first, slices, parts: 0, is_done: false }
+    }
+
+    pub(crate) const fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// Appends the next part, of about `size` bytes.
+    pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
+        if !self.first.is_empty() {
+            out.append(&mut self.first);
+        } else if !self.slices.is_done() {
+            out.push(match self.slices.next_kind() {
+                SliceKind::Changes => KEYS,
+                SliceKind::Piece => PIECE,
+            });
+            self.parts += 1;
+            self.slices.write(tables, size, out);
+        } else {
+            Body::of(out).u8(END).u64(self.parts);
+            self.is_done = true;
+        }
+    }
+
+    /// Ends the snapshot and frees its memory.
+    pub(crate) fn abandon(&mut self, tables: &mut Tables) {
+        self.slices.abandon(tables);
+    }
+}
+
+/// Loads the parts of a snapshot into the tables.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct SnapshotReader {
+    pub(crate) head: Head,
+    parts: u64,
+    joiner: Joiner,
+}
+
+impl SnapshotReader {
+    /// Starts loading, and drops all existing keys.
+    pub(crate) fn begin(head: Head, tables: &mut Tables) -> Self {
+        tables.keep_undo(false);
+        tables.reset(head.version);
+        Self { head, parts: 0, joiner: Joiner::default() }
+    }
+
+    /// See [`load_keys`].
+    pub(crate) fn on_keys(&mut self, part: &Part<'_>, tables: &mut Tables) -> bool {
+        let is_read = load_keys(part, &mut self.joiner, tables);
+        self.parts += u64::from(is_read);
+        is_read
+    }
+
+    /// Whether no part is missing.
+    pub(crate) const fn is_whole(&self, parts: u64) -> bool {
+        self.parts == parts && self.joiner.is_empty()
+    }
+}
+
+/// Applies a part with keys, or the change that a piece completes. Returns false if the changes can't be read, or the
+/// piece is out of place.
+pub(crate) fn load_keys(part: &Part<'_>, joiner: &mut Joiner, tables: &mut Tables) -> bool {
+    match *part {
+        Part::Keys(puts) => tables.apply_all(puts, |_, _| {}),
+        Part::Piece(piece) => {
+            tables.note_large_value();
+            let joined = joiner.take(piece);
+            joined.is_ok_and(|change| {
+                change.is_none_or(|change| tables.apply_all(&change, |_, _| {}))
+            })
+        }
+        _ => false,
+    }
+}

@@ -1,0 +1,263 @@
+//! Writes snapshots in slices of bounded size, however large their values are.
+//!
+//! A slice contains whole changes, or one piece of a [large](Change::is_large) change. Checkpoints, snapshots, backups
+//! and slot moves all use this format for pieces:
+//!
+//! ```text
+//!   size of the whole change u32, offset of the piece in it u32, bytes
+//! ```
+//! The pieces of one change are consecutive. Only changes that are too large for releases before protocol 19 are split
+//! into pieces, so those releases can read all other snapshots.
+
+use base::record::{
+    STRONG_VALUE_SIZE_MAX,
+    fields::{Body, Fields},
+};
+use data::store::strong::{Change, ImageId, LargeChange, Tables};
+
+/// Maximum bytes of a change that is split into pieces. The changes of one request are limited to this size.
+pub const CHANGE_SIZE_MAX: usize = 5 * STRONG_VALUE_SIZE_MAX;
+/// Minimum bytes of a piece other than the last one, so that the header is a small share of it.
+const PIECE_SIZE_MIN: usize = 64;
+
+/// A byte range of an encoded change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct ChangePiece<'a> {
+    /// Size of the whole change in bytes.
+    size: usize,
+    offset: usize,
+    bytes: &'a [u8],
+}
+
+impl<'a> ChangePiece<'a> {
+    pub(crate) fn decode(encoded: &'a [u8]) -> Option<Self> {
+        let mut fields = Fields::of(encoded);
+        let (size, offset, bytes) =
+            (fields.u32()? as usize, fields.u32()? as usize, fields.rest()?);
+        let fits = size <= CHANGE_SIZE_MAX && !bytes.is_empty() && offset + bytes.len() <= size;
+        fits.then_some(Self { size, offset, bytes })
+    }
+}
+
+/// Cuts one change into pieces.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Splitter {
+    change: LargeChange,
+    offset: usize,
+}
+
+impl Splitter {
+    pub(crate) const fn new(change: LargeChange) -> Self {
+        Self { change, offset: 0 }
+    }
+
+    pub(crate) fn copy_of(change: &Change<'_>) -> Self {
+        Self::new(LargeChange::copy_of(change))
+    }
+
+    /// Returns the number of bytes of the change that are not written yet.
+    pub(crate) fn left(&self) -> usize {
+        self.change.size() - self.offset
+    }
+
+    /// Appends the next piece, which has about `size` bytes.
+    pub(crate) fn write(&mut self, size: usize, out: &mut Vec<u8>) {
+        Body::of(out).u32(self.change.size() as u32).u32(self.offset as u32);
+        let (mut start, mut end) =
+            (self.offset, self.offset + self.left().min(size.max(PIECE_SIZE_MIN)));
+        self.offset = end;
+        for slice in self.change.slices() {
+            out.extend_from_slice(&slice[start.min(slice.len())..end.min(slice.len())]);
+            (start, end) = (start.saturating_sub(slice.len()), end.saturating_sub(slice.len()));
+        }
+    }
+}
+
+/// The error for a piece that does not continue the current change, which means that a piece is missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MissingPiece;
+
+/// Reassembles changes from pieces. Allocates memory according to the bytes received, and not the announced size.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Joiner {
+    /// Size of the whole change in bytes.
+    size: usize,
+    begun: Vec<u8>,
+}
+
+impl Joiner {
+    /// Adds the next piece, and returns the encoded change if that completes it. The first piece of a change replaces
+    /// an incomplete change, so a reader must also check [`Joiner::is_empty`] or count the pieces.
+    pub(crate) fn take(&mut self, piece: ChangePiece<'_>) -> Result<Option<Vec<u8>>, MissingPiece> {
+        if piece.offset == 0 {
+            *self = Self { size: piece.size, begun: Vec::new() };
+        } else if (piece.size, piece.offset) != (self.size, self.begun.len()) {
+            *self = Self::default();
+            return Err(MissingPiece);
+        }
+        let end = piece.offset + piece.bytes.len();
+        if end > self.begun.capacity() {
+            // The capacities are the whole size halved repeatedly, so the last reallocation copies only half of the
+            // change.
+            let halves = std::iter::successors(Some(self.size), |size| Some(size / 2));
+            let room = halves.take_while(|room| *room >= end).last().unwrap_or(end);
+            self.begun.reserve_exact(room - self.begun.len());
+        }
+        self.begun.extend_from_slice(piece.bytes);
+        Ok((end == self.size).then(|| std::mem::take(self).begun))
+    }
+
+    /// Whether no change is partly assembled.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.begun.is_empty()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SliceKind {
+    Changes,
+    Piece,
+}
+
+/// Reads a snapshot of the tables slice by slice.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Slices {
+    /// The snapshot, until all its keys are written.
+    image: Option<ImageId>,
+    /// Whether the whole snapshot has been read, except for its large changes.
+    is_read: bool,
+    /// The large change that is being written.
+    large: Option<Splitter>,
+}
+
+impl Slices {
+    /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
+    /// pieces.
+    pub(crate) fn new(image: ImageId, value_size_max: usize, tables: &mut Tables) -> Self {
+        tables.set_large_changes_aside(image, value_size_max);
+        Self { image: Some(image), is_read: false, large: None }
+    }
+
+    pub(crate) const fn is_done(&self) -> bool {
+        self.image.is_none()
+    }
+
+    /// Returns the kind of slice that the next call of [`Slices::write`] appends.
+    pub(crate) const fn next_kind(&self) -> SliceKind {
+        if self.large.is_some() { SliceKind::Piece } else { SliceKind::Changes }
+    }
+
+    /// Appends the next slice, of about `size` bytes.
+    pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
+        let Some(image) = self.image else { return };
+        match &mut self.large {
+            Some(large) => large.write(size, out),
+            None => self.is_read = tables.read_image(image, size, |change| change.encode(out)),
+        }
+        if self.large.as_ref().is_none_or(|large| large.left() == 0) {
+            self.large = tables.take_large_change(image).map(Splitter::new);
+        }
+        if self.is_read && self.large.is_none() {
+            self.abandon(tables);
+        }
+    }
+
+    /// Ends the snapshot and frees its memory.
+    pub(crate) fn abandon(&mut self, tables: &mut Tables) {
+        self.large = None;
+        self.image.take().into_iter().for_each(|image| tables.end_image(image));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::record::{Db, Record, Version};
+    use data::store::{
+        sequence::Edit,
+        strong::{Base, Kind, StrongDb},
+    };
+
+    const DB: StrongDb = StrongDb::FIRST;
+    const VALUE_SIZE_MAX: usize = 1000;
+    const SLICE: usize = 500;
+
+    fn put<'a>(key: &'a [u8], value: &'a [u8], version: u128) -> Record<'a> {
+        let (version, value) = (Version::from_bits(version), Some(value));
+        Record { db: Db::STRONG, key, version, expires_at_ms: None, value, is_collection: false }
+    }
+
+    fn bytes(size: usize) -> Vec<u8> {
+        (0..size).map(|at| (at % 251) as u8).collect()
+    }
+
+    /// Returns tables with strings and list elements on both sides of the size limit, stored both in cells and in
+    /// separate allocations.
+    fn filled() -> Tables {
+        let (mut tables, mut edit) = (Tables::new(4, 1), Edit::new());
+        for (number, size) in [10, 1000, 1001, 5000, 70_000].into_iter().enumerate() {
+            tables.apply_at(
+                Change::Put { db: DB, record: put(&[number as u8], &bytes(size), 1) },
+                None,
+            );
+        }
+        let list = Record { is_collection: true, ..put(b"list", &[Kind::List as u8], 2) };
+        tables.apply_at(Change::Put { db: DB, record: list }, None);
+        [9000, 5, 2200, 30_000, 6, 7, 9000].iter().for_each(|size| edit.push(&[&bytes(*size)]));
+        let (version, base, steps) = (Version::from_bits(3), Base::of(list.version), edit.steps());
+        let fill = Change::Edit { db: DB, version, key: b"list", base, expires_at_ms: None, steps };
+        tables.apply_at(fill, None);
+        tables
+    }
+
+    #[test]
+    fn an_image_with_large_values_comes_in_small_slices_whenever_its_keys_are_overwritten() {
+        let expected = filled().digest();
+        for overwritten_at in [0, 1, 2, 5, 50, 150, usize::MAX] {
+            let (mut tables, mut loaded) = (filled(), Tables::new(4, 2));
+            loaded.reset(tables.version());
+            let mut slices = Slices::new(tables.begin_image(), VALUE_SIZE_MAX, &mut tables);
+            let (mut joiner, mut count) = (Joiner::default(), 0);
+            while !slices.is_done() {
+                for key in [&[3][..], &[4], b"list"].into_iter().filter(|_| count == overwritten_at)
+                {
+                    let value = vec![0; 70_000];
+                    tables.apply_at(Change::Put { db: DB, record: put(key, &value, 9) }, None);
+                }
+                let (kind, mut slice) = (slices.next_kind(), Vec::new());
+                slices.write(&mut tables, SLICE, &mut slice);
+                assert!(slice.len() < SLICE + 2 * VALUE_SIZE_MAX, "{} bytes", slice.len());
+                let changes = match kind {
+                    SliceKind::Changes => Some(slice),
+                    SliceKind::Piece => joiner.take(ChangePiece::decode(&slice).unwrap()).unwrap(),
+                };
+                assert!(changes.is_none_or(|changes| loaded.apply_all(&changes, |_, _| {})));
+                count += 1;
+            }
+            assert!(joiner.is_empty());
+            assert_eq!((loaded.digest(), loaded.skipped()), (expected, 0), "{overwritten_at}");
+        }
+    }
+
+    #[test]
+    fn no_change_is_made_of_pieces_with_a_gap() {
+        let value = bytes(300);
+        let mut splitter = Splitter::copy_of(&Change::Put { db: DB, record: put(b"k", &value, 1) });
+        let mut pieces = Vec::new();
+        while splitter.left() > 0 {
+            pieces.push(Vec::new());
+            splitter.write(100, pieces.last_mut().unwrap());
+        }
+        let joined = |pieces: &[Vec<u8>]| {
+            let mut joiner = Joiner::default();
+            let take = |piece: &Vec<u8>| joiner.take(ChangePiece::decode(piece)?).ok().flatten();
+            pieces.iter().filter_map(take).count()
+        };
+        assert_eq!(joined(&[&pieces[..], &pieces].concat()), 2);
+        for lost in 0..pieces.len() {
+            let rest = [&pieces[..lost], &pieces[lost + 1..], &pieces[1..]].concat();
+            // Without its last piece, the first change is followed by a piece that is out of place.
+            assert_eq!(joined(&rest), 0, "without piece {lost}");
+        }
+    }
+}

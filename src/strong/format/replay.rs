@@ -1,0 +1,426 @@
+//! Reads the strong databases of a directory without a node, for `backup` and `verify`.
+//!
+//! The [parts](crate::format::parts) are interpreted as at [startup](crate::replication::disk), but
+//! without tables: the keys of the snapshot, and the changes that the log shows to be committed, are passed to a
+//! callback. Only the uncommitted entries stay in memory.
+
+use std::collections::VecDeque;
+
+use super::{backup::MalformedPart, notes::Note, parts::Part, pieces::Joiner};
+use crate::upgrade::Import;
+use base::{
+    record::{Db, Version},
+    shards::Layout,
+};
+use data::store::strong::{Change, StrongDb};
+use raft::{Entry, Index, Payload, Position, Record, Term};
+
+type Visit<'a> = &'a mut dyn FnMut(Change<'_>);
+
+/// The state after replaying the parts so far.
+#[derive(Clone, Debug, Default)]
+pub struct Replay {
+    /// Whether the node is the only member. It then keeps all that a repair has left, since no leader can supply the
+    /// rest.
+    is_alone: bool,
+    committed: Position,
+    /// The entries after `committed`.
+    open: VecDeque<Entry>,
+    promised: Term,
+    /// The version of the snapshot, or of the last committed change.
+    version: Version,
+    import: Import,
+    /// Number of parts with keys read so far, while a snapshot has started and not ended.
+    loading: Option<u64>,
+    /// Reassembles the large changes of a snapshot from their pieces.
+    joiner: Joiner,
+    /// Whether the keys come from a backup that no cluster has adopted.
+    is_backup: bool,
+    /// Whether some keys do not come from an old table, the data of a release before Raft.
+    has_own_keys: bool,
+    has_gap: bool,
+    all_are_strong: bool,
+    layout: Option<Layout>,
+    counts: ChangeCounts,
+}
+
+/// Statistics of the snapshot and the committed changes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ChangeCounts {
+    /// Number of single-key changes, including deletions.
+    pub records: u64,
+    pub deletions: u64,
+    pub flushes: u64,
+    /// The lowest and highest version among the changes counted in `records`.
+    pub versions: Option<(Version, Version)>,
+}
+
+impl Replay {
+    /// Starts a replay. `is_alone` means that the directory's node is the only member.
+    #[must_use]
+    pub fn new(is_alone: bool) -> Self {
+        Self { is_alone, ..Self::default() }
+    }
+
+    /// Replays the next part of the checkpoint or the log, and calls `visit` for each change that takes effect with it.
+    ///
+    /// # Errors
+    /// If the part, or an entry that it commits, can't be decoded.
+    pub fn take(&mut self, part: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
+        match Part::decode(part).ok_or(MalformedPart::UNREADABLE)? {
+            Part::Adopted => self.adopt(),
+            Part::Backup(version) => {
+                self.begin(version, Position::default(), Import::default(), visit);
+                (self.is_backup, self.has_own_keys) = (true, true);
+            }
+            Part::Begin(head) => self.begin(head.version, head.snapshot.last, head.import, visit),
+            Part::End { parts } => {
+                self.has_gap |= self.loading.take() != Some(parts) || !self.joiner.is_empty()
+            }
+            Part::Keys(puts) => {
+                self.count_part();
+                self.apply(puts, visit)?;
+            }
+            Part::Piece(piece) => {
+                self.count_part();
+                match self.joiner.take(piece) {
+                    Ok(change) => self.apply(&change.unwrap_or_default(), visit)?,
+                    Err(_) => self.has_gap = true,
+                }
+            }
+            Part::Numbers { all_are_strong } => self.all_are_strong = all_are_strong,
+            Part::Raft(record) => {
+                if self.is_backup {
+                    self.begin(Version::NONE, Position::default(), Import::default(), visit);
+                    self.loading = None;
+                }
+                self.take_record(record, visit)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the version for a backup of these keys, as SNAPSHOT would give it. Returns None until the initial import
+    /// of all `slots` has ended, because the keys are then only a part of the old table.
+    #[must_use]
+    pub fn version(&self, slots: u32) -> Option<Version> {
+        let Import { next_slot, version_base } = self.import;
+        // A cluster that has adopted a backup imports no slot from an old table.
+        let is_image = self.has_own_keys || self.import.is_done() || next_slot >= slots.max(1);
+        let floor = u128::from(version_base.saturating_add(self.committed.term.0)) << 64;
+        is_image.then(|| self.version.max(Version::from_bits(floor)))
+    }
+
+    /// Returns the first slot that the log has not imported from the old tables. The old records of earlier slots are
+    /// obsolete.
+    #[must_use]
+    pub const fn next_old_slot(&self) -> u32 {
+        self.import.next_slot
+    }
+
+    /// Returns the highest term in the node's stored vote or its entries.
+    #[must_use]
+    pub fn term(&self) -> u64 {
+        self.promised.max(self.last().term).0
+    }
+
+    #[must_use]
+    pub const fn commit_index(&self) -> u64 {
+        self.committed.index.0
+    }
+
+    /// Returns the number of entries after the commit index.
+    #[must_use]
+    pub fn open_entries(&self) -> u64 {
+        self.open.len() as u64
+    }
+
+    /// Whether a repair has removed a part of the snapshot or, on a single node, of the log.
+    #[must_use]
+    pub const fn has_gap(&self) -> bool {
+        self.has_gap || self.loading.is_some()
+    }
+
+    /// Whether databases 1 and 2 are strong databases.
+    #[must_use]
+    pub const fn all_are_strong(&self) -> bool {
+        self.all_are_strong
+    }
+
+    /// Returns the last committed layout, if the directory belongs to one of several shards. The visited changes
+    /// include those of slots that the shard does not own.
+    #[must_use]
+    pub fn sharded(&self) -> Option<&Layout> {
+        self.layout.as_ref().filter(|layout| layout.is_sharded())
+    }
+
+    #[must_use]
+    pub const fn counts(&self) -> ChangeCounts {
+        self.counts
+    }
+
+    /// Counts a part with keys or with a piece.
+    const fn count_part(&mut self) {
+        match &mut self.loading {
+            Some(parts) => *parts += 1,
+            None => (self.has_gap, self.has_own_keys) = (true, true),
+        }
+    }
+
+    /// Starts a snapshot, which replaces all earlier keys.
+    fn begin(&mut self, version: Version, last: Position, import: Import, visit: Visit<'_>) {
+        if self.counts.records > 0 {
+            StrongDb::all().for_each(|db| visit(Change::Flush { db, version }));
+        }
+        let Self { is_alone, promised, all_are_strong, .. } = *self;
+        let kept = Self { is_alone, promised, all_are_strong, ..Self::default() };
+        *self = Self { committed: last, version, import, loading: Some(0), ..kept };
+    }
+
+    /// Adopts the backup, which counts as a log that ends at the backup's version.
+    fn adopt(&mut self) {
+        if std::mem::take(&mut self.is_backup) {
+            let bits = self.version.to_bits();
+            let term = Term(((bits >> 64) as u64).max(1));
+            self.committed = Position { term, index: Index((bits as u64).saturating_add(1)) };
+        }
+    }
+
+    fn take_record(&mut self, record: Record, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        match record {
+            Record::Commit(at) if self.has(at) => self.commit(at.index, visit)?,
+            Record::Commit(_) => {}
+            Record::Entry { previous, .. } if previous.index < self.committed.index => {}
+            Record::Entry { previous, .. } if previous.index.0 == u64::MAX => {
+                return Err(MalformedPart("an entry has no index"));
+            }
+            Record::Entry { previous, mut entry } => {
+                if self.is_alone && !self.has(previous) {
+                    self.commit(self.last().index, visit)?;
+                    self.open.clear();
+                    (self.committed, self.has_gap) = (previous, true);
+                }
+                if self.has(previous) {
+                    self.open.truncate((previous.index.0 - self.committed.index.0) as usize);
+                    entry.join_pieces(self.open.iter_mut().rev());
+                    self.open.push_back(entry);
+                }
+            }
+            Record::Promise(promise) => self.promised = promise.term,
+            Record::Snapshot(snapshot) => {
+                (self.committed, self.open) = (snapshot.last, VecDeque::new());
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether `at` is the last committed entry, or one of the stored entries after it.
+    fn has(&self, at: Position) -> bool {
+        let place = at.index.0.checked_sub(self.committed.index.0).and_then(|n| n.checked_sub(1));
+        let entry = place.and_then(|place| self.open.get(usize::try_from(place).ok()?));
+        at == self.committed || entry.is_some_and(|entry| entry.term == at.term)
+    }
+
+    fn last(&self) -> Position {
+        let term = self.open.back().map_or(self.committed.term, |entry| entry.term);
+        Position { term, index: Index(self.committed.index.0 + self.open_entries()) }
+    }
+
+    fn commit(&mut self, index: Index, visit: Visit<'_>) -> Result<(), MalformedPart> {
+        // Trailing pieces stay uncommitted, because the entry that completes them may follow.
+        let count = index.0.saturating_sub(self.committed.index.0) as usize;
+        let pieces = self.open.iter().take(count).rev().take_while(|entry| entry.is_piece());
+        let index = Index(index.0 - pieces.count() as u64);
+        while self.committed.index < index
+            && let Some(Entry { term, payload }) = self.open.pop_front()
+        {
+            self.committed = Position { term, index: self.committed.index.next() };
+            if let Payload::Data(changes) = payload {
+                self.apply(changes.whole(), visit)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn apply(&mut self, changes: &[u8], visit: Visit<'_>) -> Result<(), MalformedPart> {
+        for change in Change::all(changes) {
+            let unreadable = MalformedPart("a change can't be read");
+            let change = change.ok_or(unreadable)?;
+            let version = match change {
+                Change::Note(note) => {
+                    if let Some(Note::Import(import)) = Note::decode(note) {
+                        self.import = import;
+                    }
+                    continue;
+                }
+                Change::Layout { version, bytes } => {
+                    self.layout = Layout::decode(bytes);
+                    self.version = self.version.max(version);
+                    continue;
+                }
+                Change::Put { record, .. } if record.db != Db::STRONG => return Err(unreadable),
+                _ => change.version().ok_or(unreadable)?,
+            };
+            self.version = self.version.max(version);
+            // The edits in a snapshot only carry the elements of a key that is already counted.
+            if self.loading.is_none() || !matches!(change, Change::Edit { .. }) {
+                self.counts.add(&change, version);
+            }
+            visit(change);
+        }
+        Ok(())
+    }
+}
+
+impl ChangeCounts {
+    fn add(&mut self, change: &Change<'_>, version: Version) {
+        self.flushes += u64::from(matches!(change, Change::Flush { .. }));
+        self.deletions += u64::from(matches!(change, Change::Delete { .. }));
+        if change.key().is_some() {
+            self.records += 1;
+            let (low, high) = self.versions.unwrap_or((version, version));
+            self.versions = Some((low.min(version), high.max(version)));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{super::backup::BackupWriter, *};
+    use data::store::strong::Tables;
+
+    const SLOTS: u32 = 8;
+
+    /// A replay of a directory, and the tables built from its changes.
+    struct Read(Replay, Tables);
+
+    const fn at(term: u64, index: u64) -> Position {
+        Position { term: Term(term), index: Index(index) }
+    }
+
+    fn record(key: &str, version: u128) -> base::record::Record<'_> {
+        let (key, version, value) = (key.as_bytes(), Version::from_bits(version), Some(&b"v"[..]));
+        base::record::Record {
+            db: Db::STRONG,
+            key,
+            version,
+            expires_at_ms: None,
+            value,
+            is_collection: false,
+        }
+    }
+
+    fn put(key: &str, version: u128) -> Vec<u8> {
+        let mut changes = Vec::new();
+        Change::Put { db: StrongDb::FIRST, record: record(key, version) }.encode(&mut changes);
+        changes
+    }
+
+    impl Read {
+        fn new(is_alone: bool) -> Self {
+            Self(Replay::new(is_alone), Tables::new(SLOTS, 1))
+        }
+
+        /// Returns a directory restored from a backup that contains the key `saved`.
+        fn restored(version: u128) -> Self {
+            let mut read = Self::new(false);
+            let mut take = |part: &[u8]| read.take(part);
+            let mut writer = BackupWriter::begin(Version::from_bits(version), &mut take).unwrap();
+            writer
+                .push(Change::Put { db: StrongDb::FIRST, record: record("saved", 1) }, &mut take)
+                .unwrap();
+            writer.finish(take).unwrap();
+            read
+        }
+
+        fn take(&mut self, part: &[u8]) -> Result<(), MalformedPart> {
+            self.0.take(part, &mut |change| self.1.apply_at(change, None))
+        }
+
+        fn log(&mut self, record: &Record) -> Result<(), MalformedPart> {
+            let mut part = Vec::new();
+            Part::encode_record(record, &mut part);
+            self.take(&part)
+        }
+
+        fn append(&mut self, previous: Position, term: u64, changes: Vec<u8>) {
+            let entry = Entry { term: Term(term), payload: Payload::Data(changes.into()) };
+            self.log(&Record::Entry { previous, entry }).unwrap();
+        }
+
+        /// Commits up to `at`, and returns the sorted keys.
+        fn commit(&mut self, at: Position) -> Vec<String> {
+            self.log(&Record::Commit(at)).unwrap();
+            let name = |key| String::from_utf8_lossy(key).into_owned();
+            let mut keys: Vec<_> = self.1.records().map(|(_, record)| name(record.key)).collect();
+            keys.sort();
+            keys
+        }
+    }
+
+    #[test]
+    fn only_what_is_committed_counts_and_a_later_entry_replaces_the_rest() {
+        let mut read = Read::new(false);
+        read.append(at(0, 0), 1, put("a", 1));
+        read.append(at(1, 1), 1, put("replaced", 2));
+        read.append(at(1, 2), 1, put("behind it", 3));
+        assert_eq!(read.commit(at(1, 1)), ["a"]);
+        read.append(at(1, 1), 2, put("b", 4));
+        read.append(at(2, 2), 2, put("open", 5));
+        assert_eq!(read.commit(at(1, 3)), ["a"]);
+        assert_eq!(read.commit(at(2, 2)), ["a", "b"]);
+        read.append(at(0, 0), 1, put("before the commit", 1));
+        assert_eq!((read.0.term(), read.0.commit_index(), read.0.open_entries()), (2, 2, 1));
+    }
+
+    #[test]
+    fn the_keys_are_an_image_once_the_founding_is_committed() {
+        let (mut read, mut last) = (Read::new(false), put("b", 2));
+        read.append(at(0, 0), 3, put("a", 1));
+        Note::Import(Import { next_slot: SLOTS, version_base: 10 }).encode(&mut last);
+        read.append(at(3, 1), 3, last);
+        assert_eq!((read.commit(at(3, 1)).len(), read.0.version(SLOTS)), (1, None));
+        read.commit(at(3, 2));
+        assert_eq!(read.0.version(SLOTS), Some(Version::from_bits(13 << 64)));
+        read.append(at(3, 2), 3, put("c", 13 << 64 | 1));
+        read.commit(at(3, 3));
+        assert_eq!(read.0.version(SLOTS), Some(Version::from_bits(13 << 64 | 1)));
+    }
+
+    #[test]
+    fn a_backup_counts_unless_the_log_begins_without_it() {
+        let version = 5 << 64 | 7;
+        let (mut adopted, mut dropped) = (Read::restored(version), Read::restored(version));
+        assert_eq!(adopted.0.version(0), Some(Version::from_bits(version)));
+        let mut part = Vec::new();
+        Part::encode_adopted(&mut part);
+        adopted.take(&part).unwrap();
+        adopted.append(at(5, 8), 6, put("new", version + 1));
+        assert_eq!(adopted.commit(at(6, 9)), ["new", "saved"]);
+        dropped.append(at(0, 0), 1, put("theirs", 1));
+        assert_eq!(dropped.commit(at(1, 1)), ["theirs"]);
+        assert!(!adopted.0.has_gap() && !dropped.0.has_gap());
+    }
+
+    #[test]
+    fn only_a_node_alone_goes_on_behind_a_gap() {
+        for (is_alone, keys) in [(false, &["a"][..]), (true, &["a", "c"])] {
+            let mut read = Read::new(is_alone);
+            read.append(at(0, 0), 1, put("a", 1));
+            read.commit(at(1, 1));
+            read.append(at(1, 2), 1, put("c", 3));
+            assert_eq!(read.commit(at(1, 3)), keys);
+            assert_eq!(read.0.has_gap(), is_alone);
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_read_is_an_error() {
+        let mut read = Read::new(true);
+        assert_eq!(read.take(&[99]), Err(MalformedPart::UNREADABLE));
+        read.append(at(0, 0), 1, vec![99]);
+        assert!(read.log(&Record::Commit(at(1, 1))).is_err());
+        let entry = Entry { term: Term(1), payload: Payload::Empty };
+        assert!(read.log(&Record::Entry { previous: at(1, u64::MAX), entry }).is_err());
+    }
+}

@@ -1,0 +1,56 @@
+//! Deletes the expired keys that no request touches (L9).
+
+use crate::{replication::raft_log::RaftLog, turn::Turn};
+use base::{
+    probe::{Hook, reached},
+    record::Version,
+    time::{Instant, Millis},
+};
+use data::tx::{Options, Tx, Waiters};
+
+/// How often a leader looks for expired keys.
+const PERIOD: Millis = Millis(100);
+/// Maximum number of records that one turn examines.
+const RECORDS_PER_TURN: usize = 2048;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Expiry {
+    /// When to look for expired keys next. `None` while no key has an expiry time.
+    pub(crate) due_at: Option<Instant>,
+    /// The version of the tables at the last check whether any key has an expiry time.
+    checked: Option<Version>,
+}
+
+impl Expiry {
+    /// Deletes some expired keys if that is due, and returns their number.
+    pub(crate) fn run(
+        &mut self,
+        turn: &mut Turn<'_>,
+        log: &mut RaftLog,
+        waiters: &mut Waiters,
+    ) -> u64 {
+        let Some(mode) = log.leader_mode() else { return 0 };
+        let (now, mut expired) = (turn.now.mono, 0);
+        let is_due = self.due_at.take_if(|at| *at <= now).is_some();
+        if is_due && log.takes_writes() {
+            let mut found = Vec::new();
+            let is_done = turn.tables.find_expired(turn.now.wall_ms, RECORDS_PER_TURN, &mut found);
+            self.due_at = (!is_done).then_some(now + Millis(1));
+            let options = Options { waiters: Some(waiters), ..turn.options(mode) };
+            let mut tx = Tx::new(turn.tables, &mut log.entry, turn.rng, options);
+            for (db, key) in &found {
+                reached(Hook::ExpiredByLeader);
+                tx.select(*db);
+                // The lookup deletes the key.
+                tx.meet(tx.key(key));
+            }
+            expired = tx.finish().expired;
+        }
+        let version = turn.tables.version();
+        let has_changed = self.checked.replace(version) != Some(version);
+        if self.due_at.is_none() && (is_due || has_changed) && turn.tables.has_expiring() {
+            self.due_at = Some(now + PERIOD);
+        }
+        expired
+    }
+}

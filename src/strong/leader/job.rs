@@ -1,0 +1,100 @@
+//! A batch of requests as a leader sees it, whichever node its client is connected to.
+
+use crate::{
+    client::{
+        session::{Attempt, BlockState},
+        sessions::Sessions,
+    },
+    request_id::RequestId,
+};
+use base::record::NodeId;
+use data::tx::{Replies, Requests};
+use net::LinkId;
+
+/// A batch that a leader has yet to run, or that is blocked.
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct Job {
+    pub(crate) source: Source,
+    /// The block state, if the batch is a blocking command.
+    pub(crate) block: Option<BlockState>,
+    /// Whether this is a blocking command whose follower's link has closed. The client may be gone too, so it is not
+    /// served until the follower resends the command.
+    pub(crate) is_suspended: bool,
+}
+
+/// Where a batch comes from.
+#[derive(Clone, Debug, Hash)]
+pub(crate) enum Source {
+    /// A client of the leader. The requests are the first batch of its session.
+    Client(LinkId),
+    /// A client of another node. `is_behind` means that a follower can't wait for its own log to deliver the replies.
+    Remote { id: RequestId, is_behind: bool, requests: Box<Requests> },
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) enum JobId {
+    Client(LinkId),
+    Remote(RequestId),
+}
+
+impl Job {
+    pub(crate) const fn new(source: Source, block: Option<BlockState>) -> Self {
+        Self { source, block, is_suspended: false }
+    }
+
+    pub(crate) const fn id(&self) -> JobId {
+        match self.source {
+            Source::Client(client) => JobId::Client(client),
+            Source::Remote { id, .. } => JobId::Remote(id),
+        }
+    }
+
+    /// Returns the requests, and the index of the first one without a reply. Returns `None` if a client of the leader
+    /// no longer waits for them to run.
+    #[inline]
+    pub(crate) fn requests<'a>(&'a self, sessions: &'a Sessions) -> Option<(&'a Requests, usize)> {
+        match &self.source {
+            Source::Client(client) => {
+                let session = sessions.get(*client)?;
+                let is_due = matches!(session.attempt, Attempt::Blocked | Attempt::Waiting);
+                session
+                    .batches
+                    .front()
+                    .filter(|_| is_due)
+                    .map(|batch| (&batch.requests, batch.first))
+            }
+            Source::Remote { requests, .. } => Some((requests, 0)),
+        }
+    }
+
+    /// Returns an empty buffer for the replies. A client of the leader lends that of its session, which is reused.
+    #[inline]
+    pub(crate) fn reply_buffer(&self, sessions: &mut Sessions) -> Replies {
+        match self.source {
+            Source::Client(client) => std::mem::take(&mut sessions.open(client).replies),
+            Source::Remote { .. } => Replies::default(),
+        }
+    }
+
+    /// Returns the requests if they come from another node.
+    pub(crate) fn remote_requests(&self) -> Option<&Requests> {
+        match &self.source {
+            Source::Client(_) => None,
+            Source::Remote { requests, .. } => Some(requests),
+        }
+    }
+
+    /// Makes a blocking command reply as if it had timed out, unless it finds what it waits for.
+    pub(crate) const fn expire(&mut self) {
+        if let Some(block) = &mut self.block {
+            block.is_expired = true;
+        }
+    }
+}
+
+impl JobId {
+    /// Whether this follower has forwarded the batch.
+    pub(crate) fn is_from(self, member: NodeId) -> bool {
+        matches!(self, Self::Remote(id) if id.follower() == Some(member))
+    }
+}

@@ -1,0 +1,24 @@
+//! What only a leader has. All of it is dropped at the end of the term.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `state` | the `Leader`, which holds the other parts |
+//! | `job`, `inbox` | a batch of requests from any client; the batches of other nodes that wait to be run |
+//! | `reply_path` | how the replies to a batch get back to its client |
+//! | `blocked` | the commands that are blocked on a key |
+//! | `origins` | the responses that are owed to origin nodes |
+//! | `expiry` | the search for expired keys |
+//! | `moves`, `departing`, `arriving` | the slots that are moving from or to this shard |
+//! | `throttle` | when the next keys of a move may be sent, or deleted |
+
+mod arriving;
+mod blocked;
+mod departing;
+mod expiry;
+mod inbox;
+pub(crate) mod job;
+mod moves;
+pub(crate) mod origins;
+pub(crate) mod reply_path;
+pub(crate) mod state;
+mod throttle;

@@ -1,0 +1,172 @@
+//! How the replies to a batch get from the leader to its client. This is all that depends on where a batch comes from.
+//!
+//! | client at | the entry gets | the replies are sent |
+//! |---|---|---|
+//! | the leader | no replies | from the client's session |
+//! | a follower | each short reply, even if nothing changes (L6) | in the log; also in a message if the follower lags |
+//! | a guest | the replies up to the last write (S4) | in a message |
+
+use std::ops::Range;
+
+use super::job::{Job, Source};
+use crate::{
+    format::notes::Note,
+    request_id::{Guest, RequestId, Sender},
+};
+use base::{limits::Limits, record::NodeId};
+use data::{
+    messages::{Listening, Reader},
+    tx::{Replies, Requests, Tx},
+};
+use net::LinkId;
+
+/// A follower recomputes the reply to a read above this size, which is not worth the space in every member's log.
+const FOLLOWER_READ_SIZE_MAX: usize = 32;
+/// Replaces [`FOLLOWER_READ_SIZE_MAX`] if the follower would compute a different reply, or would be stalled for as long
+/// as the leader was.
+const FOLLOWER_COSTLY_READ_SIZE_MAX: usize = 24 * 1024 * 1024;
+/// A reply to a guest's read is not logged above this size. No write of the batch may then follow it, because the read
+/// may have to be repeated.
+const GUEST_READ_SIZE_MAX: usize = 16 * 1024;
+
+#[derive(Debug)]
+pub(crate) enum ReplyPath {
+    Client(LinkId),
+    Follower {
+        id: RequestId,
+        member: NodeId,
+        is_behind: bool,
+        /// Whether the batch is a blocking command.
+        blocks: bool,
+    },
+    Guest {
+        guest: Guest,
+        number: u64,
+        /// The index of the last request that may write.
+        last_write: Option<usize>,
+        /// The replies that are in the entry.
+        logged: Replies,
+    },
+}
+
+impl ReplyPath {
+    #[inline]
+    pub(crate) fn of(job: &Job) -> Self {
+        match job.source {
+            Source::Client(client) => Self::Client(client),
+            Source::Remote { id, is_behind, ref requests } => match id.sender {
+                Sender::Follower { member, .. } => {
+                    Self::Follower { id, member, is_behind, blocks: job.block.is_some() }
+                }
+                Sender::Guest(guest) => Self::Guest {
+                    guest,
+                    number: id.number,
+                    last_write: (0..requests.len()).rev().find(|at| requests.may_write(*at)),
+                    logged: Replies::default(),
+                },
+            },
+        }
+    }
+
+    /// Returns the size above which a reply is not built whole, because the leader writes it in slices or the follower
+    /// recomputes it.
+    #[inline]
+    pub(crate) const fn whole_size_max(&self, limits: &Limits) -> usize {
+        match self {
+            Self::Client(_) | Self::Follower { is_behind: false, .. } => limits.reply_slice(),
+            Self::Follower { is_behind: true, .. } | Self::Guest { .. } => usize::MAX,
+        }
+    }
+
+    /// Appends the note that opens the batch's replies in the entry, if they are logged. Returns the note's byte range.
+    #[inline]
+    pub(crate) fn log_begin(&self, wall_ms: u64, entry: &mut Vec<u8>) -> Range<usize> {
+        let start = entry.len();
+        match *self {
+            Self::Client(_) | Self::Guest { last_write: None, .. } => {}
+            Self::Follower { id, .. } => Note::Begin { id, wall_ms }.encode(entry),
+            Self::Guest { guest, number, .. } => {
+                Note::Begin { id: RequestId::of_guest(guest, number), wall_ms }.encode(entry);
+            }
+        }
+        start..entry.len()
+    }
+
+    /// Logs the reply to request `at`, if it is needed. Returns whether the next request may run.
+    #[inline]
+    pub(crate) fn log_reply(
+        &mut self,
+        requests: &Requests,
+        at: usize,
+        replies: &Replies,
+        tx: &mut Tx<'_>,
+    ) -> bool {
+        match self {
+            Self::Client(_) => {}
+            Self::Follower { blocks, .. } => {
+                let reply = replies.bytes(at, at + 1);
+                let is_costly = tx.take_has_seen_audience() || *blocks || tx.has_done_enough();
+                let size_max =
+                    if is_costly { FOLLOWER_COSTLY_READ_SIZE_MAX } else { FOLLOWER_READ_SIZE_MAX };
+                let is_recomputed = (reply.len() > size_max && !requests.may_write(at))
+                    || replies.apart().last().is_some_and(|(last, _)| *last == at);
+                if is_recomputed { Note::Read } else { Note::Reply(reply) }.encode(tx.entry());
+            }
+            Self::Guest { last_write, logged, .. } if Some(at) <= *last_write => {
+                let reply = replies.bytes(at, at + 1);
+                if reply.len() > GUEST_READ_SIZE_MAX && !requests.may_write(at) {
+                    return false;
+                }
+                Note::Reply(reply).encode(tx.entry());
+                logged.push(reply);
+            }
+            Self::Guest { .. } => {}
+        }
+        true
+    }
+
+    /// Logs that the changes since the last reply are those of unblocked commands. A follower would otherwise attribute
+    /// them to the next request, and NOLOOP would hide them.
+    pub(crate) fn log_unblocked(&self, entry: &mut Vec<u8>) {
+        if matches!(self, Self::Follower { .. }) {
+            Note::Served.encode(entry);
+        }
+    }
+
+    /// Appends the notes that close what [`ReplyPath::log_begin`] has opened.
+    #[inline]
+    pub(crate) fn log_end(&self, replies: &Replies, entry: &mut Vec<u8>) {
+        match self {
+            Self::Client(_) | Self::Guest { last_write: None, .. } => {}
+            Self::Follower { .. } => {
+                replies.failures.iter().for_each(|call| Note::Failed(*call).encode(entry));
+                Note::End(replies.lookups).encode(entry);
+            }
+            Self::Guest { .. } => Note::End(replies.lookups).encode(entry),
+        }
+    }
+
+    /// Appends a note that attributes the following changes to a guest's client, if that client caches keys. Returns
+    /// the note's byte range, for [`end_attribution`].
+    #[inline]
+    pub(crate) fn attribute(
+        &self,
+        requests: &Requests,
+        entry: &mut Vec<u8>,
+    ) -> Option<Range<usize>> {
+        let Self::Guest { guest, .. } = self else { return None };
+        let (reader, start) = (Reader(requests.context.reader?), entry.len());
+        Listening::Relayed(Some((guest.0, reader))).encode(entry);
+        Some(start..entry.len())
+    }
+}
+
+/// Ends what [`ReplyPath::attribute`] has started. If nothing was logged since, removes that note instead.
+#[inline]
+pub(crate) fn end_attribution(note: Option<Range<usize>>, entry: &mut Vec<u8>) {
+    match note {
+        Some(note) if note.end == entry.len() => entry.truncate(note.start),
+        Some(_) => Listening::Relayed(None).encode(entry),
+        None => {}
+    }
+}

@@ -1,0 +1,92 @@
+//! The strong databases, which share one Raft log (`docs/protocol.md#the-raft-log`).
+//!
+//! The leader runs a batch of requests on its tables at once, and logs their changes. It holds the replies until those
+//! changes are committed, and undoes them if it is deposed first. Followers only apply changes. A follower forwards
+//! writes to the leader and finds their replies in the log; it answers reads itself once it has a read index.
+//!
+//! This crate knows nothing of connections, sockets or files, and a client is only a number to it. The node owns the
+//! tables and an [`Engine`], and runs each turn like this:
+//!
+//! ```text
+//!   submit, on_frame, on_written   requests, messages of other members, completions of the disk
+//!   end_turn                                runs requests, appends and applies entries, retries and fails attempts
+//!   poll_over, take_frames, write     replies, messages for other members, records for the disk
+//! ```
+//!
+//! An *origin node* is a node of any shard that has a link to this shard's leader, to relay requests or move slots.
+//!
+//! Each module uses only those above it in this table.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `request_id`, `turn` | the id of a batch from another node; the inputs and the budget of a turn |
+//! | `message`, `post` | the messages between members, and their framing |
+//! | `deadlines` | how long a request waits for a majority, and for progress |
+//! | `count`, `records` | a counter that is not hashed; the pages of the command RECORDS |
+//! | `digests` | the check that all members have the same keys |
+//! | `upgrade` | the import of the keys of a release before Raft |
+//! | `format` | the contents of entries, checkpoints and backups |
+//! | `replication` | Raft, the entries that are applied, the disk, and snapshots for followers |
+//! | `pubsub` | subscriber counts, and committed entries for subscribers and caching clients |
+//! | `shard` | what every member keeps if there are several shards |
+//! | `client` | the requests of this node's clients, until they are answered |
+//! | `protocol18` | the limits and notices that nodes of the previous release need |
+//! | `leader` | what only a leader has |
+//! | `engine` | the interface, and the order of a turn |
+
+mod client;
+mod count;
+mod deadlines;
+mod digests;
+mod engine;
+mod format;
+mod leader;
+mod message;
+mod post;
+pub mod protocol18;
+mod pubsub;
+pub mod records;
+mod replication;
+mod request_id;
+mod shard;
+mod turn;
+mod upgrade;
+
+pub use crate::{
+    client::{
+        attempts::suspect_replies,
+        forwarding::Routed,
+        session::{Batch, Ending, Moment, Outcome, Place},
+        spread::Spread,
+        submission::{After, Submission, Ticket},
+    },
+    count::Count,
+    deadlines::Deadlines,
+    digests::Digests,
+    engine::{
+        messages::Heard,
+        state::{Engine, Lag},
+    },
+    format::{
+        backup::{BackupReader, BackupWriter, Keys, MalformedPart, Piece},
+        pieces::CHANGE_SIZE_MAX,
+        replay::{ChangeCounts, Replay},
+    },
+    leader::origins::Said,
+    message::{ReplyList, Waited, name_of_message},
+    pubsub::{
+        backlog::{Backlog, Released, Succession, notes_in},
+        events::{Address, Item, News},
+        notices::{Interest, Notice},
+        served::Served,
+        subscriptions::Subscriptions,
+    },
+    replication::log_reader::LogRead,
+    request_id::{Guest, RequestId, Sender},
+    shard::{
+        rollback::{Certainty, Setback, unsure},
+        transfer::{Obstacle, Progress, Step, Transfer},
+    },
+    turn::{Hooks, RequestWatcher, Turn},
+    upgrade::Import,
+};

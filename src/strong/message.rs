@@ -1,0 +1,191 @@
+//! The messages between members about the strong databases.
+
+use base::{record::NodeId, time::Millis};
+use data::{
+    command::eviction::Policy,
+    tx::{Lookups, Replies},
+};
+use net::encoding::{self, Body, Encoding, Rest, Trailing};
+use raft::Term;
+
+net::messages! {
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub(crate) enum Message<'a> {
+        /// An encoded [`raft::Message`].
+        1 Raft(message: &'a [u8] as Rest),
+        /// Encoded requests that only the leader of `term` may run (L6).
+        Forward {
+            term: Term,
+            incarnation: u64,
+            number: u64,
+            is_behind: bool,
+            wait: Option<Waited<'a>>,
+            requests: &'a [u8],
+        } = {
+            2 (term, incarnation, number, is_behind, requests as Rest)
+                => Message::Forward { term, incarnation, number, is_behind, wait: None, requests },
+            10 (term, incarnation, number, is_behind, wait, requests as Rest)
+                => Message::Forward { term, incarnation, number, is_behind, wait: Some(wait), requests },
+        },
+        /// A forwarded blocking command is blocked at the leader. `memo` is the state that it saved when it blocked.
+        11 Waits { incarnation: u64, number: u64, memo: &'a [u8] as Rest },
+        /// The reply to a forwarded blocking command is not wanted any more.
+        12 Gone { incarnation: u64, number: u64 },
+        /// The replies to forwarded requests, for a lagging member: see [`ReplyList`].
+        3 Replies { incarnation: u64, number: u64, replies: &'a [u8] as Rest },
+        /// A leader of protocol 18 will be silent for a while: see [`crate::protocol18`].
+        4 Busy { term: Term },
+        /// The leader may be silent for `span`. This replaces its earlier notices: see [`crate::protocol18`].
+        13 Holds { term: Term, span: Millis },
+        /// The leader is receiving many bytes of requests, which may delay the pings of their sender. Added in protocol
+        /// 19.
+        16 Receiving,
+        /// An encoded configuration that the leader should append.
+        5 Suggest(map: &'a [u8] as Rest),
+        /// An operator asks the leader of `term` to transfer leadership to `to`, or to any member if that is None.
+        /// Added in protocol 19.
+        17 Transfer { term: Term, to: Option<NodeId> as Trailing },
+        /// The next part of the leader's snapshot with this number, in the format of a checkpoint.
+        6 Copy { term: Term, number: u64, part: &'a [u8] as Rest },
+        /// The follower has received `size` bytes of the snapshot with this number.
+        7 Copied { number: u64, size: u64 },
+        /// The follower does not need the snapshot with this number, or can't load it at the moment.
+        8 Declined { number: u64 },
+        /// The hashes of keys that the clients of a follower have used, u64 each.
+        9 Used(hashes: &'a [u8] as Rest),
+        /// The number of the sender's clients that have [subscribed](crate::pubsub::subscriptions) to each
+        /// channel or pattern. Covers all names if `is_whole`, and otherwise only the changed counts.
+        14 Subscriptions { incarnation: u64, number: u64, is_whole: bool, counts: &'a [u8] as Rest },
+        /// The memory limit that a follower exceeds, and the name of its eviction policy.
+        15 Limit { size: u64, policy: Policy as PolicyName },
+    }
+
+    /// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved
+    /// when it blocked.
+    #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+    pub struct Waited<'a> {
+        pub ms: u64,
+        pub is_over: bool,
+        pub memo: Option<&'a [u8]> as BlockState,
+    }
+}
+
+/// An eviction policy by its name.
+struct PolicyName;
+/// A flag, and then a size and bytes even if the flag is not set.
+struct BlockState;
+/// The numbers of hits and misses, and then each reply preceded by its size.
+pub struct ReplyList;
+
+net::encodings! {
+    Policy as PolicyName:
+        |policy, out| out.rest(policy.to_string().as_bytes()),
+        |fields| str::from_utf8(fields.rest()?).ok()?.parse().ok();
+    Option<&'a [u8]> as BlockState:
+        |state, out| out.flag(state.is_some()).long(state.unwrap_or_default()),
+        |fields| Some(fields.flag()?.then_some(fields.long()?));
+    Replies as ReplyList:
+        |replies, out| {
+            let out = out.u32(replies.lookups.hits).u32(replies.lookups.misses);
+            (0..replies.len()).fold(out, |out, at| out.long(replies.bytes(at, at + 1)))
+        },
+        |fields| {
+            let mut replies = Replies::default();
+            replies.lookups = Lookups { hits: fields.u32()?, misses: fields.u32()? };
+            while !fields.is_empty() {
+                replies.push(fields.long()?);
+            }
+            Some(replies)
+        };
+}
+
+impl Message<'_> {
+    /// Whether the message is sent back on the link that its receiver has dialed. Such messages are short.
+    pub(crate) const fn is_answer(&self) -> bool {
+        matches!(self, Self::Copied { .. } | Self::Declined { .. } | Self::Receiving)
+    }
+}
+
+/// Returns the name, for traces, of a message reassembled from [`Frame::Strong`](net::wire::Frame::Strong) parts, or
+/// None if it can't be decoded. No frame has one of these names.
+#[must_use]
+pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
+    Some(match Message::decode(bytes)? {
+        Message::Raft(bytes) => match raft::Message::decode(bytes)?.body {
+            raft::Body::Ack(_) => "AppendAck",
+            raft::Body::Append(append) if append.entries.is_empty() => "Heartbeat",
+            raft::Body::Append(_) => "Append",
+            raft::Body::Ask { .. } => "Ask",
+            raft::Body::Campaign(campaign) if campaign.is_pre_vote => "PreCampaign",
+            raft::Body::Campaign(_) => "Campaign",
+            raft::Body::Outdated => "Outdated",
+            raft::Body::ReadIndex { .. } => "ReadIndex",
+            raft::Body::Stand => "Stand",
+            raft::Body::Vote(vote) if vote.is_pre_vote => "PreVote",
+            raft::Body::Vote(_) => "Vote",
+        },
+        Message::Forward { .. } => "Forward",
+        Message::Replies { .. } => "Replies",
+        Message::Waits { .. } => "Waits",
+        Message::Gone { .. } => "Gone",
+        Message::Busy { .. } => "Busy",
+        Message::Holds { .. } => "Holds",
+        Message::Receiving => "Receiving",
+        Message::Suggest(_) => "Suggest",
+        Message::Transfer { .. } => "Transfer",
+        Message::Copy { .. } => "Snapshot",
+        Message::Copied { .. } => "SnapshotAck",
+        Message::Declined { .. } => "Declined",
+        Message::Used(_) => "Used",
+        Message::Limit { .. } => "Limit",
+        Message::Subscriptions { .. } => "Subscriptions",
+    })
+}
+
+pub(crate) fn encode_replies(replies: &Replies, out: &mut Vec<u8>) {
+    ReplyList::write(replies, Body::of(out));
+}
+
+pub(crate) fn decode_replies(bytes: &[u8]) -> Option<Replies> {
+    encoding::decode::<ReplyList, _>(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        let (term, incarnation, number) = (Term(1), 2, 3);
+        let forward = |wait| Message::Forward {
+            term,
+            incarnation,
+            number,
+            is_behind: true,
+            wait,
+            requests: b"get",
+        };
+        let samples = [
+            Message::Raft(b"raft"),
+            forward(None),
+            forward(Some(Waited { ms: 4, is_over: true, memo: None })),
+            forward(Some(Waited { ms: 4, is_over: false, memo: Some(b"state") })),
+            Message::Waits { incarnation, number, memo: b"state" },
+            Message::Gone { incarnation, number },
+            Message::Replies { incarnation, number, replies: b"ok" },
+            Message::Busy { term },
+            Message::Holds { term, span: Millis(4) },
+            Message::Receiving,
+            Message::Suggest(b"map"),
+            Message::Transfer { term, to: None },
+            Message::Transfer { term, to: Some(NodeId(4)) },
+            Message::Copy { term, number, part: b"part" },
+            Message::Copied { number, size: 4 },
+            Message::Declined { number },
+            Message::Used(b"hashes"),
+            Message::Subscriptions { incarnation, number, is_whole: true, counts: b"counts" },
+            Message::Limit { size: 4, policy: "allkeys-lru".parse().unwrap() },
+        ];
+        net::assert_golden!("strong", Message, samples);
+    }
+}

@@ -1,0 +1,138 @@
+//! Tracks which log entries have been applied to the tables.
+//!
+//! A leader applies its whole log, committed or not, and keeps undo information for the uncommitted part. A follower
+//! applies only committed entries (L2). So does a leader until the initial import is
+//! done: imported records have low versions, so a snapshot could not tell the uncommitted ones from the others.
+
+use std::collections::VecDeque;
+
+use crate::{format::notes::Note, upgrade::Import};
+use base::{
+    probe::{Flaw, Mutant, flawed, planted},
+    record::Version,
+};
+use data::store::strong::{Savepoint, Tables};
+use raft::{Index, Payload, Position, Raft, Term};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Applied {
+    /// The last committed entry that has been applied. `savepoint` is the state of the tables after it.
+    committed: Position,
+    savepoint: Savepoint,
+    /// The position and savepoint of each later entry that has been applied but is not committed yet.
+    open: VecDeque<(Position, Savepoint)>,
+    /// The term in which this node applies entries as a leader, without waiting for their commit.
+    leads: Option<Term>,
+    pub(super) import: Import,
+    /// Number of committed changes that are not in a checkpoint yet.
+    pub(super) unsaved: u64,
+}
+
+/// The position of an entry whose changes can't be decoded.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Unreadable(pub(super) Position);
+
+impl Applied {
+    /// Returns the state for tables that hold a snapshot ending at entry `last`.
+    pub(super) fn at(last: Position, tables: &Tables, import: Import) -> Self {
+        Self { committed: last, savepoint: tables.savepoint(), import, ..Self::default() }
+    }
+
+    pub(super) const fn committed(&self) -> Position {
+        self.committed
+    }
+
+    /// Returns the version up to which all changes are committed.
+    pub(super) const fn committed_version(&self) -> Version {
+        self.savepoint.version
+    }
+
+    /// Applies or undoes entries until the tables match this node's role and commit index. Calls `on_note` for each
+    /// note of an applied entry, at the note's position among the changes.
+    pub(super) fn follow(
+        &mut self,
+        raft: &Raft,
+        tables: &mut Tables,
+        mut on_note: impl FnMut(&mut Tables, Position, Note<'_>),
+    ) -> Result<(), Unreadable> {
+        loop {
+            let leads = raft.leads().filter(|_| self.import.is_done());
+            if self.leads != leads {
+                self.undo(tables);
+                self.leads = leads;
+                tables.keep_undo(leads.is_some());
+            }
+            if self.last() >= if leads.is_some() { raft.last().index } else { raft.commit() } {
+                break;
+            }
+            let index = self.last().next();
+            let entry = raft.entry(index).expect("an entry stays until it is applied");
+            let (at, was_done) = (Position { term: entry.term, index }, self.import.is_done());
+            let on_note = |tables: &mut Tables, note: &[u8]| match Note::decode(note) {
+                Some(Note::Import(import)) => self.import = import,
+                Some(note) => on_note(tables, at, note),
+                None => {}
+            };
+            // A large request takes effect with its last entry, which has the changes of all its pieces (L13).
+            if let Payload::Data(changes) = &entry.payload
+                && !tables.apply_all(changes.whole(), on_note)
+            {
+                return Err(Unreadable(at));
+            }
+            if let Payload::Piece(piece) = &entry.payload
+                && flawed(Flaw::AppliesPiece)
+            {
+                tables.apply_all(piece.own(), |_, _| {});
+            }
+            if was_done {
+                self.open.push_back((at, tables.savepoint()));
+            } else {
+                self.committed = at;
+                self.savepoint = tables.savepoint();
+            }
+        }
+        while let Some(committed) = self.open.pop_front_if(|(at, _)| at.index <= raft.commit()) {
+            self.unsaved += changes_between(self.savepoint.version, committed.1.version);
+            (self.committed, self.savepoint) = committed;
+        }
+        tables.forget_undo(self.savepoint);
+        Ok(())
+    }
+
+    /// Records that the leader has proposed the changes since its last entry as a new entry at `at`.
+    pub(super) fn on_proposed(&mut self, at: Position, tables: &Tables) {
+        debug_assert!(at.index > self.last());
+        self.open.push_back((at, tables.savepoint()));
+    }
+
+    /// Runs `work` on the tables as they are after the last committed entry. A snapshot that is started in this way
+    /// never has to be aborted.
+    pub(super) fn with_committed<T>(
+        &mut self,
+        raft: &Raft,
+        tables: &mut Tables,
+        work: impl FnOnce(&mut Tables) -> T,
+    ) -> T {
+        self.undo(tables);
+        let done = work(tables);
+        self.follow(raft, tables, |_, _, _| {}).expect("these entries were applied before");
+        done
+    }
+
+    fn last(&self) -> Index {
+        self.open.back().map_or(self.committed.index, |(at, _)| at.index)
+    }
+
+    fn undo(&mut self, tables: &mut Tables) {
+        if !std::mem::take(&mut self.open).is_empty() && !planted(Mutant::NoUndo) {
+            tables.undo_to(self.savepoint);
+        }
+    }
+}
+
+/// Returns the number of changes in an entry, given the versions before and after it. The counter in the low half of a
+/// version restarts with each term.
+const fn changes_between(before: Version, after: Version) -> u64 {
+    let (before, after) = (before.to_bits(), after.to_bits());
+    if before >> 64 == after >> 64 { after.saturating_sub(before) as u64 } else { after as u64 }
+}

@@ -1,0 +1,290 @@
+//! The persistence of the Raft log: the replay at startup, log writes and checkpoints.
+
+use std::collections::VecDeque;
+
+use super::{applied::Applied, raft_log::RaftLog, snapshots::Content};
+use crate::{
+    format::{
+        parts::{Head, Part, SnapshotReader, SnapshotWriter, load_keys},
+        pieces::Joiner,
+    },
+    upgrade::Import,
+};
+use base::{
+    probe::{Flaw, Hook, flawed, reached},
+    record::Version,
+    rng::Rng,
+    time::Instant,
+};
+use data::store::strong::{Change, Tables};
+use log::Entry;
+use raft::{Fitness, Index, Payload, Position, Record, Snapshot, Term};
+
+/// Maximum bytes of entries in one disk write, unless a single entry is larger. The entries are copied for the write.
+const WRITE_SIZE_MAX: u64 = 16 * 1024 * 1024;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Disk {
+    /// The version of the backup in the tables, as long as the cluster has not adopted that backup.
+    backup: Option<Version>,
+    /// Whether the cluster has adopted the backup, but that is not logged yet.
+    is_adoption_unlogged: bool,
+    /// Reassembles the large changes of the checkpoint while a single node starts.
+    joiner: Joiner,
+    /// Whether databases 1 and 2 are strong according to the log.
+    pub(crate) were_all_strong: bool,
+    /// Whether Raft records were handed to the disk and are not durable yet.
+    is_writing: bool,
+    /// Writes that are due by this time go to the disk. It is the time of the last turn, or `Instant::FAR` at shutdown.
+    pub(crate) writes_due: Instant,
+    checkpoint: Option<Checkpoint>,
+}
+
+/// The data that remains to be written to a checkpoint in progress.
+#[derive(Clone, Debug, Hash)]
+struct Checkpoint {
+    snapshot: SnapshotWriter,
+    records: VecDeque<Record>,
+    /// Number of changes in this checkpoint that are not in the previous one.
+    changes: u64,
+}
+
+/// The replay at startup.
+impl Disk {
+    /// Replays one part of the checkpoint or the log. Gaps occur only after a repair. A member of a larger cluster then
+    /// keeps the log before the first gap, and gets the rest from a leader. A single node keeps all that it can.
+    pub(crate) fn recover(&mut self, part: &[u8], log: &mut RaftLog, tables: &mut Tables) {
+        let is_alone = log.raft.map().members.len() == 1;
+        match (Part::decode(part), &mut log.content) {
+            (Some(Part::Raft(record)), _) => {
+                self.drop_backup(log, tables);
+                if log.raft.restore(record.clone()).is_err() && is_alone {
+                    skip_gap(record, log, tables);
+                }
+                log.replay(tables);
+                log.raft.compact(log.committed().index);
+            }
+            (Some(Part::Numbers { all_are_strong }), _) => self.were_all_strong = all_are_strong,
+            (Some(Part::Adopted), _) => self.restore_backup(log, tables),
+            (Some(Part::Backup(version)), _) => {
+                let snapshot = snapshot_at(Position::default(), log);
+                begin_loading(Head { version, import: Import::default(), snapshot }, log, tables);
+                self.backup = Some(version);
+            }
+            (Some(Part::Begin(head)), _) => begin_loading(head, log, tables),
+            (Some(part @ (Part::Keys(_) | Part::Piece(_))), Content::Loading { reader, .. }) => {
+                reader.on_keys(&part, tables);
+            }
+            (Some(part @ (Part::Keys(_) | Part::Piece(_))), _) if is_alone => {
+                load_keys(&part, &mut self.joiner, tables);
+            }
+            (Some(Part::End { parts }), Content::Loading { reader, .. })
+                if reader.is_whole(parts) =>
+            {
+                log.content = Content::Whole;
+            }
+            _ if is_alone => {}
+            (Some(Part::End { .. } | Part::Keys(_) | Part::Piece(_)) | None, _) => {
+                log.content = Content::Missing;
+            }
+        }
+    }
+
+    /// Adopts the backup in this directory, if any, as the cluster's data.
+    pub(crate) fn adopt_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
+        self.is_adoption_unlogged |= self.backup.is_some();
+        self.restore_backup(log, tables);
+    }
+
+    /// Discards a backup that has not been adopted, because the cluster has data of its own.
+    pub(crate) fn drop_backup(&mut self, log: &mut RaftLog, tables: &mut Tables) {
+        if self.backup.take().is_some() {
+            tables.reset(Version::NONE);
+            log.applied = Applied::default();
+            log.content = Content::Whole;
+        }
+    }
+
+    /// Treats the backup as a log that ends at the backup's version, so that the newest of several backups wins the
+    /// election.
+    fn restore_backup(&mut self, log: &mut RaftLog, tables: &Tables) {
+        let Some(bits) = self.backup.take().map(Version::to_bits) else { return };
+        let last = Position {
+            term: Term(((bits >> 64) as u64).max(1)),
+            index: Index((bits as u64).saturating_add(1)),
+        };
+        let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
+        let import = Import { next_slot: tables.slots(), version_base: 0 };
+        log.applied = Applied::at(last, tables, import);
+    }
+}
+
+/// Log writes.
+impl Disk {
+    #[inline]
+    pub(crate) fn has_unwritten(&self, log: &RaftLog, all_are_strong: bool) -> bool {
+        let is_due =
+            || log.raft.has_unwritten(self.writes_due) || self.were_all_strong != all_are_strong;
+        // Before the engine has started, only state that must not be lost is written.
+        (log.is_started() && is_due())
+            || self.is_adoption_unlogged
+            || (self.backup.is_none() && log.raft.has_unwritten(Instant::ZERO))
+    }
+
+    /// Appends the record that the backup is adopted, if it is not logged yet.
+    pub(crate) fn write_adoption(&mut self, out: &mut Vec<u8>) {
+        if std::mem::take(&mut self.is_adoption_unlogged) {
+            Entry::encode_strong(out, Part::encode_adopted);
+        }
+    }
+
+    /// Appends the record that says whether the numbers 1 and 2 name strong databases, if that has changed.
+    pub(crate) fn write_numbering(&mut self, all_are_strong: bool, out: &mut Vec<u8>) {
+        if std::mem::replace(&mut self.were_all_strong, all_are_strong) != all_are_strong {
+            Entry::encode_strong(out, |out| Part::encode_numbers(all_are_strong, out));
+        }
+    }
+
+    /// Appends Raft's unwritten records, with at most `room` bytes of entries. Returns whether the write must be
+    /// synced. `cluster` is the id of the sharded cluster, if there is one.
+    pub(crate) fn write_records(
+        &mut self,
+        log: &mut RaftLog,
+        cluster: Option<u64>,
+        room: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let mut has_layout = false;
+        let first = log.raft.entry(log.raft.durable().next()).map_or(0, raft::Entry::size);
+        let room = (room as u64).min(first.max(WRITE_SIZE_MAX));
+        let must_sync = log.raft.poll_write(room, |record| {
+            self.is_writing = true;
+            // A cluster without shards skips this search. Its first shard state moves no slot, and so needs no sync.
+            has_layout |= cluster.is_some_and(|cluster| changes_layout(record, cluster));
+            Entry::encode_strong(out, |out| Part::encode_record(record, out));
+        });
+        must_sync || (has_layout && !flawed(Flaw::LayoutNotSynced))
+    }
+
+    pub(crate) fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {
+        if std::mem::take(&mut self.is_writing) {
+            log.raft.on_written(now, rng);
+        }
+    }
+}
+
+/// Checkpoints.
+impl Disk {
+    /// Whether a checkpoint may start. It must not while a snapshot is being received, since the old files are then
+    /// this node's only complete data.
+    pub(crate) fn may_begin_checkpoint(&self, log: &RaftLog) -> bool {
+        match log.content {
+            Content::Loaded(_) => log.raft.durable() == log.raft.last().index,
+            Content::Loading { .. } | Content::Missing => false,
+            Content::Whole => self.backup.is_none(),
+        }
+    }
+
+    pub(crate) const fn is_writing_checkpoint(&self) -> bool {
+        self.checkpoint.is_some()
+    }
+
+    /// Starts a checkpoint. It contains the committed state and the entries after it, because some of those are only in
+    /// the segments that it replaces.
+    pub(crate) fn begin_checkpoint(&mut self, log: &mut RaftLog, tables: &mut Tables) {
+        let mut records = VecDeque::from([Record::Promise(log.raft.promise())]);
+        let snapshot = if let Content::Loaded(head) = &log.content {
+            SnapshotWriter::new(head.clone(), log.slices_of(tables.begin_image(), tables))
+        } else {
+            let (snapshot, mut previous) = (log.begin_snapshot(tables), log.committed());
+            while let Some(entry) = log.raft.entry(previous.index.next()).cloned() {
+                let position = Position { term: entry.term, index: previous.index.next() };
+                records.push_back(Record::Entry { previous, entry });
+                previous = position;
+            }
+            snapshot
+        };
+        self.checkpoint = Some(Checkpoint { snapshot, records, changes: log.unsaved() });
+    }
+
+    /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
+    pub(crate) fn write_checkpoint(
+        &mut self,
+        tables: &mut Tables,
+        all_are_strong: bool,
+        size: usize,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        let Some(Checkpoint { snapshot, records, .. }) = &mut self.checkpoint else { return false };
+        if !snapshot.is_done() {
+            Entry::encode_strong(out, |out| snapshot.write(tables, size, out));
+            if snapshot.is_done() && all_are_strong {
+                Entry::encode_strong(out, |out| Part::encode_numbers(true, out));
+            }
+        }
+        while snapshot.is_done()
+            && out.len() < size
+            && let Some(record) = records.pop_front()
+        {
+            Entry::encode_strong(out, |out| Part::encode_record(&record, out));
+        }
+        !out.is_empty()
+    }
+
+    /// Ends the checkpoint. If it is saved, a snapshot that was received takes effect.
+    pub(crate) fn end_checkpoint(
+        &mut self,
+        log: &mut RaftLog,
+        tables: &mut Tables,
+        is_saved: bool,
+    ) {
+        let Some(mut checkpoint) = self.checkpoint.take() else { return };
+        checkpoint.snapshot.abandon(tables);
+        if !is_saved {
+            return;
+        }
+        log.applied.unsaved = log.applied.unsaved.saturating_sub(checkpoint.changes);
+        if let Content::Loaded(head) = &log.content {
+            tracing::info!(entry = %head.snapshot.last, "this node has the leader's snapshot");
+            reached(Hook::SnapshotInstalled);
+            log.applied = Applied::at(head.snapshot.last, tables, head.import);
+            log.raft.install(head.snapshot.clone());
+            log.raft.set_fitness(Fitness::Fit);
+            log.content = Content::Whole;
+        }
+    }
+}
+
+/// Describes a snapshot that ends at entry `last`, under the current configuration.
+fn snapshot_at(last: Position, log: &RaftLog) -> Snapshot {
+    Snapshot { last, map: log.raft.map().clone().into() }
+}
+
+/// Starts loading the snapshot of a checkpoint or a backup.
+fn begin_loading(head: Head, log: &mut RaftLog, tables: &mut Tables) {
+    let _ = log.raft.restore(Record::Snapshot(head.snapshot.clone()));
+    let reader = SnapshotReader::begin(head, tables);
+    log.applied = Applied::at(reader.head.snapshot.last, tables, reader.head.import);
+    if log.raft.map().members.len() > 1 {
+        log.content = Content::Loading { from: (log.me, 0), size: 0, reader };
+    }
+}
+
+/// Continues the replay with `record` after a gap in the log, as if the missing entries had no changes.
+fn skip_gap(record: Record, log: &mut RaftLog, tables: &mut Tables) {
+    if let Record::Entry { previous: last, .. } = record {
+        let _ = log.raft.restore(Record::Commit(log.raft.last()));
+        log.replay(tables);
+        let _ = log.raft.restore(Record::Snapshot(snapshot_at(last, log)));
+        log.applied = Applied::at(last, tables, log.import());
+        let _ = log.raft.restore(record);
+    }
+}
+
+/// Whether a record changes the shard state. Other shards act on that state, so it must survive a power failure (S5).
+#[cold]
+fn changes_layout(record: &Record, cluster: u64) -> bool {
+    let Record::Entry { entry, .. } = record else { return false };
+    let Payload::Data(changes) = &entry.payload else { return false };
+    Change::has_layout(changes.whole(), cluster)
+}

@@ -1,0 +1,122 @@
+//! Finds entries in the leader's log on disk, for followers that need entries which the leader has dropped from memory.
+//!
+//! The disk has no index of the entries. So the first search of a term starts at the oldest segment, and each chunk
+//! that is read leaves a bookmark at which later searches can start. One chunk is read at a time.
+
+use std::collections::BTreeMap;
+
+use crate::format::parts::Part;
+
+use base::{
+    probe::{Hook, reached},
+    record::NodeId,
+};
+use log::{Chunk, Cursor};
+use raft::{Index, Position, Raft, Record, Term};
+
+/// Maximum number of bookmarks: enough for the last 4 GiB that were read.
+const BOOKMARKS_MAX: usize = 1024;
+
+/// A part of the log that the disk is to read, with [`log::read_chunk`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct LogRead {
+    pub from: Cursor,
+    pub size: usize,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+pub struct LogReader {
+    /// Maps an index to a cursor on disk. No log entry with that index or a higher one comes before the cursor.
+    bookmarks: BTreeMap<Index, Cursor>,
+    state: State,
+    /// The term that this node led when the bookmarks were made.
+    term: Option<Term>,
+}
+
+#[derive(Clone, Copy, Debug, Default, Hash)]
+enum State {
+    #[default]
+    Idle,
+    /// A read is planned, but has not been handed to the disk yet.
+    Wanted(Search, LogRead),
+    /// The disk is reading. The search is None if the term has ended since.
+    Reading(Option<Search>),
+}
+
+#[derive(Clone, Copy, Debug, Hash)]
+struct Search {
+    member: NodeId,
+    /// The first entry that the member needs.
+    wanted: Index,
+    /// The index of the bookmark at which the chunk begins.
+    bookmark: Index,
+}
+
+impl LogReader {
+    /// Plans a read of `size` bytes if a follower is waiting for one. The follower that is least behind goes first.
+    #[inline]
+    pub(crate) fn plan(&mut self, raft: &Raft, size: usize) {
+        self.follow_term(raft);
+        if let Some((member, wanted)) = raft.wanted_from_disk().max_by_key(|(_, wanted)| *wanted)
+            && matches!(self.state, State::Idle)
+        {
+            let bookmark = self.bookmarks.range(..=wanted).next_back();
+            let (bookmark, from) = bookmark.map(|(at, from)| (*at, *from)).unwrap_or_default();
+            self.state = State::Wanted(Search { member, wanted, bookmark }, LogRead { from, size });
+        }
+    }
+
+    #[inline]
+    pub const fn poll_read(&mut self) -> Option<LogRead> {
+        let State::Wanted(search, read) = self.state else { return None };
+        self.state = State::Reading(Some(search));
+        Some(read)
+    }
+
+    /// Drops the bookmarks and the current search if this node's role has changed. Bookmarks depend on which entries on
+    /// disk are part of the log, and that can change with the leader.
+    fn follow_term(&mut self, raft: &Raft) {
+        if std::mem::replace(&mut self.term, raft.leads()) == self.term {
+            return;
+        }
+        self.bookmarks.clear();
+        self.state = match self.state {
+            State::Idle | State::Wanted(..) => State::Idle,
+            State::Reading(_) => State::Reading(None),
+        };
+    }
+
+    /// Passes the wanted entries in a chunk to Raft, or tells Raft that they are not on disk. If the chunk ends before
+    /// them, the next [`LogReader::plan`] continues from there.
+    pub(crate) fn on_read(&mut self, raft: &mut Raft, chunk: &Chunk) {
+        self.follow_term(raft);
+        let State::Reading(Some(search)) = std::mem::take(&mut self.state) else { return };
+        let (mut rest, mut found, mut end) = (&chunk.entries[..], Vec::new(), search.bookmark);
+        while let Ok(Some(stored)) = log::Entry::split_first(&mut rest) {
+            let log::Entry::Strong(part) = stored else { continue };
+            let Some(Part::Raft(Record::Entry { previous, entry })) = Part::decode(part) else {
+                continue;
+            };
+            let index = previous.index.next();
+            if raft.is_in_log(Position { term: entry.term, index }) {
+                end = end.max(index.next());
+                if index.0 == search.wanted.0 + found.len() as u64 {
+                    found.push(entry);
+                }
+            }
+        }
+        if !chunk.entries.is_empty() {
+            if self.bookmarks.len() == BOOKMARKS_MAX {
+                self.bookmarks.pop_first();
+            }
+            self.bookmarks.insert(end, chunk.end);
+        }
+
+        if !found.is_empty() {
+            reached(Hook::EntriesRead);
+        }
+        if end > search.wanted || chunk.entries.is_empty() {
+            raft.on_read_from_disk(search.member, search.wanted, found);
+        }
+    }
+}

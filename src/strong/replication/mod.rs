@@ -1,0 +1,15 @@
+//! The Raft log of this member: how it reaches the tables, the disk and followers that are far behind.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `raft_log` | Raft, the next entry of a leader, and whether the tables match the log |
+//! | `applied` | which entries are applied to the tables, and a leader's undo information |
+//! | `disk` | the replay at startup, log writes and checkpoints |
+//! | `log_reader` | the search for entries on disk, for followers that are far behind |
+//! | `snapshots` | snapshots for followers that are still further behind |
+
+mod applied;
+pub(crate) mod disk;
+pub(crate) mod log_reader;
+pub(crate) mod raft_log;
+pub(crate) mod snapshots;

@@ -1,0 +1,393 @@
+//! Raft together with the state of the tables: which entries they reflect, and the entry that a leader is building.
+
+use super::{
+    applied::{Applied, Unreadable},
+    snapshots::Content,
+};
+use crate::{
+    digests::Digests,
+    format::{
+        notes::Note,
+        parts::{Head, SnapshotWriter},
+        pieces::Slices,
+    },
+    turn::Turn,
+    upgrade::Import,
+};
+use base::{
+    limits::{Limits, Timing},
+    members::{Map, Members, Votes},
+    probe::{Hook, reached},
+    record::{NodeId, Version},
+    shards::{Layout, Slots},
+    time::{Instant, Millis},
+};
+use data::{
+    messages::Message,
+    store::strong::{Change, ImageId, Tables},
+    tx::{Mode, Options, Tx},
+};
+use raft::{Config, Fitness, Index, Mark, Position, Raft, Term};
+use std::sync::Arc;
+
+/// No more requests are added to an entry once it has this many bytes.
+pub(crate) const ENTRY_SIZE_MAX: usize = 1024 * 1024;
+/// For requests larger than this many bytes, space for all their changes is reserved in advance.
+const LARGE_REQUEST: usize = 4 * 1024 * 1024;
+/// Added to the election timeout for each position in the member list, to avoid split votes.
+const STAGGER: Millis = Millis(20);
+/// A member gets a snapshot if it has missed more terms than this and needs entries that were dropped from memory.
+const TERMS_KEPT: usize = 1024;
+/// A member whose disk has stored no entry for this long should not lead: its entries pile up in memory, and then
+/// writes have to wait although a majority could accept them.
+const SLOW_DISK: Millis = Millis(2000);
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct RaftLog {
+    pub(crate) raft: Raft,
+    pub(crate) me: NodeId,
+    /// This node's incarnation, or 0 until it takes part in Raft.
+    pub(crate) incarnation: u64,
+    pub(crate) limits: Limits,
+    pub(crate) timing: Timing,
+    /// The time of the last turn.
+    pub(crate) now: Instant,
+    pub(super) applied: Applied,
+    pub(crate) content: Content,
+    pub(crate) digests: Digests,
+
+    /// On a leader, the changes and notes of the next entry. Empty between turns.
+    pub(crate) entry: Vec<u8>,
+    /// The followers that are waiting for the commit of the next entry, such as those whose requests are in it.
+    pub(crate) awaiting: Votes,
+    /// The followers that have Pub/Sub subscribers, and so wait for the commit of each entry with a message.
+    pub(crate) subscribed: Votes,
+    /// Expected size of the next entry in bytes, based on the last one.
+    size_hint: usize,
+    /// Whether large entries are split into pieces, which protocol 18 can't read.
+    splits_entries: bool,
+
+    /// Whether an entry could not be decoded, and Raft has not been given `Mark::Lost` for that yet.
+    is_unreadable: bool,
+    /// The durable index, and the time since which later entries, or the term and vote, have been waiting for the disk.
+    unwritten_since: Option<(Index, Instant)>,
+}
+
+/// The state of this member.
+impl RaftLog {
+    pub(crate) fn new(members: &Members, limits: Limits, timing: Timing) -> Self {
+        let config = Config {
+            heartbeat: timing.heartbeat,
+            silence: timing.silence,
+            stagger: STAGGER,
+            window: limits.entries_window,
+            kept: limits.entries_kept,
+            kept_for_snapshot: limits.entries_kept_for_snapshot,
+            terms_kept: if limits.log_read_size > 0 { TERMS_KEPT } else { 0 },
+        };
+        Self {
+            raft: Raft::new(members.me(), members.map(), config),
+            me: members.me(),
+            incarnation: 0,
+            limits,
+            timing,
+            now: Instant::ZERO,
+            applied: Applied::default(),
+            content: Content::Whole,
+            digests: Digests::default(),
+            entry: Vec::new(),
+            awaiting: Votes::default(),
+            subscribed: Votes::default(),
+            size_hint: 0,
+            splits_entries: true,
+            is_unreadable: false,
+            unwritten_since: None,
+        }
+    }
+
+    pub(crate) const fn is_started(&self) -> bool {
+        self.incarnation > 0
+    }
+
+    /// Whether the tables match the log.
+    pub(crate) const fn is_whole(&self) -> bool {
+        self.content.is_whole()
+    }
+
+    /// Whether the tables match the log, and include all keys of the initial import.
+    pub(crate) const fn has_copy(&self) -> bool {
+        self.is_whole() && self.import().is_done()
+    }
+
+    /// Returns the committed progress of the initial import.
+    pub(crate) const fn import(&self) -> Import {
+        self.applied.import
+    }
+
+    /// Returns the last committed entry that has been applied to the tables.
+    pub(crate) const fn committed(&self) -> Position {
+        self.applied.committed()
+    }
+
+    /// Returns the version up to which all changes are committed.
+    pub(crate) const fn committed_version(&self) -> Version {
+        self.applied.committed_version()
+    }
+
+    /// Returns the version above which the leader of `term` assigns its versions.
+    pub(crate) const fn floor(&self, term: Term) -> Version {
+        Version::from_bits((self.import().version_base.saturating_add(term.0) as u128) << 64)
+    }
+
+    /// Returns the number of committed changes that are not in a checkpoint yet.
+    pub(crate) const fn unsaved(&self) -> u64 {
+        self.applied.unsaved
+    }
+
+    /// Whether there is a leader ready to serve, so that a new request is likely to succeed.
+    #[inline]
+    pub(crate) fn is_serving(&self) -> bool {
+        self.raft.is_serving() && (self.raft.leads().is_none() || self.import().is_done())
+    }
+
+    /// Returns the leader, unless it is this node.
+    pub(crate) fn other_leader(&self) -> Option<NodeId> {
+        self.raft.leader().filter(|leader| *leader != self.me)
+    }
+
+    /// Whether this node's disk has stored nothing for `span`, although writes are pending.
+    pub(crate) fn is_disk_stuck_for(&self, span: Millis) -> bool {
+        self.unwritten_since.is_some_and(|(_, since)| since + span <= self.now)
+    }
+
+    /// Whether a follower's disk keeps it from asking for a read index, or from getting the entries up to one.
+    pub(crate) fn is_held_by_disk(&self) -> bool {
+        self.is_disk_stuck_for(self.timing.silence)
+            && (self.raft.holds_messages() || self.raft.leader_commit() > self.raft.commit())
+    }
+
+    /// Restarts the measurement of the disk, which could not report completions during a long turn.
+    pub(crate) const fn on_long_turn(&mut self) {
+        self.unwritten_since = None;
+    }
+
+    /// Notes the time and the state of the disk, and tells Raft whether this node should lead.
+    pub(crate) fn on_turn(&mut self, turn: &Turn<'_>) {
+        self.now = turn.now.mono;
+        self.splits_entries = !turn.is_mixed;
+        let durable = self.raft.durable();
+        let earlier = self.unwritten_since.filter(|(before, _)| *before == durable);
+        let waits = durable < self.raft.last().index || self.raft.holds_messages();
+        self.unwritten_since = waits.then(|| earlier.unwrap_or((durable, self.now)));
+        self.update_fitness(turn);
+    }
+
+    pub(crate) fn update_fitness(&mut self, turn: &Turn<'_>) {
+        let is_reluctant = turn.is_reluctant || self.is_disk_stuck_for(SLOW_DISK);
+        self.raft.set_fitness(match (self.is_whole(), is_reluctant) {
+            (false, _) => Fitness::Void,
+            (true, true) => Fitness::Reluctant,
+            (true, false) => Fitness::Fit,
+        });
+    }
+
+    /// Declares the tables unusable. This node can't lead until it has loaded a snapshot.
+    pub(crate) fn discard_tables(&mut self) {
+        self.content = Content::Missing;
+        self.raft.set_fitness(Fitness::Void);
+    }
+}
+
+/// Applying entries.
+impl RaftLog {
+    /// Applies or undoes entries until the tables match this node's role and commit index, and checks the digests in
+    /// them. Calls `on_note` for each other note, at its position among the changes.
+    pub(crate) fn apply(
+        &mut self,
+        tables: &mut Tables,
+        mut on_note: impl FnMut(&mut Tables, Position, Note<'_>),
+    ) {
+        let outcome = self.applied.follow(&self.raft, tables, |tables, at, note| match note {
+            Note::Digest(digest) => self.digests.check(at, digest, tables),
+            note => on_note(tables, at, note),
+        });
+        self.check_applied(outcome);
+    }
+
+    /// Applies the committed entries during the replay at startup, which ignores their notes.
+    pub(super) fn replay(&mut self, tables: &mut Tables) {
+        if self.is_whole() {
+            let outcome = self.applied.follow(&self.raft, tables, |_, _, _| {});
+            self.check_applied(outcome);
+        }
+    }
+
+    fn check_applied(&mut self, outcome: Result<(), Unreadable>) {
+        if let Err(Unreadable(at)) = outcome {
+            tracing::error!(
+                entry = %at,
+                "an entry of the strong databases can't be read; this node needs a leader's copy"
+            );
+            self.is_unreadable = true;
+            self.discard_tables();
+        }
+    }
+
+    /// Marks this member as recovering if an entry could not be decoded, because a snapshot will then replace entries
+    /// that it has acknowledged.
+    pub(crate) fn mark_if_unreadable(&mut self, turn: &mut Turn<'_>) {
+        if std::mem::take(&mut self.is_unreadable) {
+            self.raft.set_mark(turn.now.mono, Mark::Lost, turn.rng);
+        }
+    }
+
+    /// Runs `work` on the tables as they are after the last committed entry. A leader briefly undoes its uncommitted
+    /// entries for this.
+    pub(crate) fn with_committed<T>(
+        &mut self,
+        tables: &mut Tables,
+        work: impl FnOnce(&mut Tables) -> T,
+    ) -> T {
+        self.applied.with_committed(&self.raft, tables, work)
+    }
+
+    /// Starts a snapshot of the committed state, for a checkpoint or a follower.
+    pub(crate) fn begin_snapshot(&mut self, tables: &mut Tables) -> SnapshotWriter {
+        let snapshot =
+            self.raft.snapshot(self.committed().index).expect("an entry stays until it is applied");
+        let head = Head { version: self.committed_version(), import: self.import(), snapshot };
+        let id = self.with_committed(tables, Tables::begin_image);
+        SnapshotWriter::new(head, self.slices_of(id, tables))
+    }
+
+    /// Starts a snapshot of the committed keys in `slots`. Also returns the shard state, which such a snapshot does not
+    /// contain.
+    pub(crate) fn begin_snapshot_of(
+        &mut self,
+        slots: Slots,
+        tables: &mut Tables,
+    ) -> (Slices, Option<Arc<Layout>>) {
+        // Narrow the snapshot before the uncommitted entries are reapplied, since applying them hands it the old
+        // records of their keys.
+        let (id, layout) = self.with_committed(tables, |tables| {
+            let id = tables.begin_image();
+            (id, tables.narrow_image(id, slots))
+        });
+        (self.slices_of(id, tables), layout)
+    }
+
+    pub(super) fn slices_of(&self, id: ImageId, tables: &mut Tables) -> Slices {
+        Slices::new(id, self.limits.whole_value_max, tables)
+    }
+}
+
+/// Appending entries, at a leader.
+impl RaftLog {
+    /// Whether this node leads, and is not too far ahead of the commit index or its disk.
+    #[inline]
+    pub(crate) fn takes_writes(&self) -> bool {
+        self.raft.leads().is_some() && self.is_serving() && self.has_room()
+    }
+
+    pub(crate) fn has_room(&self) -> bool {
+        self.unsettled_size() <= self.limits.log_gathered_max as u64
+    }
+
+    /// Returns the bytes of the entries that are uncommitted, or not on this node's disk.
+    pub(crate) fn unsettled_size(&self) -> u64 {
+        self.raft.size_after(self.raft.commit().min(self.raft.durable()))
+    }
+
+    /// Returns the mode in which a leader runs requests, or `None` if this node is not ready to be one.
+    pub(crate) fn leader_mode(&self) -> Option<Mode> {
+        let term = self.raft.leads().filter(|_| self.has_copy())?;
+        Some(Mode::Leader { floor: self.floor(term) })
+    }
+
+    /// Like [`RaftLog::leader_mode`], but also requires that this node takes writes.
+    pub(crate) fn writing_mode(&self) -> Option<Mode> {
+        self.leader_mode().filter(|_| self.takes_writes())
+    }
+
+    /// Returns the position that the entry which is being built will have.
+    pub(crate) fn next_position(&self) -> Position {
+        Position { term: self.raft.term(), index: self.raft.last().index.next() }
+    }
+
+    /// Reserves space for the changes of requests of `size` bytes. A large buffer that had to grow would be in memory
+    /// twice, whereas unused capacity is never resident.
+    pub(crate) fn reserve(&mut self, size: usize) {
+        let usual = self.size_hint.saturating_sub(self.entry.len());
+        self.entry.reserve(if size > LARGE_REQUEST { 2 * size } else { usual });
+    }
+
+    pub(crate) const fn is_entry_full(&self) -> bool {
+        self.entry.len() >= ENTRY_SIZE_MAX
+    }
+
+    /// Makes changes that notify no subscriber and unblock no client, such as those of a slot move.
+    pub(crate) fn change_silently<T>(
+        &mut self,
+        turn: &mut Turn<'_>,
+        work: impl FnOnce(&mut Tx<'_>) -> T,
+    ) -> T {
+        let mode = self.leader_mode().expect("only a leader makes changes");
+        let options = Options::new(mode, turn.now.wall_ms);
+        work(&mut Tx::new(turn.tables, &mut self.entry, turn.rng, options))
+    }
+
+    /// Proposes the changes collected so far as one Raft entry.
+    pub(crate) fn propose(&mut self, tables: &Tables) {
+        if self.entry.is_empty() {
+            return;
+        }
+        let mut entry = std::mem::take(&mut self.entry);
+        if self.raft.followers().next().is_some()
+            && let Some(digest) = self.digests.poll(self.now, tables)
+        {
+            Note::Digest(digest).encode(&mut entry);
+        }
+        self.size_hint = entry.len().min(ENTRY_SIZE_MAX);
+        let is_whole = entry.len() <= 4 * self.limits.entry_piece || !self.splits_entries;
+        let piece_size = if is_whole { usize::MAX } else { self.limits.entry_piece };
+        if is_whole {
+            // The entry may stay in memory for a while, and is accounted by its length, not its capacity.
+            entry.shrink_to(entry.len() + entry.len() / 4);
+        }
+        let mut awaiting = std::mem::take(&mut self.awaiting);
+        if self.subscribed.count() > 0 && has_message(&entry) {
+            awaiting = awaiting.with(self.subscribed);
+        }
+        let at = self.raft.propose(entry, piece_size).expect("only a leader makes changes");
+        self.applied.on_proposed(at, tables);
+        if awaiting.count() > 0 {
+            let followers = self.raft.followers().map(|(member, ..)| member);
+            for member in Vec::from_iter(followers.filter(|member| awaiting.contains(*member))) {
+                self.raft.notify(member);
+            }
+        }
+    }
+
+    /// Proposes a configuration, but only once the initial import is done, since the old tables that it merges are
+    /// those of the current members.
+    pub(crate) fn propose_configuration(&mut self, map: &Map) {
+        if self.import().is_done() && self.raft.propose_map(map).is_ok() {
+            reached(Hook::MapProposed);
+        }
+    }
+
+    /// Starts transferring the leadership of `term` to `to`, or to the best successor if that is `None`.
+    pub(crate) fn begin_transfer(&mut self, now: Instant, term: Term, to: Option<NodeId>) {
+        if let Some(to) = to.or_else(|| self.raft.successor(now))
+            && term == self.raft.term()
+        {
+            self.raft.transfer(now, to);
+        }
+    }
+}
+
+/// Whether an entry contains a Pub/Sub message.
+fn has_message(entry: &[u8]) -> bool {
+    Change::all(entry)
+        .any(|change| matches!(change, Some(Change::Note(note)) if Message::decode(note).is_some()))
+}

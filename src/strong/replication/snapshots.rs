@@ -1,0 +1,152 @@
+//! Snapshots for followers that need entries which the leader has dropped from memory.
+//!
+//! The leader sends a snapshot of its tables. The follower drops its own keys before it loads the snapshot, so it never
+//! holds two copies. It keeps its files, and votes based on its old log, until a checkpoint of the new keys is durable.
+
+use crate::{
+    format::parts::{Head, SnapshotReader, SnapshotWriter},
+    message::Message,
+    post::Post,
+};
+use base::{
+    record::NodeId,
+    time::{Instant, Millis},
+};
+use data::store::strong::Tables;
+use raft::{Index, Raft};
+
+/// Maximum bytes of a snapshot that are sent but not yet acknowledged by the follower.
+const WINDOW: u64 = 4 * 1024 * 1024;
+/// Maximum number of snapshot parts sent to one follower per turn.
+const PARTS_PER_TURN: usize = 4;
+/// Delay before retrying when a follower has declined a snapshot. The follower may be writing a checkpoint.
+const RETRY: Millis = Millis(200);
+
+/// Whether this node's tables match its log.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) enum Content {
+    #[default]
+    Whole,
+    /// The tables are damaged, or a snapshot transfer was interrupted.
+    Missing,
+    /// A snapshot is being loaded. `from` is the leader and the snapshot's number, and `size` the bytes received so
+    /// far.
+    Loading { from: (NodeId, u64), size: u64, reader: SnapshotReader },
+    /// The tables hold a complete snapshot that is not on disk yet.
+    Loaded(Head),
+}
+
+impl Content {
+    pub(crate) const fn is_whole(&self) -> bool {
+        matches!(self, Self::Whole)
+    }
+}
+
+/// The snapshot transfers that a leader has in progress.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct SnapshotSends {
+    all: Vec<SnapshotSend>,
+    last_number: u64,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct SnapshotSend {
+    to: NodeId,
+    number: u64,
+    index: Index,
+    writer: SnapshotWriter,
+    /// Bytes sent to the follower. `received` is how many of them it has acknowledged.
+    sent: u64,
+    received: u64,
+    /// When this transfer ends. Set once the follower has declined it.
+    ends_at: Option<Instant>,
+}
+
+impl SnapshotSend {
+    const fn can_send(&self) -> bool {
+        !self.writer.is_done() && self.ends_at.is_none() && self.sent < self.received + WINDOW
+    }
+}
+
+impl SnapshotSends {
+    pub(crate) fn begin(
+        &mut self,
+        to: NodeId,
+        index: Index,
+        writer: SnapshotWriter,
+        tables: &mut Tables,
+    ) {
+        self.all
+            .extract_if(.., |send| send.to == to)
+            .for_each(|mut send| send.writer.abandon(tables));
+        self.last_number += 1;
+        self.all.push(SnapshotSend {
+            to,
+            number: self.last_number,
+            index,
+            writer,
+            sent: 0,
+            received: 0,
+            ends_at: None,
+        });
+    }
+
+    pub(crate) fn on_acknowledged(&mut self, from: NodeId, number: u64, size: u64) {
+        if let Some(send) = self.of(from, number) {
+            send.received = size.min(send.sent);
+        }
+    }
+
+    pub(crate) fn on_declined(&mut self, now: Instant, from: NodeId, number: u64) {
+        if let Some(send) = self.of(from, number) {
+            send.ends_at.get_or_insert(now + RETRY);
+        }
+    }
+
+    pub(crate) fn next_timer(&self) -> Option<Instant> {
+        self.all
+            .iter()
+            .filter_map(|send| if send.can_send() { Some(Instant::ZERO) } else { send.ends_at })
+            .min()
+    }
+
+    /// Ends the transfers that Raft has stopped asking for, and sends the next parts of the others, `size` bytes each.
+    pub(crate) fn run(
+        &mut self,
+        now: Instant,
+        raft: &mut Raft,
+        tables: &mut Tables,
+        post: &mut Post,
+        size: usize,
+    ) {
+        self.all.retain_mut(|send| {
+            if send.ends_at.is_some_and(|at| at <= now)
+                && raft.snapshot_for(send.to) == Some(send.index)
+            {
+                raft.resend(send.to);
+            }
+            let goes_on = raft.snapshot_for(send.to) == Some(send.index);
+            if !goes_on {
+                send.writer.abandon(tables);
+            }
+            for _ in 0..PARTS_PER_TURN {
+                if goes_on && send.can_send() {
+                    post.send_with(
+                        send.to,
+                        &Message::Copy { term: raft.term(), number: send.number, part: &[] },
+                        |out| {
+                            let before = out.len();
+                            send.writer.write(tables, size, out);
+                            send.sent += (out.len() - before) as u64;
+                        },
+                    );
+                }
+            }
+            goes_on
+        });
+    }
+
+    fn of(&mut self, to: NodeId, number: u64) -> Option<&mut SnapshotSend> {
+        self.all.iter_mut().find(|send| (send.to, send.number) == (to, number))
+    }
+}

@@ -1,0 +1,57 @@
+//! What a node knows about whether its shard's log was rolled back to an earlier state (S11).
+
+use base::shards::{Layout, ShardId};
+use raft::TERMS_SKIPPED;
+
+/// Why a shard does not serve its slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Setback {
+    /// Other shards list this cluster as a shard, but its log has no shard layout.
+    Forgotten,
+    /// The shard has taken over slots of which its log has no record. It serves its other slots.
+    Orphans,
+    /// The log may have been rolled back, and the shard has not compared its slots with the others yet.
+    Unsure,
+}
+
+/// How far a leader can trust its shard layout.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Certainty {
+    Sure,
+    /// The layout is unverified only because all members lost power. That loses no layout, since layouts are always
+    /// synced.
+    Synced,
+    Unsure,
+}
+
+impl Setback {
+    /// The message with which a member of a [`Setback::Forgotten`] shard reports its own state.
+    pub const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and this node's data \
+        says nothing of that, so it serves nothing; start members with newer data, or stop those shards, or send \
+        SHARDS RECOVER to its leader, which deletes the keys of their slots here";
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Forgotten => "forgotten",
+            Self::Orphans => "lost_slots",
+            Self::Unsure => "comparing",
+        }
+    }
+
+    /// Returns a description for clients and operators.
+    pub fn cause(self, shard: ShardId) -> String {
+        let what = match self {
+            Self::Forgotten => "has data from before it was a shard, or none",
+            Self::Orphans => "has gone back to older data, and has lost slots with their keys",
+            Self::Unsure => {
+                "may have gone back to older data, and serves nothing until it has compared its slots with all shards"
+            }
+        };
+        format!("shard {shard} {what}")
+    }
+}
+
+/// Returns the shard state that a leader logs to tell its members that their log was rolled back.
+pub fn unsure(layout: Layout) -> Layout {
+    Layout { lift: layout.lift.saturating_add(TERMS_SKIPPED), ..layout }
+}

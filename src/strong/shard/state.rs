@@ -1,0 +1,166 @@
+//! The shard state (`Layout`) as the log has it, and whether this shard may serve by it.
+//!
+//! A shard whose log may have been rolled back serves nothing until it has compared its state with the other shards
+//! (S11). All members can tell this from the log itself: the state is *unverified* if the shard's versions have jumped
+//! since it was logged. Versions jump in a disaster recovery start, and a leader that finds its log rolled back makes
+//! them jump. Any later shard state ends this condition.
+
+use super::{
+    logged_replies::LoggedReplies,
+    rollback::{Certainty, Setback},
+    transfer::Transfer,
+};
+use crate::{pubsub::backlog::Backlog, replication::raft_log::RaftLog, turn::Turn};
+use base::{
+    probe::{Flaw, flawed},
+    record::Version,
+    shards::{Layout, ShardId},
+};
+use data::store::strong::Tables;
+use raft::{Mark, TERMS_SKIPPED, Term};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+};
+
+/// A shard state, with the version of the change that has logged it.
+type Logged = (Version, Arc<Layout>);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Shard {
+    /// The last shard state that is known to be committed. Only this one may be sent to other nodes (S2).
+    committed: Option<Logged>,
+    pub(crate) logged_replies: LoggedReplies,
+    pub(crate) backlog: Backlog,
+    /// The error for writes that add data, if this node has no room for more keys.
+    pub(crate) shortage: Option<&'static str>,
+
+    /// The shards to whose leader this node has a link.
+    pub(crate) reachable: BTreeSet<ShardId>,
+    /// The unsent messages of outgoing slot moves. They outlast a term, whose end abandons a move with one of them.
+    pub(crate) transfers: VecDeque<(ShardId, Transfer)>,
+    /// The number of this node's last attempt to move slots.
+    pub(crate) last_attempt: u64,
+
+    /// Whether this node serves no slot in any database, as of the last turn.
+    pub(crate) is_held: bool,
+    /// Whether the shard state was unverified in the last turn.
+    was_unverified: bool,
+    /// See [`Setback::Forgotten`].
+    pub(crate) is_forgotten: bool,
+    /// Whether this node found, when it last led, that the shard has taken over slots of which its log has no record.
+    pub(crate) has_orphans: bool,
+    /// The term before the last disaster recovery start, if no member had lost more than unsynced writes.
+    pub(crate) synced_in: Option<Term>,
+}
+
+impl Shard {
+    #[inline]
+    pub(crate) fn committed_layout(&self) -> Option<&Arc<Layout>> {
+        self.committed.as_ref().map(|(_, layout)| layout)
+    }
+
+    /// Whether the committed state is that of one shard among several.
+    #[inline]
+    pub(crate) fn is_one_of_several(&self) -> bool {
+        self.committed_layout().is_some_and(|layout| layout.is_sharded())
+    }
+
+    /// Returns the error for writes that add data, if this leader is full. An origin node can't see that. A member can,
+    /// but with several shards it does not check for room if it believes that another shard owns the key.
+    pub(crate) fn shortage_for(&self, is_relayed: bool) -> Option<&'static str> {
+        self.shortage.filter(|_| match is_relayed {
+            true => !flawed(Flaw::HostsWhenFull),
+            false => self.is_one_of_several() && !flawed(Flaw::LeadsWhenFull),
+        })
+    }
+
+    /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.
+    pub(crate) fn rollback(&self, leads: bool) -> Option<Setback> {
+        if self.is_forgotten {
+            Some(Setback::Forgotten)
+        } else if self.was_unverified {
+            Some(Setback::Unsure)
+        } else {
+            (self.has_orphans && leads).then_some(Setback::Orphans)
+        }
+    }
+
+    /// Whether the last shard state in the log may have been rolled back.
+    pub(crate) fn is_unverified(log: &RaftLog, tables: &Tables) -> bool {
+        tables.logged_layout().is_some_and(|logged| has_jumped_since(logged, log))
+    }
+
+    pub(crate) fn certainty(&self, log: &RaftLog, tables: &Tables) -> Certainty {
+        let synced = self.synced_in.zip(tables.logged_layout());
+        match synced.and_then(|(term, logged)| age(logged, term, log)) {
+            _ if !Self::is_unverified(log, tables) => Certainty::Sure,
+            Some(..TERMS_SKIPPED) => Certainty::Synced,
+            Some(_) | None => Certainty::Unsure,
+        }
+    }
+
+    /// Whether this node leads and takes writes, and its log contains no uncommitted shard state.
+    pub(crate) fn has_committed_layout(log: &RaftLog, tables: &Tables) -> bool {
+        log.writing_mode().is_some()
+            && tables.logged_layout().is_none_or(|(version, _)| *version <= log.committed_version())
+    }
+
+    pub(crate) fn may_change_layout(log: &RaftLog, tables: &Tables) -> bool {
+        Self::has_committed_layout(log, tables) && !Self::is_unverified(log, tables)
+    }
+
+    /// Catches up with the committed entries, before Raft drops them from memory. Returns whether a new shard state is
+    /// committed.
+    pub(crate) fn follow(&mut self, log: &RaftLog, tables: &Tables) -> bool {
+        if tables.layout().is_none() && self.committed.is_none() && log.is_whole() {
+            self.backlog.pass(log.committed().index);
+        } else {
+            self.backlog.follow(log.now, &log.raft, log.committed().index);
+        }
+        let newer = tables.logged_layout().filter(|(version, _)| {
+            // A follower's tables contain only committed changes, also while they load a snapshot.
+            let is_committed = *version <= log.committed_version()
+                || !log.is_whole()
+                || flawed(Flaw::TellsUncommittedOwners);
+            is_committed && self.committed.as_ref().is_none_or(|(known, _)| known != version)
+        });
+        if newer.is_some() {
+            self.committed = newer.cloned();
+        }
+        // Databases 1 and 2 use the committed shard state, so they wait for it.
+        let is_awaited = tables.layout().is_some_and(|layout| match &self.committed {
+            // This node is about to take part in the election that makes the versions jump.
+            _ if log.raft.promise().mark == Mark::Accepted => true,
+            Some(committed) => has_jumped_since(committed, log),
+            None => layout.is_sharded() && !flawed(Flaw::WritesWhileJoining),
+        });
+        self.was_unverified = Self::is_unverified(log, tables);
+        self.is_held = self.was_unverified || is_awaited || self.is_forgotten;
+        newer.is_some()
+    }
+}
+
+/// Adds a new shard state to a leader's next entry.
+pub(crate) fn log_layout(turn: &mut Turn<'_>, log: &mut RaftLog, layout: &Layout) {
+    log.change_silently(turn, |tx| tx.set_layout(layout));
+}
+
+/// Returns the high half of the versions that this leader assigns.
+pub(crate) fn high_version(log: &RaftLog, tables: &Tables) -> u64 {
+    let lift = tables.layout().map_or(0, |layout| layout.lift);
+    high_half(log.floor(log.raft.term())).saturating_add(lift)
+}
+
+fn has_jumped_since(logged: &Logged, log: &RaftLog) -> bool {
+    age(logged, log.raft.term(), log) >= Some(TERMS_SKIPPED)
+}
+
+/// Returns by how much the high half of the versions in `term` exceeds that of the shard state's version.
+fn age((version, layout): &Logged, term: Term, log: &RaftLog) -> Option<u64> {
+    high_half(log.floor(term)).saturating_add(layout.lift).checked_sub(high_half(*version))
+}
+
+const fn high_half(version: Version) -> u64 {
+    (version.to_bits() >> 64) as u64
+}

@@ -1,0 +1,93 @@
+//! What the node provides for a turn of its event loop, and how much work one turn may do.
+
+use crate::request_id::RequestId;
+use base::{
+    limits::RequestLimits,
+    rng::Rng,
+    time::{Clock, Now},
+};
+use data::{
+    lua,
+    messages::Events,
+    store::strong::Tables,
+    tx::{Mode, Options, Outcome, Replies},
+};
+
+/// The budget of one turn, in requests and in bytes of replies and changes: a few milliseconds of work.
+const REQUESTS_PER_TURN: usize = 16 * 1024;
+const SIZE_PER_TURN: usize = 8 * 1024 * 1024;
+
+/// The time, the tables and the settings for one call of the engine.
+#[derive(Debug)]
+pub struct Turn<'a> {
+    pub now: Now,
+    pub tables: &'a mut Tables,
+    pub rng: &'a mut Rng,
+    /// Whether this node should avoid leading: it is stopping, or has a problem with its clock or disk.
+    pub is_reluctant: bool,
+    /// Whether a member, or a node of another shard, runs protocol 18.
+    pub is_mixed: bool,
+    pub limits: RequestLimits,
+    /// The clock that enforces the time limit of scripts and transactions.
+    pub clock: Option<Clock>,
+    /// The enabled keyspace notifications.
+    pub events: Events,
+}
+
+impl Turn<'_> {
+    /// Returns the options that all requests of this turn have in common.
+    #[inline]
+    pub(crate) const fn options<'o>(&self, mode: Mode) -> Options<'o> {
+        let Self { limits, clock, events, .. } = *self;
+        Options { limits, clock, events, ..Options::new(mode, self.now.wall_ms) }
+    }
+}
+
+/// A callback that is called before a leader runs the requests of another node, and with `None` afterwards.
+pub type RequestWatcher = fn(Option<RequestId>);
+
+/// What a driver provides for long requests. It is not part of the node's state, so it is not hashed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Hooks {
+    pub clock: Option<Clock>,
+    pub watcher: Option<RequestWatcher>,
+}
+
+impl std::hash::Hash for Hooks {
+    fn hash<H: std::hash::Hasher>(&self, _: &mut H) {}
+}
+
+/// The work that a turn has done so far.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Budget {
+    requests: usize,
+    size: usize,
+}
+
+impl Budget {
+    /// Counts answered requests, and the bytes that they have added to the log.
+    pub(crate) const fn add(&mut self, replies: &Replies, logged_size: usize) {
+        self.requests += replies.len();
+        self.size += replies.size() + logged_size;
+    }
+
+    /// Exhausts the budget if the requests of a `Tx` have done a turn's worth of work.
+    pub(crate) const fn add_outcome(&mut self, outcome: &Outcome) {
+        if outcome.has_done_enough {
+            self.size += SIZE_PER_TURN;
+        }
+    }
+
+    pub(crate) const fn add_request(&mut self) {
+        self.requests += 1;
+    }
+
+    /// Counts one step of KEYS.
+    pub(crate) const fn add_listing_step(&mut self) {
+        self.size += SIZE_PER_TURN / 4;
+    }
+
+    pub(crate) const fn is_spent(self, lua: &lua::Engine) -> bool {
+        self.requests >= REQUESTS_PER_TURN || self.size >= SIZE_PER_TURN || lua.is_busy()
+    }
+}
