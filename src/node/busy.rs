@@ -36,7 +36,7 @@ impl Node {
             cluster: self.members.cluster_id(),
             member: self.members.me(),
             incarnation: self.incarnation(),
-            guest: self.strong.news.guest.map_or(0, |guest| guest.0),
+            guest: self.strong.news().guest.map_or(0, |guest| guest.0),
             request: None,
         }
     }
@@ -53,13 +53,13 @@ impl Node {
 
     /// Lets the driver learn which request is running, for [`Busy::request`].
     pub fn set_request_watcher(&mut self, watcher: RequestWatcher) {
-        self.strong.hooks.watcher = Some(watcher);
+        self.strong.hooks_mut().watcher = Some(watcher);
     }
 
     /// Sets the clock that enforces the time limit of scripts and transactions. Without one, scripts are limited by
     /// instruction count, so that a run can be replayed exactly.
     pub fn set_clock(&mut self, clock: Clock) {
-        self.strong.hooks.clock = Some(clock);
+        self.strong.hooks_mut().clock = Some(clock);
     }
 
     /// Handles a received [`Busy`] frame. If this node dialed the connection, `route` is the member or shard route that

@@ -261,7 +261,7 @@ impl Node {
     /// have lost data count only in a disaster recovery start.
     fn takes_old_table(&self, of: &Peer) -> bool {
         !self.strong.founding().is_done()
-            && (self.cluster.is_waiting() || (self.strong.founds() && of.votes))
+            && (self.cluster.is_waiting() || (self.strong.imports() && of.votes))
     }
 
     /// Applies the next frame of a peer's stream.

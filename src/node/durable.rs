@@ -144,7 +144,7 @@ impl Node {
     /// [`Node::handle_log_read`] is called.
     #[inline]
     pub fn poll_log_read(&mut self) -> Option<LogRead> {
-        self.strong.log_reader.poll_read()
+        self.strong.poll_log_read()
     }
 
     /// Handles the result of reading a part of the log. If the read failed, the follower gets a snapshot instead.

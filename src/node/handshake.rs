@@ -131,7 +131,7 @@ impl Node {
             self.actions.push_back(Action::SetMembers);
             self.peers.tell_addresses(&self.members);
         }
-        if self.strong.all_are_strong {
+        if self.strong.all_are_strong() {
             self.links.send(link, &Frame::AllStrong);
         }
         if self.numbering.is_undecided() && self.has_keepalive(from) {

@@ -15,7 +15,7 @@ impl Node {
     /// Sets the flag `--strong-databases`. Must be called before the log is replayed.
     pub fn set_strong_databases(&mut self, flag: StrongDatabases) {
         self.numbering.set_flag(flag);
-        self.strong.all_are_strong = self.numbering.all_are_strong();
+        self.strong.set_all_strong(self.numbering.all_are_strong());
     }
 
     pub(crate) fn has_keys_of_weaker_levels(&self) -> bool {
@@ -49,7 +49,8 @@ impl Node {
     /// the same number.
     pub(crate) fn apply_numbering(&mut self) {
         let all_are_strong = self.numbering.all_are_strong();
-        if std::mem::replace(&mut self.strong.all_are_strong, all_are_strong) != all_are_strong {
+        if self.strong.all_are_strong() != all_are_strong {
+            self.strong.set_all_strong(all_are_strong);
             tracing::info!("strong-databases is {}", numbering::name(all_are_strong));
             self.clients.table.renumber(all_are_strong);
             self.forget_closed();

@@ -60,7 +60,7 @@ impl Node {
             self.clients.table.take_over(now, link, *served);
         }
         // These clients were served before the log had determined which databases the numbers 1 and 2 select.
-        self.clients.table.renumber(self.strong.all_are_strong);
+        self.clients.table.renumber(self.strong.all_are_strong());
         self.forget_closed();
     }
 
@@ -181,7 +181,7 @@ impl Node {
             return sentinel.open(link, (addresses.to.ip(), Credentials::new(is_trusted)), room);
         }
         let only_pages = self.setup.access.http_port == Some(addresses.to.port());
-        let mut connection = client::connection(stats, self.strong.all_are_strong, only_pages);
+        let mut connection = client::connection(stats, self.strong.all_are_strong(), only_pages);
         if is_port_of(Mode::Cluster) {
             connection.speak_cluster();
         }

@@ -109,7 +109,7 @@ impl Node {
         if self.shards.is_none() {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
-            self.strong.news.guest = Some(Guest(name));
+            self.strong.news_mut().guest = Some(Guest(name));
             self.shards = Some(Box::new(Shards::new(
                 name,
                 self.setup.slots,

@@ -9,7 +9,7 @@ use crate::{
     ctx::{ctx, exchange},
     peers::{OldTableShown, Service, timers::Due},
     refusal::Refusal,
-    strong::{Engine, Turn, limits_while_mixed},
+    strong::{Engine, Turn, protocol18},
     wire::Frame,
 };
 use base::{
@@ -94,8 +94,11 @@ impl Node {
             excerpt.discard(&mut self.replica.store.strong);
         }
         self.send_frames(now);
-        self.strong.lua.take_calls().for_each(|called| self.admin.observer.count(called, None));
-        for denial in self.strong.lua.end_turn() {
+        self.strong
+            .lua_mut()
+            .take_calls()
+            .for_each(|called| self.admin.observer.count(called, None));
+        for denial in self.strong.lua_mut().end_turn() {
             // The client may be connected to another node, so no client info is recorded.
             self.admin.observer.deny(now, denial, String::new());
         }
@@ -210,7 +213,7 @@ impl Node {
 
     pub(crate) fn resume_scripts(&mut self, now: Now) {
         loop {
-            let may = !self.strong.lua.is_busy() && !self.holds_clients();
+            let may = !self.strong.lua().is_busy() && !self.holds_clients();
             let Some(link) = self.clients.scripts.poll_waiting(may) else { break };
             self.run_client(now, link, Input::Resume);
         }
@@ -322,18 +325,19 @@ impl Node {
     }
 
     fn end_turn_of_strong(&mut self, now: Now) {
-        self.strong.is_new = !self.strong.founding().is_done()
+        let is_new = !self.strong.founding().is_done()
             && if self.cluster.is_bootstrapped() {
                 self.votes() && !self.replica.holds(Db::STRONG)
             } else {
                 !self.replica.has_chosen()
             };
+        self.strong.set_new(is_new);
         if self.strong.is_started() && self.strong.incarnation() < self.incarnation() {
             // Peers have made this node switch to a higher incarnation.
             self.start_strong(now);
         }
         self.note_links();
-        if self.strong.founds() && self.votes() {
+        if self.strong.imports() && self.votes() {
             self.run_founding();
         }
         self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
@@ -404,7 +408,7 @@ impl Node {
         let needs_none = self.cluster.has_bootstrapped_empty()
             || self.strong.founding().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
-            return self.strong.found(
+            return self.strong.import_next(
                 &self.replica.store,
                 self.replica.old.highest(),
                 &mut self.rng,
@@ -439,8 +443,8 @@ impl Node {
         let turn = &mut Turn {
             now,
             is_mixed,
-            limits: if is_mixed { limits_while_mixed(limits) } else { limits },
-            clock: self.strong.hooks.clock,
+            limits: if is_mixed { protocol18::limits_while_mixed(limits) } else { limits },
+            clock: self.strong.hooks().clock,
             tables: &mut self.replica.store.strong,
             rng: &mut self.rng,
             is_reluctant,
@@ -462,13 +466,13 @@ impl Node {
     /// lost link stays down for at least a round trip.
     pub(crate) fn note_links(&mut self) {
         let (strong, live) = (&mut self.strong, self.peers.in_reach());
-        if strong.connected != live {
+        if strong.connected() != live {
             strong
-                .connected
+                .connected()
                 .without(live)
                 .iter(self.peers.ids)
                 .for_each(|member| strong.on_disconnected(member));
-            live.without(strong.connected)
+            live.without(strong.connected())
                 .iter(self.peers.ids)
                 .for_each(|member| strong.on_connected(member));
         }

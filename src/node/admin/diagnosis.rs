@@ -105,7 +105,7 @@ impl View<'_> {
                 .overrides_flag()
                 .then(|| (Kind::DatabasesDiffer, text.to_owned()));
         }
-        let own = self.strong.all_are_strong;
+        let own = self.strong.all_are_strong();
         let others = self.peers.iter().filter(|peer| {
             peer.links.is_live() && !peer.is_undecided && peer.all_are_strong != own
         });

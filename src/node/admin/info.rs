@@ -160,7 +160,7 @@ fn persistence(view: &View<'_>, text: &mut String) {
 
 fn stats(view: &View<'_>, text: &mut String) {
     let View { stats, observer, strong, removal, .. } = view;
-    let expired = strong.expired + removal.removed().expired;
+    let expired = strong.expired() + removal.removed().expired;
     line(text, format_args!("total_connections_received:{}", stats.connections));
     line(text, format_args!("total_commands_processed:{}", observer.calls()));
     stats.traffic.write(text);
@@ -178,7 +178,7 @@ fn stats(view: &View<'_>, text: &mut String) {
     line(text, format_args!("evicted_keys:{}", view.capacity.eviction.evicted));
     let names = ["pubsub_channels", "pubsub_patterns", "pubsubshard_channels"];
     for (name, topic) in names.into_iter().zip(Topic::ALL) {
-        line(text, format_args!("{name}:{}", strong.subscriptions.own().of(topic).len()));
+        line(text, format_args!("{name}:{}", strong.subscriptions().own().of(topic).len()));
     }
     let (keys, items, prefixes) = view.listeners.trackers.counts();
     line(text, format_args!("tracking_total_keys:{keys}"));
@@ -323,13 +323,13 @@ fn strong(view: &View<'_>, text: &mut String) {
 /// Writes the fields about the Raft log: the leader, the term and this node's progress.
 fn log(view: &View<'_>, text: &mut String) {
     let View { strong, members, replica, .. } = view;
-    let which = numbering::name(strong.all_are_strong);
+    let which = numbering::name(strong.all_are_strong());
     line(text, format_args!("strong_databases:{which}"));
     if let Some(layout) = replica.store.strong.sharded() {
         line(text, format_args!("shard_id:{}", layout.me));
     }
     // If all databases are strong, these two levels have no database number, so the Keyspace section omits them.
-    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong) {
+    for db in [Db::QUORUM, Db::EVENTUAL].into_iter().filter(|_| strong.all_are_strong()) {
         line(text, format_args!("keys_{}:{}", db.name(), replica.store.live(db)));
     }
     line(text, format_args!("leader:{}", view.leader().map_or("", |id| members.name(id))));
@@ -339,7 +339,7 @@ fn log(view: &View<'_>, text: &mut String) {
 }
 
 fn keyspace(view: &View<'_>, text: &mut String) {
-    for db in numbered(&view.replica.store, view.strong.all_are_strong) {
+    for db in numbered(&view.replica.store, view.strong.all_are_strong()) {
         let Numbered { number, keys, expiring, average_end, .. } = db;
         let left = average_end.saturating_sub(view.now.wall_ms);
         line(text, format_args!("db{number}:keys={keys},expires={expiring},avg_ttl={left}"));

@@ -132,7 +132,7 @@ impl View<'_> {
         out.begin("members", "Nodes of the cluster.").is(self.members.len());
         out.begin("voters", "Voting nodes in reach.").is(self.peers.tally(self.cluster.votes()).0);
         let (raft, applied) = (self.strong.raft(), self.strong.applied());
-        let elections = self.strong.elections.0.get();
+        let elections = self.strong.elections();
         let leads = |id| (self.members.name(id), u8::from(raft.leader() == Some(id)));
         out.begin("leader", "Whether this node knows the member to lead.")
             .by("member", self.members.ids().map(leads));
@@ -198,7 +198,7 @@ impl View<'_> {
         out.begin("keys", "Keys with a value.")
             .by("level", Db::ALL.map(|db| (db.name(), store.live(db))));
         out.begin("database_keys", "The same by the number of their database.");
-        for db in numbered(store, self.strong.all_are_strong) {
+        for db in numbered(store, self.strong.all_are_strong()) {
             out.sample("", &[("db", &db.number.to_string()), ("level", db.level.name())], db.keys);
         }
         out.begin("tombstones", "Deleted keys that are remembered.")

@@ -59,7 +59,7 @@ impl View<'_> {
         });
         let databases = Db::ALL.map(|db| {
             let named = |(name, figure): (&str, u64)| (name.to_owned(), figure.into());
-            let own = numbered(store, self.strong.all_are_strong).filter(|one| one.level == db);
+            let own = numbered(store, self.strong.all_are_strong()).filter(|one| one.level == db);
             let own = own.map(|one| json!({ "number": one.number, "keys": one.keys }));
             json!({
                 "number": db.number(),
@@ -84,7 +84,7 @@ impl View<'_> {
             "leader": self.leader().map(|id| self.members.name(id)),
             "term": self.strong.raft().term().0,
             "log": { "committed": self.strong.raft().leader_commit().0, "applied": self.strong.applied().index.0 },
-            "strong_databases": numbering::name(self.strong.all_are_strong),
+            "strong_databases": numbering::name(self.strong.all_are_strong()),
             "slots": { "all": self.setup.slots, "without_leader": self.slots_vacant() },
             "highest_ballot": self.strong.ballot(),
             "members": self.members_json(),

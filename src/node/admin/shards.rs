@@ -43,6 +43,6 @@ impl<'a> View<'a> {
 
     /// Returns the number of cross-slot requests, not counting blocking commands that are still blocked.
     pub(super) const fn cross_slot_requests(&self) -> u64 {
-        self.stats.cross_slot.found.count() + self.strong.lua.crossings.count()
+        self.stats.cross_slot.found.count() + self.strong.lua().crossings.count()
     }
 }

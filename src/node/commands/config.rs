@@ -89,9 +89,9 @@ pub(super) fn reset_stat<'a>(
 ) -> Outcome<'a> {
     let node = &mut *call.node;
     node.admin.observer.reset();
-    node.admin.stats.reset(node.strong.expired + node.removal.removed().expired);
+    node.admin.stats.reset(node.strong.expired() + node.removal.removed().expired);
     node.admin.stats.cross_slot = CrossSlot::new(call.now.mono, node.setup.slots);
-    node.strong.lua.crossings = Crossings::new();
+    node.strong.lua_mut().crossings = Crossings::new();
     node.capacity.eviction.evicted = 0;
     ok(reply)
 }

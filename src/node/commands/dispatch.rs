@@ -107,7 +107,7 @@ fn run_server_command(call: &mut Call<'_>, request: Request<'_>, row: Row) -> bo
         connection.pause_until_answered();
         return false;
     }
-    let is_lua_busy = call.node.strong.lua.is_busy();
+    let is_lua_busy = call.node.strong.lua().is_busy();
     if row.is(table::USES_LUA) && call.node.clients.scripts.defer(call.link, is_lua_busy) {
         call.connection().defer();
         return false;

@@ -7,7 +7,7 @@ use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
     client::{keeper::Change, scripts::KEPT_SIZE_MAX},
     conn::Connection,
-    strong::while_mixed,
+    strong::protocol18,
 };
 use base::proto::{Args, Stored};
 use data::command::{
@@ -54,8 +54,8 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
         );
     }
     let fits =
-        if call.node.peers.all_have_keepalive { Ok(()) } else { while_mixed::check_script(text) };
-    match fits.and_then(|()| call.node.strong.lua.compile(text)) {
+        if call.node.peers.all_have_keepalive { Ok(()) } else { protocol18::check_script(text) };
+    match fits.and_then(|()| call.node.strong.lua_mut().compile(text)) {
         Ok(_) if call.node.has_several_shards() => {
             send_to_first_shard(call, args, Change::LoadScript(text.into()));
         }
@@ -189,7 +189,7 @@ pub(super) fn scripts_of_transaction(call: &mut Call<'_>, queued: &Stored) -> Ve
 
 /// Compiles a script, and caches it if there is room. `by_load` is whether it comes from SCRIPT LOAD.
 fn compile(call: &mut Call<'_>, text: &[u8], by_load: bool) -> Result<Hash, String> {
-    let hash = call.node.strong.lua.compile(text)?;
+    let hash = call.node.strong.lua_mut().compile(text)?;
     call.node.keeper(call.now).keep_script(hash, text, by_load);
     Ok(hash)
 }

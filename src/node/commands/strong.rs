@@ -14,7 +14,7 @@ use crate::{
     capacity::shortage_for,
     client::entrance::NO_USERS,
     conn::{After, Submission},
-    strong::{Address, Setback, while_mixed},
+    strong::{Address, Setback, protocol18},
 };
 use base::{
     proto::{Args, Stored, Style},
@@ -185,7 +185,7 @@ fn check(request: &Submission<'_>, is_forgotten: bool, is_mixed: bool) -> Result
     if is_forgotten {
         Err(format!("NOREPLICAS {}", Setback::OF_THIS_CLUSTER))
     } else if is_mixed {
-        while_mixed::check_request(request)
+        protocol18::check_request(request)
     } else {
         Ok(())
     }

@@ -85,12 +85,12 @@ impl Feeding {
             let listener =
                 Listener { read, told: read, heard: VecDeque::new(), left: Topics::default() };
             self.listeners.insert(guest, listener);
-            strong.subscriptions.forget_guest(guest);
+            strong.subscriptions_mut().forget_guest(guest);
         }
         let Some(Listener { heard, left, .. }) = self.listeners.get_mut(&guest) else {
             return Some(());
         };
-        strong.subscriptions.on_told_by_guest(guest, counts, |topic, name| {
+        strong.subscriptions_mut().on_told_by_guest(guest, counts, |topic, name| {
             left.of_mut(topic).insert(name.into(), number);
         })?;
         heard.truncate(HEARD_MAX - 1);
@@ -102,7 +102,7 @@ impl Feeding {
     /// Removes a listener whose link has closed.
     pub(super) fn forget(&mut self, guest: Guest, strong: &mut Engine) {
         self.listeners.remove(&guest);
-        strong.subscriptions.forget_guest(guest);
+        strong.subscriptions_mut().forget_guest(guest);
     }
 
     /// Whether a listener that is behind has room on its link for more.
@@ -139,9 +139,9 @@ impl Feeding {
     #[inline]
     fn notify(&mut self, strong: &mut Engine, guests: &mut Guests) {
         self.unnotified.clear();
-        self.unnotified.extend(strong.tracked().owed());
+        self.unnotified.extend(strong.unnotified());
         self.unnotified.retain(|guest| {
-            let taken = has_room(*guest, guests).then(|| strong.tracked().take(*guest));
+            let taken = has_room(*guest, guests).then(|| strong.poll_notices(*guest));
             let Some((serial, notices)) = taken.flatten() else { return true };
             guests.say(*guest, &Answer::Listening(Word::Notices(serial, notices)));
             false
@@ -151,7 +151,10 @@ impl Feeding {
     fn follow_term(&mut self, strong: &mut Engine) {
         if self.term != strong.hosts() {
             let before = std::mem::replace(self, Self { term: strong.hosts(), ..Self::default() });
-            before.listeners.keys().for_each(|guest| strong.subscriptions.forget_guest(*guest));
+            before
+                .listeners
+                .keys()
+                .for_each(|guest| strong.subscriptions_mut().forget_guest(*guest));
         }
     }
 }
@@ -164,7 +167,7 @@ impl Listener {
         strong: &Engine,
         guests: &mut Guests,
     ) -> bool {
-        let (backlog, counts) = (strong.backlog(), strong.subscriptions.of_guest(guest));
+        let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_guest(guest));
         while has_room(guest, guests) {
             let has_gap = self.read < backlog.known_after && !flawed(Flaw::HidesFeedGap);
             if has_gap {

@@ -58,7 +58,7 @@ net::messages! {
     /// A message from a host.
     #[derive(Clone, Debug)]
     pub(super) enum Answer {
-        /// The host may be silent for this long. Used in rolling upgrades: see `strong::upgrade`.
+        /// The host may be silent for this long. Used in rolling upgrades: see `strong::protocol18`.
         4 Busy(span: Millis),
         /// To [`Question::Keepalive`]: the host speaks protocol 19 too.
         9 Keepalive,

@@ -155,7 +155,7 @@ impl Router {
             );
         }
         if is_answered && reads && !part.is_tracked {
-            bench.strong.news.on_relayed(client);
+            bench.strong.news_mut().on_relayed(client);
         }
         if (errand.scatter.parts.is_empty() || flawed(Flaw::OverlapsRounds)) && errand.has_progress
         {

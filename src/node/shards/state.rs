@@ -153,8 +153,8 @@ impl Outlook<'_> {
         let open = members
             .ids()
             .filter(|member| directory.door(*member, Mode::Cluster, members).is_some());
-        let (reached, others): (Vec<_>, Vec<_>) =
-            open.partition(|member| *member == members.me() || strong.connected.contains(*member));
+        let (reached, others): (Vec<_>, Vec<_>) = open
+            .partition(|member| *member == members.me() || strong.connected().contains(*member));
         let contact = |member: &NodeId| directory.contact(*member, Mode::Cluster, members);
         Doors {
             id: members.cluster_id(),
@@ -178,7 +178,7 @@ impl Outlook<'_> {
             keys: self.keys,
             bytes: self.bytes,
             memory_max: self.memory_max,
-            all_are_strong: strong.all_are_strong,
+            all_are_strong: strong.all_are_strong(),
 
             obstacle: strong.obstacle().or(self.obstacle),
         }

@@ -82,7 +82,7 @@ impl Shards {
         strong: &mut Engine,
         turn: &mut Turn<'_>,
     ) {
-        let in_reach = strong.connected.with(Votes::from_iter(strong.raft().leader()));
+        let in_reach = strong.connected().with(Votes::from_iter(strong.raft().leader()));
         let planner = Planner {
             now: turn.now.mono,
             was_busy_lately: turn.now.mono < self.busy_at + self.timing.request,
@@ -174,10 +174,10 @@ impl Shards {
             (self.is_stirred, self.has_news, self.review.is_due) = (true, true, true);
         }
         self.feeding.run((now, &self.timing), strong, &mut self.guests);
-        self.is_stirred |= self.feeds.is_due(now, &strong.subscriptions);
+        self.is_stirred |= self.feeds.is_due(now, strong.subscriptions());
         self.is_stirred |= self.caches.is_due(outlook.trackers);
-        if !strong.news.is_wanted() {
-            self.feeds.drop_messages(&strong.subscriptions);
+        if !strong.news().is_wanted() {
+            self.feeds.drop_messages(strong.subscriptions());
         }
         self.answer_guests(outlook, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
@@ -222,7 +222,7 @@ impl Shards {
         }
         self.relays.run_timers(now, &self.timing);
         self.take_events(now, strong, rng);
-        self.feeds.run((now, &self.timing), &mut self.relays, &mut strong.subscriptions);
+        self.feeds.run((now, &self.timing), &mut self.relays, strong.subscriptions_mut());
         self.caches.run(self.me(), &mut self.relays, outlook.trackers);
         self.router.run(&mut bench!(self, now, strong, rng), (reached, outlook.trackers));
         // Run the timers again, because a relay with pending requests pings more often.
@@ -234,7 +234,7 @@ impl Shards {
     fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
         let has_routed = strong.has_routed();
         let (me, Some(plan)) = (self.me(), &self.plan) else { return };
-        self.feeds.list(me, (plan, &self.owners), &strong.subscriptions);
+        self.feeds.list(me, (plan, &self.owners), strong.subscriptions());
         let is_needed =
             plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
         for shard in plan.shards.iter().filter(|_| is_needed) {

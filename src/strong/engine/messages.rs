@@ -10,7 +10,7 @@ use crate::{
     },
     message::{Message, Waited, decode_replies},
     protocol18,
-    pubsub::{notices::Interest, tracked::Tracked},
+    pubsub::notices::Interest,
     replication::snapshots::Content,
     request_id::{Guest, RequestId},
     shard::{
@@ -21,7 +21,7 @@ use crate::{
     turn::Turn,
 };
 use base::{
-    members::Map,
+    members::{Map, Votes},
     probe::{Flaw, Hook, flawed, reached},
     record::NodeId,
     rng::Rng,
@@ -55,6 +55,12 @@ pub enum Heard {
 
 /// The links to other members.
 impl Engine {
+    /// Returns the members to which this node's outgoing link is up.
+    #[inline]
+    pub const fn connected(&self) -> Votes {
+        self.connected
+    }
+
     /// Handles this node's outgoing link to a member coming up.
     pub fn on_connected(&mut self, member: NodeId) {
         self.connected.add(member);
@@ -454,10 +460,15 @@ impl Engine {
         self.leader.as_mut()?.origins.poll()
     }
 
-    /// Returns the notices about cached keys that this leader has for origin nodes.
+    /// Returns the origin nodes that have unsent notices about cached keys.
     #[inline]
-    pub fn tracked(&mut self) -> UnsentNotices<'_> {
-        UnsentNotices(self.leader.as_mut().map(|leader| &mut leader.origins.tracked))
+    pub fn unnotified(&self) -> impl Iterator<Item = Guest> {
+        self.leader.iter().flat_map(|leader| leader.origins.tracked.unnotified())
+    }
+
+    /// Returns the unsent notices for an origin node, with their serial number.
+    pub fn poll_notices(&mut self, origin: Guest) -> Option<(u64, Vec<u8>)> {
+        self.leader.as_mut()?.origins.tracked.take(origin)
     }
 
     /// Returns the hashes of the keys that origin nodes have used since the last call. `is_wanted` says whether to keep
@@ -642,23 +653,6 @@ impl Engine {
     pub fn on_disaster(&mut self, all_have_what_was_synced: bool) {
         let is_whole = all_have_what_was_synced || flawed(Flaw::ServesUnsure);
         self.shard.synced_in = is_whole.then(|| self.log.raft.term());
-    }
-}
-
-/// The notices about cached keys that are not sent yet. Only a leader has any.
-#[derive(Debug)]
-pub struct UnsentNotices<'a>(Option<&'a mut Tracked>);
-
-impl UnsentNotices<'_> {
-    /// Returns the origin nodes that have unsent notices.
-    #[inline]
-    pub fn owed(self) -> impl Iterator<Item = Guest> {
-        self.0.into_iter().flat_map(|tracked| tracked.unnotified())
-    }
-
-    /// Returns the unsent notices for an origin node, with their serial number.
-    pub fn take(self, origin: Guest) -> Option<(u64, Vec<u8>)> {
-        self.0?.take(origin)
     }
 }
 

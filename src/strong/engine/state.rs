@@ -11,7 +11,7 @@ use crate::{
     pubsub::{backlog::Backlog, events::News, subscriptions::Subscriptions},
     replication::{
         disk::Disk,
-        log_reader::LogReader,
+        log_reader::{LogRead, LogReader},
         raft_log::RaftLog,
         snapshots::{Content, SnapshotSends},
     },
@@ -41,31 +41,32 @@ const SILENCES_UNTIL_STUCK: u64 = 4;
 pub struct Engine {
     pub(super) log: RaftLog,
     pub(super) disk: Disk,
-    pub log_reader: LogReader,
+    pub(super) log_reader: LogReader,
     pub(super) snapshots: SnapshotSends,
     pub(super) sessions: Sessions,
     /// Present while this node leads, as of the last call of [`Engine::follow_role`].
     pub(super) leader: Option<Box<Leader>>,
     pub(super) shard: Shard,
     pub(super) post: Post,
-    pub lua: lua::Engine,
-    pub subscriptions: Subscriptions,
-    pub news: News,
-    pub hooks: Hooks,
+    pub(super) lua: lua::Engine,
+    pub(super) subscriptions: Subscriptions,
+    pub(super) news: News,
+    pub(super) hooks: Hooks,
 
     /// Whether databases 1 and 2 are strong databases too.
-    pub all_are_strong: bool,
-    /// Whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables are
-    /// then valid for local reads.
-    pub is_new: bool,
+    pub(super) all_are_strong: bool,
+    /// See [`Engine::set_new`].
+    pub(super) is_new: bool,
     /// The members to which this node's outgoing link is up.
-    pub connected: Votes,
+    pub(super) connected: Votes,
     /// Whether work is left over that can continue at once, in another turn.
     pub(super) wants_turn: bool,
     /// Number of expired keys that this node has deleted.
-    pub expired: u64,
-    /// Number of elections that this node has started, not counting pre-votes, and the term of the last one.
-    pub elections: (Count, Term),
+    pub(super) expired: u64,
+    /// Number of elections that this node has started, not counting pre-votes.
+    elections: Count,
+    /// The term of the last election that this node has started.
+    stood_in: Term,
     /// The last term in which this node had a leader that served requests.
     served_in: Option<Term>,
     /// Since when this node has had no leader, although it is connected to a quorum of the committed configuration.
@@ -104,7 +105,8 @@ impl Engine {
             connected: Votes::default(),
             wants_turn: false,
             expired: 0,
-            elections: Default::default(),
+            elections: Count::default(),
+            stood_in: Term::default(),
             served_in: None,
             leaderless_since: None,
         }
@@ -156,6 +158,27 @@ impl Engine {
     pub fn learn_map(&mut self, map: &Map) {
         self.log.raft.learn_map(map);
     }
+
+    /// Sets whether the initial import is not done, and this node neither has keys nor has lost any. Its empty tables
+    /// are then valid for local reads.
+    #[inline]
+    pub const fn set_new(&mut self, is_new: bool) {
+        self.is_new = is_new;
+    }
+
+    /// Sets whether databases 1 and 2 are strong databases too.
+    pub const fn set_all_strong(&mut self, all_are_strong: bool) {
+        self.all_are_strong = all_are_strong;
+    }
+
+    #[inline]
+    pub const fn hooks(&self) -> Hooks {
+        self.hooks
+    }
+
+    pub const fn hooks_mut(&mut self) -> &mut Hooks {
+        &mut self.hooks
+    }
 }
 
 /// The end of a turn.
@@ -168,7 +191,7 @@ impl Engine {
         self.log.on_turn(turn);
 
         // Requests run on the newest state, and in time for Raft to send their entry in this turn.
-        let was_importing = self.founds();
+        let was_importing = self.imports();
         self.log.raft.advance();
         self.follow_log(turn);
         self.sessions.follow_leader(&self.log, &mut self.post);
@@ -181,7 +204,7 @@ impl Engine {
         self.watch_majority(turn.now.mono);
         // Ask for another turn, because no other event may trigger one for this work.
         self.wants_turn |=
-            (self.founds() && !was_importing) || (self.log.is_serving() && !was_serving);
+            (self.imports() && !was_importing) || (self.log.is_serving() && !was_serving);
         self.sessions.advance(turn, &self.log, &mut self.lua);
         self.sessions.follow_leader(&self.log, &mut self.post);
         self.send_messages(turn);
@@ -308,10 +331,10 @@ impl Engine {
         match message.body {
             Body::Campaign(Campaign { is_pre_vote: true, .. }) => reached(Hook::PreVoteSent),
             Body::Campaign(_)
-                if std::mem::replace(&mut self.elections.1, message.term) < message.term =>
+                if std::mem::replace(&mut self.stood_in, message.term) < message.term =>
             {
                 reached(Hook::Stood);
-                self.elections.0.add();
+                self.elections.add();
             }
             Body::Stand => reached(Hook::TransferSent),
             Body::Vote(Vote { is_pre_vote: true, is_granted: false, .. }) => {
@@ -335,7 +358,7 @@ impl Engine {
 
     /// Whether this node is the leader and still has import entries to append.
     #[inline]
-    pub fn founds(&self) -> bool {
+    pub fn imports(&self) -> bool {
         let is_left = |leader: &Leader| leader.importer.is_none_or(|importer| !importer.is_done());
         !self.log.import().is_done()
             && self.current_leader().is_some_and(is_left)
@@ -352,7 +375,7 @@ impl Engine {
 
     /// Appends the next import entry, unless too much of the log is uncommitted or not durable. `highest` is a version
     /// above all that this node has promised.
-    pub fn found(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
+    pub fn import_next(&mut self, store: &Store, highest: Version, rng: &mut Rng) {
         let has_room = self.log.unsettled_size() <= self.log.limits.entries_window;
         let Some(leader) = self.leader.as_mut().filter(|_| has_room) else { return };
         let highest = highest.max(store.strong.version());
@@ -398,6 +421,12 @@ impl Engine {
     /// Handles the completion of all writes that were handed to the disk.
     pub fn on_written(&mut self, now: Instant, rng: &mut Rng) {
         self.disk.on_written(now, &mut self.log, rng);
+    }
+
+    /// Returns the chunk of the log that the disk should read for a follower that is far behind.
+    #[inline]
+    pub const fn poll_log_read(&mut self) -> Option<LogRead> {
+        self.log_reader.poll_read()
     }
 
     pub fn on_log_read(&mut self, chunk: &log::Chunk) {
@@ -499,6 +528,12 @@ impl Engine {
         self.log.committed()
     }
 
+    /// Whether databases 1 and 2 are strong databases too.
+    #[inline]
+    pub const fn all_are_strong(&self) -> bool {
+        self.all_are_strong
+    }
+
     /// Whether databases 1 and 2 were strong databases according to the log.
     pub const fn were_all_strong(&self) -> bool {
         self.disk.were_all_strong
@@ -593,6 +628,16 @@ impl Engine {
         self.log.raft.size_after(Index(0))
     }
 
+    /// Returns the number of expired keys that this node has deleted.
+    pub const fn expired(&self) -> u64 {
+        self.expired
+    }
+
+    /// Returns the number of elections that this node has started, not counting pre-votes.
+    pub const fn elections(&self) -> u64 {
+        self.elections.get()
+    }
+
     pub const fn digests(&self) -> &Digests {
         &self.log.digests
     }
@@ -600,9 +645,36 @@ impl Engine {
 
 /// The parts that the node's clients use directly.
 impl Engine {
+    #[inline]
+    pub const fn lua(&self) -> &lua::Engine {
+        &self.lua
+    }
+
+    #[inline]
+    pub const fn lua_mut(&mut self) -> &mut lua::Engine {
+        &mut self.lua
+    }
+
+    pub const fn subscriptions(&self) -> &Subscriptions {
+        &self.subscriptions
+    }
+
+    pub const fn subscriptions_mut(&mut self) -> &mut Subscriptions {
+        &mut self.subscriptions
+    }
+
     /// Requests another turn, to send subscription changes that were made at the end of this one.
     pub const fn on_late_subscriptions(&mut self) {
         self.wants_turn = true;
+    }
+
+    #[inline]
+    pub const fn news(&self) -> &News {
+        &self.news
+    }
+
+    pub const fn news_mut(&mut self) -> &mut News {
+        &mut self.news
     }
 
     /// Returns the entries that were committed since the last call, and this node's id and incarnation for

@@ -25,7 +25,7 @@ pub struct LogRead {
 }
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct LogReader {
+pub(crate) struct LogReader {
     /// Maps an index to a cursor on disk. No log entry with that index or a higher one comes before the cursor.
     bookmarks: BTreeMap<Index, Cursor>,
     state: State,
@@ -67,7 +67,7 @@ impl LogReader {
     }
 
     #[inline]
-    pub const fn poll_read(&mut self) -> Option<LogRead> {
+    pub(crate) const fn poll_read(&mut self) -> Option<LogRead> {
         let State::Wanted(search, read) = self.state else { return None };
         self.state = State::Reading(Some(search));
         Some(read)

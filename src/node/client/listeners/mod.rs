@@ -64,7 +64,7 @@ impl Listeners {
         strong: &mut Engine,
         reply: &mut ReplyWriter<'_>,
     ) -> Done {
-        let done = self.subscribers.begin((caller, until), wish, &mut strong.subscriptions, reply);
+        let done = self.subscribers.begin((caller, until), wish, strong.subscriptions_mut(), reply);
         self.on_changed(strong);
         done
     }
@@ -78,7 +78,7 @@ impl Listeners {
         strong: &mut Engine,
     ) -> bool {
         let requests = (requests, strong.is_sharded());
-        let waits = self.subscribers.announce(caller, requests, &mut strong.subscriptions);
+        let waits = self.subscribers.announce(caller, requests, strong.subscriptions_mut());
         self.on_changed(strong);
         waits
     }
@@ -90,7 +90,7 @@ impl Listeners {
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
-        let told = self.subscribers.begin_transaction(exec, strong.news.guest, requests);
+        let told = self.subscribers.begin_transaction(exec, strong.news().guest, requests);
         self.on_changed(strong);
         told
     }
@@ -100,7 +100,7 @@ impl Listeners {
         if self.subscribers.is_announced(link) {
             strong.on_late_subscriptions();
         }
-        let held = self.subscribers.end_transaction(link, &mut strong.subscriptions);
+        let held = self.subscribers.end_transaction(link, strong.subscriptions_mut());
         self.on_changed(strong);
         held
     }
@@ -120,7 +120,7 @@ impl Listeners {
     /// Drops the subscriptions and tracking of a connection that is closed or reset.
     pub(crate) fn forget(&mut self, link: LinkId, strong: &mut Engine) {
         if self.is_on() {
-            self.subscribers.forget(link, &mut strong.subscriptions);
+            self.subscribers.forget(link, strong.subscriptions_mut());
             self.trackers.forget(link);
             self.on_changed(strong);
         }
@@ -133,7 +133,7 @@ impl Listeners {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        self.subscribers.close_forbidden(now, &mut strong.subscriptions, table);
+        self.subscribers.close_forbidden(now, strong.subscriptions_mut(), table);
         self.on_changed(strong);
     }
 
@@ -160,13 +160,13 @@ impl Listeners {
         mut shards: Option<Abroad<'_>>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
-        let has_gap = strong.news.poll_gap() && !flawed(Flaw::SilentGap);
+        let has_gap = strong.news_mut().poll_gap() && !flawed(Flaw::SilentGap);
 
         self.gives_up_at = (!strong.follows_log())
             .then(|| self.gives_up_at.unwrap_or(now.mono + copies.timing.request));
         let is_cut_off = self.gives_up_at.is_some_and(|at| at <= now.mono);
         if has_gap || is_cut_off {
-            self.subscribers.close_all(now, &mut strong.subscriptions, table);
+            self.subscribers.close_all(now, strong.subscriptions_mut(), table);
             self.trackers.on_gap(strong, table);
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
@@ -181,9 +181,9 @@ impl Listeners {
         if is_due && copies.strong.is_progressing(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
         }
-        self.subscribers.end_overdue(now, &mut copies.strong.subscriptions, table);
+        self.subscribers.end_overdue(now, copies.strong.subscriptions_mut(), table);
         let until = now.mono + copies.timing.request;
-        self.subscribers.watch_places((now, until), &mut copies.strong.subscriptions, table);
+        self.subscribers.watch_places((now, until), copies.strong.subscriptions_mut(), table);
         self.trackers.end_turn(tracked_max, copies.strong, table);
         self.on_changed(copies.strong);
     }
@@ -217,7 +217,7 @@ impl Listeners {
                     self.trackers.on_change(&change, relayed.or(author), strong, table)
                 }
                 Item::Heard(number) => {
-                    let counts = &mut strong.subscriptions;
+                    let counts = strong.subscriptions_mut();
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.retain(|_| flawed(Flaw::DeliversTwice));
                     self.subscribers.confirm(number, table);
@@ -229,10 +229,10 @@ impl Listeners {
                     relayed.into_iter().for_each(|link| self.trackers.track(link, key, None))
                 }
                 Item::Subscribes(link, name) => {
-                    let counts = &mut strong.subscriptions;
+                    let counts = strong.subscriptions_mut();
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.clear();
-                    let counts = &mut strong.subscriptions;
+                    let counts = strong.subscriptions_mut();
                     self.subscribers.carry_out((link, name), (me, until), counts, table);
                     strong.on_late_subscriptions();
                 }
@@ -241,7 +241,7 @@ impl Listeners {
         if flawed(Flaw::DeliversByChannel) {
             messages.sort_by_key(|message| message.channel);
         }
-        self.subscribers.deliver(now, (me, me), &messages, &mut strong.subscriptions, table);
+        self.subscribers.deliver(now, (me, me), &messages, strong.subscriptions_mut(), table);
         if let Some(Feeds { merge, me, .. }) = feeds.filter(|feeds| feeds.merge.is_on()) {
             merge.on_reached(*me, strong.applied().index);
             self.subscribers.hand_out_merged((now, until), (*me, merge), strong, table);
@@ -249,7 +249,7 @@ impl Listeners {
     }
 
     fn on_changed(&mut self, strong: &mut Engine) {
-        strong.news.want(self.is_on(), self.trackers.wants_authors());
+        strong.news_mut().want(self.is_on(), self.trackers.wants_authors());
         self.gives_up_at = self.gives_up_at.filter(|_| self.is_on());
     }
 }

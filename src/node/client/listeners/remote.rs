@@ -36,7 +36,7 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         let (counts, looks_at_all) =
-            (&mut strong.subscriptions, std::mem::take(&mut feeds.outage.is_due));
+            (strong.subscriptions_mut(), std::mem::take(&mut feeds.outage.is_due));
         if std::mem::take(&mut feeds.merge.has_gap) {
             self.close_all_merged(now, counts, table);
         }
@@ -64,7 +64,7 @@ impl Subscribers {
         while let Some(next) = merge.next(self.first_open()) {
             match next {
                 _ if std::mem::take(&mut merge.has_gap) => {
-                    self.close_all_merged(now, &mut strong.subscriptions, table)
+                    self.close_all_merged(now, strong.subscriptions_mut(), table)
                 }
                 Next::Confirm(number) => self.confirm(number, table),
                 Next::Deliver(shard, notes) => {
@@ -88,19 +88,19 @@ impl Subscribers {
                 messages.push(message);
                 continue;
             }
-            self.deliver(now, (shard, me), &messages, &mut strong.subscriptions, table);
+            self.deliver(now, (shard, me), &messages, strong.subscriptions_mut(), table);
             messages.clear();
             if let Some(released) = Released::decode(note) {
                 self.on_released(shard, released);
             } else if let Some(Listening::Subscribes(name)) = Listening::decode(note)
                 && let Some(link) = Address::link_in(name)
             {
-                let counts = &mut strong.subscriptions;
+                let counts = strong.subscriptions_mut();
                 self.carry_out((link, name), (shard, until), counts, table);
                 strong.on_late_subscriptions();
             }
         }
-        self.deliver(now, (shard, me), &messages, &mut strong.subscriptions, table);
+        self.deliver(now, (shard, me), &messages, strong.subscriptions_mut(), table);
     }
 }
 
@@ -114,7 +114,7 @@ impl Trackers {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        let mut unsure = BTreeSet::from_iter(strong.news.take_relayed());
+        let mut unsure = BTreeSet::from_iter(strong.news_mut().take_relayed());
         unsure.retain(|_| !flawed(Flaw::TrustsRelayedReads));
         for Lapse { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
