@@ -36,7 +36,7 @@ impl Node {
             cluster: self.members.cluster_id(),
             member: self.members.me(),
             incarnation: self.incarnation(),
-            guest: self.strong.news().guest.map_or(0, |guest| guest.0),
+            guest: self.strong.events().origin.map_or(0, |guest| guest.0),
             request: None,
         }
     }
@@ -73,7 +73,9 @@ impl Node {
                 .is_some_and(|peer| peer.stream.cursor.incarnation == busy.incarnation);
         if is_member {
             self.be_patient(now.mono, Votes::from_iter([busy.member]));
-            self.with_strong(now, |strong, turn| strong.on_busy(turn, busy.member, busy.request));
+            self.with_strong(now, |strong, turn| {
+                strong.handle_busy(turn, busy.member, busy.request)
+            });
             self.peers.busy_until = now.mono + self.setup.timing.silence;
             self.postpone_for_member(now);
         }
@@ -89,7 +91,7 @@ impl Node {
     /// Reports that the previous turn took longer than a heartbeat. The driver calls this first in the next turn.
     pub fn handle_long_turn(&mut self, now: Now) {
         let now = self.peers.clock.read(now);
-        let until = self.with_strong(now, Engine::on_long_turn);
+        let until = self.with_strong(now, Engine::handle_long_turn);
         self.be_patient(until, self.members.peers().collect());
         if let Some(shards) = &mut self.shards {
             shards.on_long_turn(now.mono);

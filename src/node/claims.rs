@@ -51,7 +51,7 @@ impl Claims<'_> {
     /// Whether this node knows that the leader has registered this client as blocked.
     #[must_use]
     pub fn is_waiting(&self, link: LinkId) -> bool {
-        self.strong.is_waiting(link)
+        self.strong.is_blocked(link)
     }
 
     /// Whether this node may hold tombstones or expired records at or below its GC watermark, while no sweep is in

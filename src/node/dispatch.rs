@@ -11,7 +11,7 @@ use crate::{
     peers::{Peer, hangup::Hangup, inbound::prefetch},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
-    strong::Heard,
+    strong::Notification,
     wire::{
         self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },
@@ -60,7 +60,7 @@ impl Node {
             self.peers.owe_ack(from, &self.replica.group_commit);
         }
         if let Some(from) = open.poll_delayed(now.mono, self.setup.timing.heartbeat) {
-            self.with_strong(now, |strong, turn| strong.on_receiving(turn, from));
+            self.with_strong(now, |strong, turn| strong.handle_receiving(turn, from));
         }
     }
 
@@ -231,7 +231,7 @@ impl Node {
         Ok(())
     }
 
-    /// See [`crate::strong::Engine::on_frame`].
+    /// See [`crate::strong::Engine::handle_frame`].
     fn on_strong(
         &mut self,
         now: Now,
@@ -239,10 +239,12 @@ impl Node {
         part: (bool, &[u8]),
     ) -> Result<(), Hangup> {
         self.note_links();
-        let heard = self.with_strong(now, |strong, turn| strong.on_frame(turn, from, part));
+        let heard = self.with_strong(now, |strong, turn| strong.handle_frame(turn, from, part));
         match heard.map_err(Hangup::Strong)? {
-            Heard::Busy(span) => self.be_patient(now.mono + span, Votes::from_iter([from.0])),
-            Heard::Limit(limit, policy) => {
+            Notification::Busy(span) => {
+                self.be_patient(now.mono + span, Votes::from_iter([from.0]))
+            }
+            Notification::Limit(limit, policy) => {
                 if self.capacity.lowest.on_heard(
                     now.mono,
                     (limit, policy),
@@ -251,8 +253,8 @@ impl Node {
                     self.capacity.eviction.due_at = Some(now.mono);
                 }
             }
-            Heard::Nothing => {}
-            Heard::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
+            Notification::Nothing => {}
+            Notification::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
         }
         Ok(())
     }
@@ -260,7 +262,7 @@ impl Node {
     /// Whether this node merges the old (pre-Raft) table that a peer starts to send. The tables of members that may
     /// have lost data count only in a disaster recovery start.
     fn takes_old_table(&self, of: &Peer) -> bool {
-        !self.strong.founding().is_done()
+        !self.strong.import().is_done()
             && (self.cluster.is_waiting() || (self.strong.imports() && of.votes))
     }
 

@@ -43,7 +43,7 @@ impl Node {
         self.strong.recover(part, &mut self.replica.store.strong);
         self.replica.old.drop_before(
             &mut self.replica.store,
-            self.strong.founding().next_slot,
+            self.strong.import().next_slot,
             u32::MAX,
         );
     }
@@ -56,7 +56,7 @@ impl Node {
         if self.members.len() == 1 {
             self.strong.adopt_backup(&self.replica.store.strong);
             if found.loss != Loss::None {
-                self.strong.on_disaster(found.loss == Loss::Tail && !found.disaster);
+                self.strong.handle_disaster_recovery(found.loss == Loss::Tail && !found.disaster);
                 self.mark_strong(now, Mark::Accepted);
             }
         }
@@ -119,7 +119,7 @@ impl Node {
         let held = self.replica.group_commit.holds_peers();
         self.replica.group_commit.on_durable(batch);
         self.checkpoint.on_durable(batch);
-        self.strong.on_written(now.mono, &mut self.rng);
+        self.strong.handle_written(now.mono, &mut self.rng);
         self.admin.observer.on_durable(now);
         if held && !self.replica.group_commit.holds_peers() {
             let dialed = self.peers.iter().filter_map(|peer| peer.links.dialed());
@@ -153,7 +153,7 @@ impl Node {
             tracing::warn!("{error}; a member that needs this part of the log gets a snapshot");
             Chunk::default()
         });
-        self.strong.on_log_read(&chunk);
+        self.strong.handle_log_read(&chunk);
     }
 
     /// Returns true once, when a node that had lost data has recovered as much of it as its peers have.
@@ -177,7 +177,7 @@ impl Node {
             && (self.strong.raft().term().0 > 0 || !self.replica.old.may_go_back());
         if self.strong.has_unwritten() {
             self.supersede();
-            self.replica.group_commit.log_with(|room, out| self.strong.write(room, out));
+            self.replica.group_commit.log_with(|room, out| self.strong.poll_write(room, out));
         }
         if self.replica.group_commit.gathered() == 0
             && !(may_rotate && self.checkpoint.wants_segment())
@@ -224,7 +224,7 @@ impl Node {
         }
         self.slice.clear();
         if self.checkpoint.takes_entries()
-            && self.strong.write_checkpoint(
+            && self.strong.poll_checkpoint(
                 &mut self.replica.store.strong,
                 self.setup.limits.checkpoint_slice,
                 &mut self.slice,

@@ -77,7 +77,7 @@ impl Node {
 
     /// Like `drop_link`, for a link that `member` has dialed.
     pub(crate) fn drop_inbound(&mut self, now: Now, member: NodeId, link: LinkId) {
-        self.strong.on_silenced(now.mono, member, &mut self.rng);
+        self.strong.handle_inbound_closed(now.mono, member, &mut self.rng);
         self.drop_link(link);
     }
 
@@ -95,7 +95,7 @@ impl Node {
                     self.peers.get_mut(from).filter(|p| p.links.accepted() == Some(link))
                 {
                     peer.links.replace_accepted(None);
-                    self.strong.on_silenced(now.mono, from, &mut self.rng);
+                    self.strong.handle_inbound_closed(now.mono, from, &mut self.rng);
                     self.capacity.eviction.current.retract(from);
                     self.replica.watermarks.on_link_lost(from);
                     self.on_link_changed(now, from);

@@ -66,7 +66,7 @@ pub use crate::{
     node::Node,
     numbering::StrongDatabases,
     replica::{checkpoint::ImagePart, hlc_ms},
-    strong::{Guest, LogRead, RequestId, RequestWatcher, Sender},
+    strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender},
 };
 
 pub mod backup;

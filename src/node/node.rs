@@ -423,7 +423,7 @@ impl Node {
     /// Returns the last committed entry that is applied to the tables. Returns `None` unless the tables match the log
     /// and its initial import (the founding) is complete.
     pub fn raft_applied(&self) -> Option<raft::Position> {
-        self.strong.has_copy().then(|| self.strong.applied())
+        self.strong.has_all_keys().then(|| self.strong.applied())
     }
 
     /// Returns the number of bytes that the slowest peer has not acknowledged.

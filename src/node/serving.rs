@@ -19,7 +19,7 @@ use crate::{
     peers::hangup::Hangup,
     reply_to::ReplyTo,
     sentinel::Credentials,
-    strong::Ending,
+    strong::Unblock,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -157,7 +157,7 @@ impl Node {
     /// is in progress. It must be 0, since memory that is counted twice is never available again.
     #[must_use]
     pub fn miscounted(&self) -> usize {
-        self.strong.left_over() + self.quorum.left_over() + self.clients.table.miscounted()
+        self.strong.miscounted() + self.quorum.left_over() + self.clients.table.miscounted()
     }
 
     /// Returns the view that the checks of simulations read between turns.
@@ -234,7 +234,7 @@ impl Node {
         let sent_first_line = !was_undecided && table.current().connection.is_undecided();
         table.end_run(now);
         if matches!(input, Input::Eof | Input::Shutdown) && table.get(link).is_some() {
-            self.strong.end_wait(link, Ending::Left, &self.replica.store.strong);
+            self.strong.end_block(link, Unblock::Left, &self.replica.store.strong);
         }
         if sent_first_line {
             self.clients.pauses.expect(now, link, table);
@@ -304,7 +304,7 @@ impl Node {
         let Some((takes_more, end)) = self.clients.table.consume(link, count) else { return };
         self.admin.stats.traffic.on_sent(count);
         if takes_more {
-            self.strong.unblock(link);
+            self.strong.resume(link);
         }
         if let Some(action) = end {
             self.forget_client(link);

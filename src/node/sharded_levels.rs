@@ -58,7 +58,8 @@ impl Node {
         now: Now,
         work: impl FnOnce(&mut Levels, &mut Bench<'_>) -> T,
     ) -> Option<T> {
-        let is_fit = self.votes() && self.strong.has_copy() && self.peers.service == Service::Full;
+        let is_fit =
+            self.votes() && self.strong.has_all_keys() && self.peers.service == Service::Full;
         let ((count, size), limits) = (self.quorum.load(), &self.setup.limits);
         let is_busy =
             self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;

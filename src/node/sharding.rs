@@ -109,7 +109,7 @@ impl Node {
         if self.shards.is_none() {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
-            self.strong.news_mut().guest = Some(Guest(name));
+            self.strong.events_mut().origin = Some(Guest(name));
             self.shards = Some(Box::new(Shards::new(
                 name,
                 self.setup.slots,
@@ -140,7 +140,7 @@ impl Node {
         if self.shards.is_some() {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.admin.observer.settings);
-            if let Some(used) = self.strong.take_used_by_guests(is_wanted) {
+            if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
                 self.capacity.usage.on_told(&self.replica.store, &used);
             }
         }
@@ -187,8 +187,8 @@ impl Node {
     /// Handles SHARDS RECOVER: lets this node's shard continue despite its current rollback to an older state, if there
     /// is one.
     pub(crate) fn recover_shard(&mut self) -> Result<(), &'static str> {
-        self.strong.hosts().ok_or(NOT_THE_LEADER)?;
-        self.shards.iter_mut().for_each(|shards| shards.accept(self.strong.setback()));
+        self.strong.serving_term().ok_or(NOT_THE_LEADER)?;
+        self.shards.iter_mut().for_each(|shards| shards.accept(self.strong.rollback()));
         Ok(())
     }
 

@@ -57,7 +57,8 @@ impl Node {
     pub(crate) fn log_users(&mut self, now: Now) {
         self.read_changed_users(now);
         let logged = self.replica.store.strong.logged_layout().map(|(_, layout)| layout);
-        let leads = |it: &&Arc<Layout>| it.me == ShardId::FIRST && self.strong.hosts().is_some();
+        let leads =
+            |it: &&Arc<Layout>| it.me == ShardId::FIRST && self.strong.serving_term().is_some();
         let layout = logged.filter(leads).cloned();
         let Some(shards) = &mut self.shards else { return };
         if let Some(layout) = &layout {

@@ -249,7 +249,7 @@ impl Node {
     pub(crate) fn evict(&mut self, now: Now) {
         let (store, own) = (&self.replica.store, &self.admin.observer.settings);
         if let Some(limit) = self.capacity.lowest.poll_untold(now.mono, store, own) {
-            self.strong.tell_limit(limit, own.policy);
+            self.strong.send_memory_limit(limit, own.policy);
         }
         let settings = &self.capacity.lowest.applied_to(now.mono, own);
         if !self.capacity.eviction.begin(now, store, settings) {
@@ -313,9 +313,9 @@ impl Node {
 
 /// The strong databases.
 impl Node {
-    /// See [`Engine::mark`].
+    /// See [`Engine::set_mark`].
     pub(crate) fn mark_strong(&mut self, now: Now, mark: Mark) {
-        self.with_strong(now, |strong, turn| strong.mark(turn, mark));
+        self.with_strong(now, |strong, turn| strong.set_mark(turn, mark));
     }
 
     /// Starts the strong databases, once the cluster is bootstrapped and this node knows whether it has lost data.
@@ -325,7 +325,7 @@ impl Node {
     }
 
     fn end_turn_of_strong(&mut self, now: Now) {
-        let is_new = !self.strong.founding().is_done()
+        let is_new = !self.strong.import().is_done()
             && if self.cluster.is_bootstrapped() {
                 self.votes() && !self.replica.holds(Db::STRONG)
             } else {
@@ -340,7 +340,7 @@ impl Node {
         if self.strong.imports() && self.votes() {
             self.run_founding();
         }
-        self.capacity.usage.take_untold(|keys| self.strong.tell_used(keys));
+        self.capacity.usage.take_untold(|keys| self.strong.send_used_keys(keys));
         self.run_strong(now);
         if flawed(Flaw::InvalidatesEarly) {
             self.run_listeners(now);
@@ -358,7 +358,7 @@ impl Node {
         if self.clients.listeners.is_on() {
             self.run_listeners(now);
         }
-        self.strong.take_frames(|to, is_answer, frames| {
+        self.strong.poll_frames(|to, is_answer, frames| {
             let Some(peer) = self.peers.get_mut(to) else { return };
             move_bytes(
                 frames,
@@ -375,7 +375,7 @@ impl Node {
         if self.can_drop_old_records()
             && self.replica.old.drop_before(
                 &mut self.replica.store,
-                self.strong.founding().next_slot,
+                self.strong.import().next_slot,
                 SLOTS_PER_TURN,
             )
         {
@@ -389,7 +389,7 @@ impl Node {
 
     /// Whether the old (pre-Raft) table has records that are also committed and durable in this node's Raft log.
     pub(crate) fn can_drop_old_records(&self) -> bool {
-        self.replica.old.dropped() < self.strong.founding().next_slot
+        self.replica.old.dropped() < self.strong.import().next_slot
             && self.strong.is_whole()
             && self.strong.applied().index <= self.strong.raft().durable()
     }
@@ -397,7 +397,7 @@ impl Node {
     /// On a leader, imports the old (pre-Raft) table into the log. It first merges the tables of at least one member of
     /// every majority, so that the result has every acknowledged write.
     fn run_founding(&mut self) {
-        let heard = self.strong.followers_heard().among(self.peers.voting());
+        let heard = self.strong.acknowledging_followers().among(self.peers.voting());
         let shown = self
             .peers
             .iter()
@@ -406,7 +406,7 @@ impl Node {
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
         let needs_none = self.cluster.has_bootstrapped_empty()
-            || self.strong.founding().next_slot >= self.setup.slots;
+            || self.strong.import().next_slot >= self.setup.slots;
         if needs_none || self.peers.quorums.is_covered(sources) || planted(Mutant::OldTableOfOne) {
             return self.strong.import_next(
                 &self.replica.store,
@@ -471,10 +471,10 @@ impl Node {
                 .connected()
                 .without(live)
                 .iter(self.peers.ids)
-                .for_each(|member| strong.on_disconnected(member));
+                .for_each(|member| strong.handle_disconnected(member));
             live.without(strong.connected())
                 .iter(self.peers.ids)
-                .for_each(|member| strong.on_connected(member));
+                .for_each(|member| strong.handle_connected(member));
         }
     }
 

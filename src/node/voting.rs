@@ -259,7 +259,7 @@ impl Node {
         }
         // All members have agreed to continue from the most up-to-date log.
         if !self.strong.has_recovered() {
-            self.strong.on_disaster(self.cluster.all_have_what_was_synced());
+            self.strong.handle_disaster_recovery(self.cluster.all_have_what_was_synced());
             self.mark_strong(now, Mark::Accepted);
         }
         self.with_cluster(now, |cluster, batch, _| cluster.handle_merged(is_bootstrap, batch));

@@ -8,9 +8,9 @@
 //! tables and an [`Engine`], and runs each turn like this:
 //!
 //! ```text
-//!   submit, on_frame, on_written   requests, messages of other members, completions of the disk
-//!   end_turn                                runs requests, appends and applies entries, retries and fails attempts
-//!   poll_over, take_frames, write     replies, messages for other members, records for the disk
+//!   submit, handle_frame, handle_written     requests, messages of other members, completions of the disk
+//!   end_turn                                 runs requests, appends and applies entries, retries and fails attempts
+//!   poll_finished, poll_frames, poll_write   replies, messages for other members, records for the disk
 //! ```
 //!
 //! An *origin node* is a node of any shard that has a link to this shard's leader, to relay requests or move slots.
@@ -56,15 +56,15 @@ pub use crate::{
     client::{
         attempts::suspect_replies,
         forwarding::Routed,
-        session::{Batch, Ending, Moment, Outcome, Place},
-        spread::Spread,
+        session::{Batch, Moment, Outcome, Place, Unblock},
+        spread::Replication,
         submission::{After, Submission, Ticket},
     },
     count::Count,
     deadlines::Deadlines,
     digests::Digests,
     engine::{
-        messages::Heard,
+        messages::Notification,
         state::{Engine, Lag},
     },
     format::{
@@ -72,19 +72,19 @@ pub use crate::{
         pieces::CHANGE_SIZE_MAX,
         replay::{ChangeCounts, Replay},
     },
-    leader::origins::Said,
-    message::{ReplyList, Waited, name_of_message},
+    leader::origins::Response,
+    message::{BlockProgress, ReplyList, name_of_message},
     pubsub::{
         backlog::{Backlog, Released, Succession, notes_in},
-        events::{Address, Item, News},
+        events::{Address, CommittedEvent, CommittedEvents},
         notices::{Interest, Notice},
         served::Served,
         subscriptions::Subscriptions,
     },
     replication::log_reader::LogRead,
-    request_id::{Guest, RequestId, Sender},
+    request_id::{OriginId, RequestId, Sender},
     shard::{
-        rollback::{Certainty, Setback, unsure},
+        rollback::{Certainty, Rollback, unverified},
         transfer::{Obstacle, Progress, Step, Transfer},
     },
     turn::{Hooks, RequestWatcher, Turn},

@@ -19,7 +19,7 @@ net::messages! {
             incarnation: u64,
             number: u64,
             is_behind: bool,
-            wait: Option<Waited<'a>>,
+            wait: Option<BlockProgress<'a>>,
             requests: &'a [u8],
         } = {
             2 (term, incarnation, number, is_behind, requests as Rest)
@@ -27,8 +27,8 @@ net::messages! {
             10 (term, incarnation, number, is_behind, wait, requests as Rest)
                 => Message::Forward { term, incarnation, number, is_behind, wait: Some(wait), requests },
         },
-        /// A forwarded blocking command is blocked at the leader. `memo` is the state that it saved when it blocked.
-        11 Waits { incarnation: u64, number: u64, memo: &'a [u8] as Rest },
+        /// A forwarded blocking command is blocked at the leader. `saved` is the state that it saved when it blocked.
+        11 Blocked { incarnation: u64, number: u64, saved: &'a [u8] as Rest },
         /// The reply to a forwarded blocking command is not wanted any more.
         12 Gone { incarnation: u64, number: u64 },
         /// The replies to forwarded requests, for a lagging member: see [`ReplyList`].
@@ -46,9 +46,9 @@ net::messages! {
         /// Added in protocol 19.
         17 Transfer { term: Term, to: Option<NodeId> as Trailing },
         /// The next part of the leader's snapshot with this number, in the format of a checkpoint.
-        6 Copy { term: Term, number: u64, part: &'a [u8] as Rest },
+        6 Snapshot { term: Term, number: u64, part: &'a [u8] as Rest },
         /// The follower has received `size` bytes of the snapshot with this number.
-        7 Copied { number: u64, size: u64 },
+        7 SnapshotAck { number: u64, size: u64 },
         /// The follower does not need the snapshot with this number, or can't load it at the moment.
         8 Declined { number: u64 },
         /// The hashes of keys that the clients of a follower have used, u64 each.
@@ -63,17 +63,17 @@ net::messages! {
     /// The state of a blocking command: how long it has been blocked, whether it must stop blocking, and what it saved
     /// when it blocked.
     #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-    pub struct Waited<'a> {
+    pub struct BlockProgress<'a> {
         pub ms: u64,
-        pub is_over: bool,
-        pub memo: Option<&'a [u8]> as BlockState,
+        pub is_expired: bool,
+        pub saved: Option<&'a [u8]> as SavedState,
     }
 }
 
 /// An eviction policy by its name.
 struct PolicyName;
 /// A flag, and then a size and bytes even if the flag is not set.
-struct BlockState;
+struct SavedState;
 /// The numbers of hits and misses, and then each reply preceded by its size.
 pub struct ReplyList;
 
@@ -81,7 +81,7 @@ net::encodings! {
     Policy as PolicyName:
         |policy, out| out.rest(policy.to_string().as_bytes()),
         |fields| str::from_utf8(fields.rest()?).ok()?.parse().ok();
-    Option<&'a [u8]> as BlockState:
+    Option<&'a [u8]> as SavedState:
         |state, out| out.flag(state.is_some()).long(state.unwrap_or_default()),
         |fields| Some(fields.flag()?.then_some(fields.long()?));
     Replies as ReplyList:
@@ -102,7 +102,7 @@ net::encodings! {
 impl Message<'_> {
     /// Whether the message is sent back on the link that its receiver has dialed. Such messages are short.
     pub(crate) const fn is_answer(&self) -> bool {
-        matches!(self, Self::Copied { .. } | Self::Declined { .. } | Self::Receiving)
+        matches!(self, Self::SnapshotAck { .. } | Self::Declined { .. } | Self::Receiving)
     }
 }
 
@@ -126,15 +126,15 @@ pub fn name_of_message(bytes: &[u8]) -> Option<&'static str> {
         },
         Message::Forward { .. } => "Forward",
         Message::Replies { .. } => "Replies",
-        Message::Waits { .. } => "Waits",
+        Message::Blocked { .. } => "Waits",
         Message::Gone { .. } => "Gone",
         Message::Busy { .. } => "Busy",
         Message::Holds { .. } => "Holds",
         Message::Receiving => "Receiving",
         Message::Suggest(_) => "Suggest",
         Message::Transfer { .. } => "Transfer",
-        Message::Copy { .. } => "Snapshot",
-        Message::Copied { .. } => "SnapshotAck",
+        Message::Snapshot { .. } => "Snapshot",
+        Message::SnapshotAck { .. } => "SnapshotAck",
         Message::Declined { .. } => "Declined",
         Message::Used(_) => "Used",
         Message::Limit { .. } => "Limit",
@@ -168,9 +168,9 @@ mod tests {
         let samples = [
             Message::Raft(b"raft"),
             forward(None),
-            forward(Some(Waited { ms: 4, is_over: true, memo: None })),
-            forward(Some(Waited { ms: 4, is_over: false, memo: Some(b"state") })),
-            Message::Waits { incarnation, number, memo: b"state" },
+            forward(Some(BlockProgress { ms: 4, is_expired: true, saved: None })),
+            forward(Some(BlockProgress { ms: 4, is_expired: false, saved: Some(b"state") })),
+            Message::Blocked { incarnation, number, saved: b"state" },
             Message::Gone { incarnation, number },
             Message::Replies { incarnation, number, replies: b"ok" },
             Message::Busy { term },
@@ -179,8 +179,8 @@ mod tests {
             Message::Suggest(b"map"),
             Message::Transfer { term, to: None },
             Message::Transfer { term, to: Some(NodeId(4)) },
-            Message::Copy { term, number, part: b"part" },
-            Message::Copied { number, size: 4 },
+            Message::Snapshot { term, number, part: b"part" },
+            Message::SnapshotAck { number, size: 4 },
             Message::Declined { number },
             Message::Used(b"hashes"),
             Message::Subscriptions { incarnation, number, is_whole: true, counts: b"counts" },

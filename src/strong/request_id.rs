@@ -2,8 +2,8 @@
 
 use base::record::NodeId;
 
-/// The member id that stands for a guest in log entries and `Busy` frames.
-const ENCODED_GUEST: NodeId = NodeId(u16::MAX);
+/// The member id that stands for an origin node in log entries and `Busy` frames.
+const ENCODED_ORIGIN: NodeId = NodeId(u16::MAX);
 
 /// Identifies a batch of requests that a node has sent to a leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -19,12 +19,12 @@ pub enum Sender {
     /// A follower, which forwards on the link between members (L6).
     Follower { member: NodeId, incarnation: u64 },
     /// A node of any shard, which relays on a link between shards (S4).
-    Guest(Guest),
+    Origin(OriginId),
 }
 
 /// A random id that identifies one incarnation of a node across all shards.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Guest(pub u64);
+pub struct OriginId(pub u64);
 
 impl RequestId {
     /// Returns the three numbers that encode the id in a log entry or a `Busy` frame.
@@ -32,7 +32,7 @@ impl RequestId {
     pub const fn to_fields(self) -> (NodeId, u64, u64) {
         match self.sender {
             Sender::Follower { member, incarnation } => (member, incarnation, self.number),
-            Sender::Guest(guest) => (ENCODED_GUEST, guest.0, self.number),
+            Sender::Origin(origin) => (ENCODED_ORIGIN, origin.0, self.number),
         }
     }
 
@@ -40,17 +40,17 @@ impl RequestId {
     #[inline]
     pub const fn from_fields(member: NodeId, incarnation: u64, number: u64) -> Self {
         let sender = match member {
-            ENCODED_GUEST => Sender::Guest(Guest(incarnation)),
+            ENCODED_ORIGIN => Sender::Origin(OriginId(incarnation)),
             _ => Sender::Follower { member, incarnation },
         };
         Self { sender, number }
     }
 
-    /// Returns the follower that has forwarded the batch, or `None` if a guest has relayed it.
+    /// Returns the follower that has forwarded the batch, or `None` if an origin node has relayed it.
     pub const fn follower(self) -> Option<NodeId> {
         match self.sender {
             Sender::Follower { member, .. } => Some(member),
-            Sender::Guest(_) => None,
+            Sender::Origin(_) => None,
         }
     }
 
@@ -58,7 +58,7 @@ impl RequestId {
         Self { sender: Sender::Follower { member, incarnation }, number }
     }
 
-    pub(crate) const fn of_guest(guest: Guest, number: u64) -> Self {
-        Self { sender: Sender::Guest(guest), number }
+    pub(crate) const fn of_origin(origin: OriginId, number: u64) -> Self {
+        Self { sender: Sender::Origin(origin), number }
     }
 }

@@ -60,7 +60,7 @@ impl View<'_> {
     /// Returns the problems to log: resource shortages, a missing leader and problems of shards. The other problems are
     /// logged where they are found.
     pub(crate) fn problems_to_log(&self) -> impl Iterator<Item = (Kind, String)> + use<> {
-        let leader = self.leader_problem().filter(|_| self.strong.founding().is_done());
+        let leader = self.leader_problem().filter(|_| self.strong.import().is_done());
         self.shortages()
             .chain(leader.map(|text| (Kind::NoLeader, text)))
             .chain(self.shard_problems())
@@ -244,7 +244,7 @@ impl View<'_> {
     /// before their deadline is not a problem. A node that has never had a leader is not ready from its start. A
     /// missing majority is reported as a different problem.
     fn leader_problem(&self) -> Option<String> {
-        let (since, is_founded) = (self.stats.leaderless_since?, self.strong.founding().is_done());
+        let (since, is_founded) = (self.stats.leaderless_since?, self.strong.import().is_done());
         let is_late = since + self.setup.timing.request <= self.now.mono || !is_founded;
         if !is_late || !self.cluster.votes() || !self.peers.have_quorum() {
             return None;

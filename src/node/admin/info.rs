@@ -103,7 +103,7 @@ fn clients(view: &View<'_>, text: &mut String) {
     line(text, format_args!("pubsub_clients:{}", view.listeners.subscribers.len()));
     line(text, format_args!("tracking_clients:{}", view.listeners.trackers.len()));
     line(text, format_args!("maxclients:{}", view.observer.settings.clients_max));
-    let (all, until_deleted) = view.strong.awaited_keys();
+    let (all, until_deleted) = view.strong.blocking_keys();
     line(text, format_args!("total_blocking_keys:{all}"));
     line(text, format_args!("total_blocking_keys_on_nokey:{until_deleted}"));
 }
@@ -317,7 +317,7 @@ fn strong(view: &View<'_>, text: &mut String) {
     line(text, format_args!("highest_ballot:{}", view.strong.ballot()));
     line(text, format_args!("operations:{operations}"));
     line(text, format_args!("operations_bytes:{size}"));
-    line(text, format_args!("operations_parked:{}", view.strong.parked()));
+    line(text, format_args!("operations_parked:{}", view.strong.waiting_for_leader()));
 }
 
 /// Writes the fields about the Raft log: the leader, the term and this node's progress.

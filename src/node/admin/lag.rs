@@ -23,7 +23,7 @@ pub(super) struct Behind {
 
 impl Behind {
     pub(super) fn of(peer: &Peer, strong: &Engine) -> Self {
-        let lacks = strong.lacks(peer.id);
+        let lacks = strong.lag(peer.id);
         Self {
             bytes: peer.stream.outbox.len() as u64 + lacks.map_or(0, |lacks| lacks.bytes),
             entries: lacks.map(|lacks| lacks.entries),

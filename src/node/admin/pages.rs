@@ -94,7 +94,7 @@ impl View<'_> {
                 "per_second": self.stats.traffic.rates()[0].round() as u64,
                 "in_progress": self.in_progress.0,
                 "bytes": self.in_progress.1,
-                "waiting_for_leader": self.strong.parked(),
+                "waiting_for_leader": self.strong.waiting_for_leader(),
             },
             "memory": {
                 "data_bytes": capacity::counted(store),

@@ -3,7 +3,7 @@
 use crate::{
     admin::{problems::Kind, view::View},
     shards::Report,
-    strong::Setback,
+    strong::Rollback,
 };
 use base::shards::{Layout, Phase, Plan, ShardId};
 
@@ -16,7 +16,7 @@ impl<'a> View<'a> {
     /// Returns the problems of shards. A missing leader in this node's own shard is reported as a different problem.
     pub(super) fn shard_problems(&self) -> Vec<(Kind, String)> {
         if self.strong.is_forgotten() {
-            return vec![(Kind::ShardBehind, Setback::OF_THIS_CLUSTER.to_owned())];
+            return vec![(Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned())];
         }
         self.shard_report().map(|report| report.problems(false)).unwrap_or_default()
     }

@@ -98,7 +98,7 @@ impl View<'_> {
         line(format_args!("log        {commit} entries committed, {applied} applied here{rest}"));
         line(format_args!(
             "requests   {requests} in progress with {size} bytes, {} waiting for a leader",
-            self.strong.parked()
+            self.strong.waiting_for_leader()
         ));
         for member in members.ids() {
             let name = members.name(member);

@@ -179,7 +179,7 @@ impl Clients {
     ) -> String {
         let state = |at| match at {
             _ if feed.is_monitor(at) => list::State::Monitor,
-            _ if copies.strong.is_waiting(at) || self.waits.has(at) => list::State::Blocked,
+            _ if copies.strong.is_blocked(at) || self.waits.has(at) => list::State::Blocked,
             _ => list::State::Usual,
         };
         list::lines((copies.now, asker), &self.table, state, wanted)
@@ -264,7 +264,7 @@ impl Clients {
         let Self { table, waits, .. } = self;
         Census {
             open: table.count(),
-            blocked: waits.len() + strong.waiting(),
+            blocked: waits.len() + strong.blocked_clients(),
             buffered: table.buffered(),
         }
     }

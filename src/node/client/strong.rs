@@ -46,7 +46,7 @@ pub(crate) fn deliver(
     refusal: impl FnOnce() -> Refusal,
     flush: &mut Option<(LinkId, Ticket)>,
 ) -> bool {
-    let Some((link, batch, replies, outcome)) = strong.poll_over() else { return false };
+    let Some((link, batch, replies, outcome)) = strong.poll_finished() else { return false };
     let failures = match outcome {
         Outcome::Answered => None,
         Outcome::Failed { end, is_in_doubt } => Some(failures(&refusal(), batch, end, is_in_doubt)),
@@ -69,7 +69,7 @@ pub(crate) fn deliver(
         }
         flush.is_none()
     });
-    strong.on_delivered(now.mono, link, is_backed_up);
+    strong.handle_delivered(now.mono, link, is_backed_up);
     if is_backed_up {
         revocation::check_open_requests(link, strong, table);
     }

@@ -20,7 +20,7 @@ impl Unblocks {
     /// Replies to the requests whose target client has been unblocked.
     #[inline]
     pub(crate) fn run(&mut self, strong: &Engine, table: &mut Connections) {
-        for (caller, _) in self.0.extract_if(.., |(_, waiting)| !strong.is_ending_wait(*waiting)) {
+        for (caller, _) in self.0.extract_if(.., |(_, waiting)| !strong.is_unblocking(*waiting)) {
             table.reply(caller, |reply| reply.integer(1));
         }
     }

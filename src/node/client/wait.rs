@@ -22,7 +22,7 @@ use crate::{
     },
     peers::Peers,
     replica::group_commit::GroupCommit,
-    strong::{Engine, Spread},
+    strong::{Engine, Replication},
 };
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
@@ -64,7 +64,7 @@ struct Waiting {
     /// On a leader: the log index up to which a follower must match to hold the strong writes.
     entry: Option<Index>,
     /// How many members are certain to hold the writes that went to other shards.
-    abroad: Option<Spread>,
+    abroad: Option<Replication>,
     marks: Vec<Mark>,
 }
 
@@ -199,7 +199,7 @@ impl Waiting {
             || strong.raft().followers().filter_map(|(_, matched, _)| Some(matched >= self.entry?));
         let of_log = (followers().filter(|has| *has).count().max(sure), followers().count());
         let of_streams = (streams, if wrote.alone && !wrote.is_doubted { usize::MAX } else { 0 });
-        let of_others = |spread: Spread| {
+        let of_others = |spread: Replication| {
             usize::from(if spread.is_synced || self.local.is_none() { spread.others } else { 0 })
         };
         // It is unknown whether the node that ran a relayed write syncs its disk, so WAITAOF does not count that node.
@@ -231,8 +231,10 @@ impl Waits {
         if local.is_some() && replicas > 0 && !copies.synced {
             return table.reply(caller, |writer| writer.error(NOT_SYNCED));
         }
-        let abroad =
-            copies.strong.written_abroad(caller.0).filter(|_| !flawed(Flaw::WaitIgnoresRelayed));
+        let abroad = copies
+            .strong
+            .routed_replication(caller.0)
+            .filter(|_| !flawed(Flaw::WaitIgnoresRelayed));
         let local = local.map(|needed| match abroad {
             Some(_) => Local { needed, holds: Holds::Perhaps },
             None => Local::new(needed, wrote, copies),

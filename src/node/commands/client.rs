@@ -7,7 +7,7 @@ use crate::{
     LinkId,
     client::state::Client,
     conn::{Connection, ReplyMode, Tracking, TrackingMode},
-    strong::Ending,
+    strong::Unblock,
 };
 use base::{
     proto::{Args, integer},
@@ -168,19 +168,19 @@ pub(super) fn unblock<'a>(
 ) -> Outcome<'a> {
     let ending = match &args.get(3).unwrap_or(b"timeout").to_ascii_lowercase()[..] {
         _ if args.len() > 4 => return Err(too_many(args)),
-        b"error" => Ending::Error,
-        b"timeout" => Ending::Timeout,
+        b"error" => Unblock::Error,
+        b"timeout" => Unblock::Timeout,
         _ => return Err(Fixed("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR")),
     };
     let (id, node) = (number(args, 2)? as u64, &mut *call.node);
     let named = node.clients.table.iter().find(|(_, client)| client.connection.id() == id);
     let is_blocked =
-        |link: &LinkId| node.strong.is_waiting(*link) && !node.strong.is_ending_wait(*link);
+        |link: &LinkId| node.strong.is_blocked(*link) && !node.strong.is_unblocking(*link);
     let Some(blocked) = named.map(|(link, _)| link).filter(is_blocked) else {
         reply.integer(0);
         return Ok(());
     };
-    node.strong.end_wait(blocked, ending, &node.replica.store.strong);
+    node.strong.end_block(blocked, ending, &node.replica.store.strong);
     let caller = call.defer_alone(args);
     call.node.clients.unblocks.begin(caller, blocked);
     Ok(())

@@ -14,7 +14,7 @@ use crate::{
     capacity::shortage_for,
     client::entrance::NO_USERS,
     conn::{After, Submission},
-    strong::{Address, Setback, protocol18},
+    strong::{Address, Rollback, protocol18},
 };
 use base::{
     proto::{Args, Stored, Style},
@@ -183,7 +183,7 @@ pub(super) fn submit_admitted(
 #[inline(always)]
 fn check(request: &Submission<'_>, is_forgotten: bool, is_mixed: bool) -> Result<(), String> {
     if is_forgotten {
-        Err(format!("NOREPLICAS {}", Setback::OF_THIS_CLUSTER))
+        Err(format!("NOREPLICAS {}", Rollback::OF_THIS_CLUSTER))
     } else if is_mixed {
         protocol18::check_request(request)
     } else {

@@ -85,12 +85,12 @@ impl Feeding {
             let listener =
                 Listener { read, told: read, heard: VecDeque::new(), left: Topics::default() };
             self.listeners.insert(guest, listener);
-            strong.subscriptions_mut().forget_guest(guest);
+            strong.subscriptions_mut().forget_origin(guest);
         }
         let Some(Listener { heard, left, .. }) = self.listeners.get_mut(&guest) else {
             return Some(());
         };
-        strong.subscriptions_mut().on_told_by_guest(guest, counts, |topic, name| {
+        strong.subscriptions_mut().on_origin_counts(guest, counts, |topic, name| {
             left.of_mut(topic).insert(name.into(), number);
         })?;
         heard.truncate(HEARD_MAX - 1);
@@ -102,7 +102,7 @@ impl Feeding {
     /// Removes a listener whose link has closed.
     pub(super) fn forget(&mut self, guest: Guest, strong: &mut Engine) {
         self.listeners.remove(&guest);
-        strong.subscriptions_mut().forget_guest(guest);
+        strong.subscriptions_mut().forget_origin(guest);
     }
 
     /// Whether a listener that is behind has room on its link for more.
@@ -149,12 +149,13 @@ impl Feeding {
     }
 
     fn follow_term(&mut self, strong: &mut Engine) {
-        if self.term != strong.hosts() {
-            let before = std::mem::replace(self, Self { term: strong.hosts(), ..Self::default() });
+        if self.term != strong.serving_term() {
+            let before =
+                std::mem::replace(self, Self { term: strong.serving_term(), ..Self::default() });
             before
                 .listeners
                 .keys()
-                .for_each(|guest| strong.subscriptions_mut().forget_guest(*guest));
+                .for_each(|guest| strong.subscriptions_mut().forget_origin(*guest));
         }
     }
 }
@@ -167,7 +168,7 @@ impl Listener {
         strong: &Engine,
         guests: &mut Guests,
     ) -> bool {
-        let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_guest(guest));
+        let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_origin(guest));
         while has_room(guest, guests) {
             let has_gap = self.read < backlog.known_after && !flawed(Flaw::HidesFeedGap);
             if has_gap {

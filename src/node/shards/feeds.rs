@@ -192,7 +192,7 @@ impl Feeds {
     pub(super) fn is_due(&self, now: Instant, subscriptions: &Subscriptions) -> bool {
         self.due_at.is_some_and(|due| due <= now)
             || self.number.unwrap_or(0) != subscriptions.last_number()
-            || subscriptions.has_untold_abroad()
+            || subscriptions.has_unsent_to_shards()
     }
 
     /// Sends subscription changes to the leaders and detects lost shards. Must run before the requests of this turn are
@@ -207,7 +207,7 @@ impl Feeds {
             self.follow_list(relays, subscriptions);
         }
         let number = subscriptions.last_number();
-        let untold = subscriptions.take_untold_abroad(!self.all.is_empty());
+        let untold = subscriptions.take_unsent_to_shards(!self.all.is_empty());
         let has_changed = self.number.replace(number) != Some(number) || !untold.is_empty();
         self.recent.add((now, timing), &untold);
         let was_cut_off = self.outage.alive.take().is_some();

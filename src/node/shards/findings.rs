@@ -1,6 +1,6 @@
 //! A node's state about shards that have been rolled back to older data (S11).
 
-use crate::strong::Setback;
+use crate::strong::Rollback;
 use base::{
     shards::Plan,
     time::{Instant, Millis},
@@ -14,7 +14,7 @@ pub(super) struct Review {
     /// Whether new owners or plans were received since this node last compared its layout.
     pub(super) is_due: bool,
     /// The rollback in spite of which an operator has told this leader to continue.
-    pub(super) accepted: Option<Setback>,
+    pub(super) accepted: Option<Rollback>,
     /// When the last reminder came from a cluster that this node's log does not know, and the plan in it.
     pub(super) reminder: Option<(Instant, Plan)>,
 }
@@ -23,16 +23,16 @@ pub(super) struct Review {
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Finding {
     /// The kind of rollback, according to the last leader that was reached.
-    pub(super) setback: Option<Setback>,
+    pub(super) setback: Option<Rollback>,
     pub(super) reminded_at: Instant,
 }
 
 impl Finding {
     /// Returns the kind of rollback, unless that information is outdated.
-    pub(super) fn setback(&self, now: Instant, has_leader: bool) -> Option<Setback> {
+    pub(super) fn setback(&self, now: Instant, has_leader: bool) -> Option<Rollback> {
         self.setback.filter(|setback| match setback {
-            Setback::Forgotten => now < self.reminded_at + REMINDER_LIFE,
-            Setback::Orphans | Setback::Unsure => has_leader,
+            Rollback::Forgotten => now < self.reminded_at + REMINDER_LIFE,
+            Rollback::Orphans | Rollback::Unverified => has_leader,
         })
     }
 }

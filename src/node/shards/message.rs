@@ -7,7 +7,9 @@ use super::levels;
 use super::listening::{Wish, Word};
 use super::survey::Count;
 use crate::numbering::Proposal;
-use crate::strong::{Obstacle, ReplyList, Said, Setback, Spread, Transfer, Waited};
+use crate::strong::{
+    BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer,
+};
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
@@ -51,7 +53,7 @@ net::messages! {
         8 Numbering(proposal: Proposal),
         /// Asks for the host's state.
         1 Ping,
-        2 Relay { term: Term, number: u64, wait: Option<Waited<'a>>, requests: &'a [u8] as Rest },
+        2 Relay { term: Term, number: u64, wait: Option<BlockProgress<'a>>, requests: &'a [u8] as Rest },
         6 Transfer { term: Term, transfer: Transfer },
     }
 
@@ -70,11 +72,11 @@ net::messages! {
         /// The plan, sent by a member of the first shard.
         3 Plan(plan: Plan),
         /// The response to the batch of requests, or to the attempt to move slots, with this number.
-        Said(number: u64, response: Said) = {
-            5 (number, replies as ReplyList) => Answer::Said(number, Said::Replies(replies)),
-            6 (number) => Answer::Said(number, Said::Unknown),
-            7 (number, state as Rest) => Answer::Said(number, Said::Waits(state)),
-            8 (number, progress) => Answer::Said(number, Said::Moved(progress)),
+        Said(number: u64, response: Response) = {
+            5 (number, replies as ReplyList) => Answer::Said(number, Response::Replies(replies)),
+            6 (number) => Answer::Said(number, Response::Unknown),
+            7 (number, state as Rest) => Answer::Said(number, Response::Blocked(state)),
+            8 (number, progress) => Answer::Said(number, Response::Moved(progress)),
         },
         /// Sent when the link opens, with each change of the leader, and in answer to each ping.
         1 State(state: State as Protocol18),
@@ -113,12 +115,12 @@ net::messages! {
         /// while.
         pub(super) is_held_up: bool,
         /// How widely a write is replicated, and whether it is synced, when the shard acknowledges it.
-        pub(super) spread: Spread,
+        pub(super) spread: Replication,
         /// Whether the shard is joining and some member may still have the users of the empty cluster (S7). Before the
         /// cluster has agreed to join: whether some member is unreachable, and may be accepting writes (S8).
         pub(super) lacks_users: bool,
         /// The kind of rollback that the shard is in, if any. See [`Protocol18`].
-        pub(super) setback: Option<Setback> as Omitted,
+        pub(super) setback: Option<Rollback> as Omitted,
         /// The members that the node can't reach. Only for guests of protocol 19: see [`Protocol18`].
         pub(super) reach: Reach as Omitted,
     }
@@ -161,9 +163,9 @@ net::encodings! {
     State as Protocol18:
         |state, out| {
             let obstacle = match state.role.setback {
-                Some(Setback::Orphans) => Some((state.role.shard, Obstacle::Misfit)),
-                Some(Setback::Unsure) => Some((state.role.shard, Obstacle::Incomplete)),
-                Some(Setback::Forgotten) | None => state.obstacle,
+                Some(Rollback::Orphans) => Some((state.role.shard, Obstacle::Misfit)),
+                Some(Rollback::Unverified) => Some((state.role.shard, Obstacle::Incomplete)),
+                Some(Rollback::Forgotten) | None => state.obstacle,
             };
             let reach = Some(state.role.reach).filter(|reach| *reach != Reach::default());
             Trailing::write(&reach, Plain::write(&obstacle, Plain::write(state, out).flag(true)))
@@ -175,8 +177,8 @@ net::encodings! {
             state.role.reach = Option::unwrap_or_default(Trailing::read(fields)?);
             let own = state.obstacle.take_if(|(shard, _)| *shard == state.role.shard);
             state.role.setback = own.map(|(_, obstacle)| match obstacle {
-                Obstacle::Misfit => Setback::Orphans,
-                Obstacle::Disturbed | Obstacle::Full | Obstacle::Incomplete => Setback::Unsure,
+                Obstacle::Misfit => Rollback::Orphans,
+                Obstacle::Disturbed | Obstacle::Full | Obstacle::Incomplete => Rollback::Unverified,
             });
             Some(state)
         };
@@ -207,7 +209,7 @@ mod tests {
     #[test]
     fn questions_keep_their_bytes() {
         let (term, number) = (Term(1), 2);
-        let wait = Some(Waited { ms: 3, is_over: true, memo: Some(b"state") });
+        let wait = Some(BlockProgress { ms: 3, is_expired: true, saved: Some(b"state") });
         let listen =
             |since| Question::Listening(Wish::Listen { term, since, number, counts: b"counts" });
         let transfer = Transfer::decode(&[&[3; 8][..], &[4; 8], &[0]].concat()).unwrap();
@@ -247,10 +249,10 @@ mod tests {
             Answer::Holding(1, Layout::new(ShardId::FIRST, 2, Plan::first(3, 16)).holding),
             Answer::Plan(Plan::first(1, 16)),
             Answer::Busy(Millis(1)),
-            Answer::Said(1, Said::Replies(replies)),
-            Answer::Said(1, Said::Unknown),
-            Answer::Said(1, Said::Waits(b"state".to_vec())),
-            Answer::Said(1, Said::Moved(progress)),
+            Answer::Said(1, Response::Replies(replies)),
+            Answer::Said(1, Response::Unknown),
+            Answer::Said(1, Response::Blocked(b"state".to_vec())),
+            Answer::Said(1, Response::Moved(progress)),
             Answer::Keepalive,
             Answer::Listening(Word::Fed(portion)),
             Answer::Listening(Word::Reached(ShardId(1))),
@@ -276,7 +278,7 @@ mod tests {
             hosts: Some(Term(4)),
             leader: Some(5),
             is_held_up: true,
-            spread: Spread { others: 6, is_synced: false },
+            spread: Replication { others: 6, is_synced: false },
             lacks_users: true,
             setback: None,
             reach: Reach::default(),
@@ -303,8 +305,8 @@ mod tests {
         [
             state(role.clone(), None),
             state(Role { reach, ..role.clone() }, Some((ShardId(16), Obstacle::Full))),
-            state(Role { setback: Some(Setback::Orphans), ..role.clone() }, None),
-            state(Role { setback: Some(Setback::Unsure), ..role }, None),
+            state(Role { setback: Some(Rollback::Orphans), ..role.clone() }, None),
+            state(Role { setback: Some(Rollback::Unverified), ..role }, None),
         ]
     }
 }

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     LinkId, cluster,
     strong::Deadlines,
-    strong::{Said, Setback, Waited, suspect_replies},
+    strong::{BlockProgress, Response, Rollback, suspect_replies},
 };
 use base::{
     limits::Timing,
@@ -112,7 +112,7 @@ pub(super) enum Event {
     Said {
         client: LinkId,
         number: u64,
-        said: Option<Said>,
+        said: Option<Response>,
     },
 }
 
@@ -187,7 +187,7 @@ impl Relay {
         self.holding.as_ref().filter(|_| self.leader.is_some())
     }
 
-    pub(super) fn setback(&self, now: Instant) -> Option<Setback> {
+    pub(super) fn setback(&self, now: Instant) -> Option<Rollback> {
         self.finding.setback(now, self.leader.is_some())
     }
 
@@ -283,7 +283,7 @@ impl Relay {
         self.deadlines.observe(now, false, committed.0);
         self.events.push(Event::Reach(false));
         self.open.retain(|number, open| {
-            let said = (!open.may_write).then(|| Said::Replies(open.without_effect()));
+            let said = (!open.may_write).then(|| Response::Replies(open.without_effect()));
             self.events.push(Event::Said { client: open.client, number: *number, said });
             open.since.get_or_insert(committed);
             open.may_write
@@ -481,7 +481,7 @@ impl Relay {
         &mut self,
         client: LinkId,
         requests: &Requests,
-        wait: Option<Waited<'_>>,
+        wait: Option<BlockProgress<'_>>,
     ) -> Option<u64> {
         let (term, number) = (self.term()?, self.last_number + 1);
         self.link_mut()?.send(|out| {
@@ -505,17 +505,19 @@ impl Relay {
         }
     }
 
-    pub(super) fn on_said(&mut self, number: u64, said: Said) {
+    pub(super) fn on_said(&mut self, number: u64, said: Response) {
         let open = match said {
             // Messages may still arrive from a leader that counts as lost.
-            Said::Waits(_) => self.open.get(&number).copied().filter(|open| open.since.is_none()),
+            Response::Blocked(_) => {
+                self.open.get(&number).copied().filter(|open| open.since.is_none())
+            }
             _ => self.open.remove(&number),
         };
         let Some(open) = open else { return };
         let said = match said {
             // The next leader has found the requests in no entry.
-            Said::Replies(replies) if replies.is_empty() && open.since.is_some() => {
-                Said::Replies(open.without_effect())
+            Response::Replies(replies) if replies.is_empty() && open.since.is_some() => {
+                Response::Replies(open.without_effect())
             }
             other => other,
         };

@@ -3,7 +3,7 @@
 use super::{message::State, relay::Relay};
 use crate::{
     admin::problems::{Kind, size},
-    strong::{Obstacle, Setback},
+    strong::{Obstacle, Rollback},
 };
 use base::{
     shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
@@ -99,7 +99,7 @@ impl Report<'_> {
         (!down.is_empty()).then_some((Kind::ShardMemberDown, text))
     }
 
-    fn setback(&self, shard: ShardId) -> Option<Setback> {
+    fn setback(&self, shard: ShardId) -> Option<Rollback> {
         match self.relays.get(&shard) {
             Some(relay) => relay.setback(self.now),
             None => self.own.filter(|_| shard == self.me)?.role.setback,
@@ -110,12 +110,14 @@ impl Report<'_> {
     fn setback_problem(&self, id: ShardId) -> Option<(Kind, String)> {
         let setback = self.setback(id)?;
         let (first, then) = match setback {
-            Setback::Forgotten if id == self.me => {
-                return Some((Kind::ShardBehind, Setback::OF_THIS_CLUSTER.to_owned()));
+            Rollback::Forgotten if id == self.me => {
+                return Some((Kind::ShardBehind, Rollback::OF_THIS_CLUSTER.to_owned()));
             }
-            Setback::Forgotten => ("start it with newer data", "makes it a shard again"),
-            Setback::Orphans => ("start it with newer data", "serves these slots empty"),
-            Setback::Unsure => ("start the shards that are down", "goes on with what is known"),
+            Rollback::Forgotten => ("start it with newer data", "makes it a shard again"),
+            Rollback::Orphans => ("start it with newer data", "serves these slots empty"),
+            Rollback::Unverified => {
+                ("start the shards that are down", "goes on with what is known")
+            }
         };
         let text =
             format!("{}; {first}, or `quorate shards recover {id}` {then}", setback.cause(id));
@@ -282,7 +284,7 @@ impl Report<'_> {
                 "bytes": state.map(|state| state.bytes),
                 "max_memory": state.map(|state| state.memory_max),
                 "leader": self.leader(shard.id),
-                "behind": self.setback(shard.id).map(Setback::name),
+                "behind": self.setback(shard.id).map(Rollback::name),
                 "members": self.members(shard),
                 "unreachable": self.unreachable(shard.id),
             })

@@ -11,7 +11,7 @@ use super::{
     relay::Relay,
     state::Shards,
 };
-use crate::strong::{Certainty, Engine, Setback, Turn, unsure};
+use crate::strong::{Certainty, Engine, Rollback, Turn, unverified};
 use base::{
     members::MemberAddress,
     probe::{Flaw, flawed},
@@ -37,11 +37,11 @@ impl Shards {
             && relay.lost_for(now) >= Some(self.timing.request);
         if state.role.hosts.is_some() {
             relay.finding.setback =
-                has_forgotten.then_some(Setback::Forgotten).or(state.role.setback);
+                has_forgotten.then_some(Rollback::Forgotten).or(state.role.setback);
         }
         // A member without a leader may also have no peer from which it could learn of the shards (S8).
         let is_untold =
-            state.role.leader.is_none() || relay.finding.setback == Some(Setback::Forgotten);
+            state.role.leader.is_none() || relay.finding.setback == Some(Rollback::Forgotten);
         if !has_forgotten || !is_untold {
             return false;
         }
@@ -113,14 +113,14 @@ impl Shards {
     }
 
     /// Handles SHARDS RECOVER at the leader.
-    pub(crate) fn accept(&mut self, setback: Option<Setback>) {
+    pub(crate) fn accept(&mut self, setback: Option<Rollback>) {
         (self.review.accepted, self.review.is_due, self.is_stirred) = (setback, true, true);
     }
 
     pub(crate) fn is_review_due(&mut self, strong: &Engine) -> bool {
-        self.review.accepted.take_if(|accepted| Some(*accepted) != strong.setback());
-        strong.hosts().is_some()
-            && (self.review.is_due || strong.setback() == Some(Setback::Unsure))
+        self.review.accepted.take_if(|accepted| Some(*accepted) != strong.rollback());
+        strong.serving_term().is_some()
+            && (self.review.is_due || strong.rollback() == Some(Rollback::Unverified))
     }
 
     /// On a leader, compares the layout with the other shards and logs any resulting change. `own` is the state of this
@@ -131,28 +131,28 @@ impl Shards {
             let accepted = self.review.accepted.take();
             self.review.is_due = false;
             let Some(layout) = layout else {
-                return self.as_reminded(own).filter(|_| accepted == Some(Setback::Forgotten));
+                return self.as_reminded(own).filter(|_| accepted == Some(Rollback::Forgotten));
             };
             let comparison = self.comparison(now, layout);
             let orphans = comparison.with_orphans().filter(|_| !flawed(Flaw::HidesOrphans));
             has_orphans = Some(orphans.is_some());
             match certainty {
-                Certainty::Sure if comparison.is_behind() => {
+                Certainty::Verified if comparison.is_behind() => {
                     tracing::error!(
                         "this shard has gone back to older data: others know later owners or plans"
                     );
-                    Some(unsure(layout.clone()))
+                    Some(unverified(layout.clone()))
                 }
-                Certainty::Sure => {
-                    orphans.filter(|_| accepted == Some(Setback::Orphans)).inspect(|_| {
+                Certainty::Verified => {
+                    orphans.filter(|_| accepted == Some(Rollback::Orphans)).inspect(|_| {
                         tracing::warn!(
                             "this shard serves the slots that it has lost, without their keys"
                         );
                     })
                 }
                 Certainty::Synced if !comparison.is_behind() => Some(layout.clone()),
-                Certainty::Synced | Certainty::Unsure => {
-                    let next = comparison.corrected(accepted == Some(Setback::Unsure))?;
+                Certainty::Synced | Certainty::Unverified => {
+                    let next = comparison.corrected(accepted == Some(Rollback::Unverified))?;
                     let given_up = layout.served().without(&next.served()).len();
                     tracing::info!(
                         given_up,
@@ -169,7 +169,7 @@ impl Shards {
     fn as_reminded(&self, own: &State) -> Option<Layout> {
         let (_, plan) = self.review.reminder.as_ref()?;
         let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
-        Some(unsure(Layout::new(listed.id, listed.token, plan.clone())))
+        Some(unverified(Layout::new(listed.id, listed.token, plan.clone())))
     }
 
     fn comparison<'a>(&'a self, now: Instant, layout: &'a Layout) -> Comparison<'a> {

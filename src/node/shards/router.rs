@@ -5,7 +5,7 @@ use super::{caches::Caches, message::Question, relays::Relays, scatter::Scatter,
 use crate::{
     LinkId,
     client::listeners::Trackers,
-    strong::{Engine, Said},
+    strong::{Engine, Response},
 };
 use base::{
     limits::{Limits, Timing},
@@ -114,22 +114,22 @@ impl Router {
         &mut self,
         bench: &mut Bench<'_>,
         (client, shard, number): (LinkId, ShardId, u64),
-        said: Option<Said>,
+        said: Option<Response>,
     ) {
         let (now, Some(errand)) = (bench.now, self.errands.get_mut(&client)) else { return };
-        if let Some(Said::Waits(memo)) = &said {
+        if let Some(Response::Blocked(memo)) = &said {
             (errand.since, errand.is_parked) = (None, true);
-            return bench.strong.on_routed_wait(now, client, Some(memo));
+            return bench.strong.handle_routed_block(now, client, Some(memo));
         } else if std::mem::take(&mut errand.is_parked) {
             errand.since = Some(now);
             self.due_at = Earliest::of(self.due_at, Some(now + bench.timing.request));
-            bench.strong.on_routed_wait(now, client, None);
+            bench.strong.handle_routed_block(now, client, None);
         }
         let Some((said, routed)) = said.zip(bench.strong.routed(client, now)) else { return };
         let Some(part) = errand.scatter.take_part(shard, number) else { return };
         let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
         let is_answered = match said {
-            Said::Replies(replies) => {
+            Response::Replies(replies) => {
                 errand.scatter.on_replies(&part, &replies);
                 if shard == bench.me {
                     self.doubted.remove(&client);
@@ -149,13 +149,13 @@ impl Router {
         }
         if is_answered && writes && shard != bench.me {
             let state = bench.relays.get(&shard).and_then(|relay| relay.state.as_ref());
-            bench.strong.on_written_abroad(
+            bench.strong.handle_routed_write(
                 client,
                 state.map(|state| state.role.spread).unwrap_or_default(),
             );
         }
         if is_answered && reads && !part.is_tracked {
-            bench.strong.news_mut().on_relayed(client);
+            bench.strong.events_mut().on_relayed(client);
         }
         if (errand.scatter.parts.is_empty() || flawed(Flaw::OverlapsRounds)) && errand.has_progress
         {
@@ -189,7 +189,7 @@ impl Router {
             retry_at: None,
         });
         if let Some(part) = errand.scatter.parts.first().filter(|_| !flawed(Flaw::OverlapsRounds)) {
-            if routed.wait.is_some_and(|wait| wait.is_over) {
+            if routed.wait.is_some_and(|wait| wait.is_expired) {
                 bench
                     .relays
                     .entry(part.shard)
@@ -234,7 +234,7 @@ impl Router {
         if !has_more {
             self.errands.remove(&client);
         }
-        bench.strong.on_routed(
+        bench.strong.handle_routed_replies(
             bench.now,
             client,
             replies,

@@ -21,7 +21,7 @@ use crate::{
     cluster::{self, Topology},
     directory::{Directory, Mode},
     numbering::Proposal,
-    strong::{Engine, Guest, Obstacle, Spread},
+    strong::{Engine, Guest, Obstacle, Replication},
 };
 use base::{
     limits::{Limits, Timing},
@@ -127,13 +127,16 @@ impl Outlook<'_> {
             cluster: layout.map_or(0, |layout| layout.plan.cluster),
             shard: layout.map_or(ShardId::FIRST, |layout| layout.me),
             token: layout.map_or(0, |layout| layout.token),
-            hosts: strong.hosts(),
+            hosts: strong.serving_term(),
             leader: self.members.ids().position(|member| Some(member) == leader).map(|at| at as u8),
             is_held_up: strong.replicates_pieces() || self.has_busy_member,
-            spread: Spread { others: self.members.quorum() as u8 - 1, is_synced: self.is_synced },
+            spread: Replication {
+                others: self.members.quorum() as u8 - 1,
+                is_synced: self.is_synced,
+            },
             lacks_users: layout
                 .map_or(!self.all_are_here, |own| own.is_joining() && !self.all_have_users),
-            setback: strong.setback(),
+            setback: strong.rollback(),
             reach: self.reach(),
         }
     }

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     Action, Busy, LinkId,
-    strong::{Engine, Guest, Said, Sender},
+    strong::{Engine, Guest, Response, Sender},
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -101,7 +101,7 @@ impl Shards {
     fn forget_guest(&mut self, guest: Guest, (strong, tables): (&mut Engine, &Tables)) {
         self.guests.remove(guest).into_iter().for_each(|link| _ = self.links.remove(link));
         self.feeding.forget(guest, strong);
-        strong.on_guest_gone(guest, tables);
+        strong.handle_origin_closed(guest, tables);
     }
 
     /// Handles a link that has closed, or has no more input. With `closes` the driver has yet to close it.
@@ -168,7 +168,7 @@ impl Shards {
         let is_guest = visit.map(|visit| visit.link.handle_alive(now)).is_some();
         let Some(Target::Shard(shard)) = dialed else { return is_guest };
         let Some(relay) = self.relays.get_mut(&shard) else { return is_guest };
-        let own = busy.request.filter(|request| request.sender == Sender::Guest(self.name));
+        let own = busy.request.filter(|request| request.sender == Sender::Origin(self.name));
         relay.on_busy(now, own.map(|request| request.number));
         self.is_stirred = true;
         true
@@ -235,11 +235,11 @@ impl Shards {
                 self.survey.on_count(count);
                 self.has_news = true;
             }
-            Question::EndWait { number } => strong.end_relayed_wait(guest, number, tables),
+            Question::EndWait { number } => strong.handle_relayed_unblock(guest, number, tables),
             Question::Levels(question) => self.mail.push(Mail::Question(guest, question)),
-            Question::Gone { number } => strong.drop_relayed(guest, number, tables),
+            Question::Gone { number } => strong.handle_relayed_cancel(guest, number, tables),
             Question::Inquire { term, number, since } => {
-                strong.on_inquired((guest, term, number), since, tables)
+                strong.handle_inquiry((guest, term, number), since, tables)
             }
             Question::Listening(Wish::Listen { term, since, number, counts }) => {
                 self.feeding.on_listen((guest, term), since, (number, counts), strong)?
@@ -250,16 +250,16 @@ impl Shards {
                 }
             }
             Question::Listening(Wish::Track(term, interest)) => {
-                strong.on_interest((guest, term), interest)
+                strong.handle_interest((guest, term), interest)
             }
             Question::Listening(Wish::Tracks) => {
                 self.guests.say(guest, &Answer::Listening(Word::Tracks))
             }
             Question::Relay { term, number, wait, requests } => {
-                strong.on_relayed(now, (guest, term, number), wait, requests).then_some(())?;
+                strong.handle_relayed(now, (guest, term, number), wait, requests).then_some(())?;
             }
             Question::Transfer { term, transfer } => {
-                strong.on_transfer((guest, term), transfer, tables)
+                strong.handle_transfer((guest, term), transfer, tables)
             }
         }
         Some(())
@@ -315,7 +315,7 @@ impl Shards {
                 self.owners.merge(&holding.owners);
                 self.level_owners.merge(&holding.levels.owners);
                 (relay.holding, self.has_news) = (Some((number, holding)), true);
-                self.look_at_holding(now, shard, strong.hosts().is_some());
+                self.look_at_holding(now, shard, strong.serving_term().is_some());
                 self.router.on_news();
                 self.watch_moves(now);
             }
@@ -328,8 +328,8 @@ impl Shards {
                 self.mail.push(Mail::Answer(shard, answer));
             }
             Answer::Plan(plan) => self.on_plan(now, &plan),
-            Answer::Said(attempt, Said::Moved(progress)) => {
-                strong.on_progress(now, (shard, attempt), progress)
+            Answer::Said(attempt, Response::Moved(progress)) => {
+                strong.handle_move_progress(now, (shard, attempt), progress)
             }
             Answer::Said(number, said) => relay.on_said(number, said),
         }

@@ -57,7 +57,7 @@ impl Shards {
             self.take_events(now, strong, rng);
         }
         self.needs_list |= self.has_news;
-        std::mem::take(&mut self.has_news) && strong.hosts().is_some()
+        std::mem::take(&mut self.has_news) && strong.serving_term().is_some()
     }
 
     /// Sends the leader this member's count of cross-slot requests, if a second shard is waiting for that.
@@ -136,7 +136,7 @@ impl Shards {
                 }
                 Event::Dial => self.actions.push_back(Action::Dial(Target::Shard(shard))),
                 Event::Reach(is_in_reach) => {
-                    strong.on_reach(shard, is_in_reach);
+                    strong.handle_shard_reachable(shard, is_in_reach);
                     self.feeds.on_reach(shard);
                     self.caches.on_reach(shard, is_in_reach);
                     self.router.on_news();
@@ -176,7 +176,7 @@ impl Shards {
         self.feeding.run((now, &self.timing), strong, &mut self.guests);
         self.is_stirred |= self.feeds.is_due(now, strong.subscriptions());
         self.is_stirred |= self.caches.is_due(outlook.trackers);
-        if !strong.news().is_wanted() {
+        if !strong.events().is_wanted() {
             self.feeds.drop_messages(strong.subscriptions());
         }
         self.answer_guests(outlook, strong);
@@ -196,12 +196,12 @@ impl Shards {
     }
 
     fn answer_guests(&mut self, outlook: Outlook<'_>, strong: &mut Engine) {
-        while let Some((guest, number, said)) = strong.poll_said() {
+        while let Some((guest, number, said)) = strong.poll_response() {
             self.guests.say(guest, &Answer::Said(number, said));
         }
         self.guests
             .tell(outlook.role(strong), self.layout.as_ref(), |role| outlook.state(role, strong));
-        if let Some(span) = strong.take_announced() {
+        if let Some(span) = strong.poll_announced_silence() {
             self.guests.say_to_all(&Answer::Busy(span));
         }
         self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));

@@ -48,13 +48,13 @@ pub(crate) fn export(
     log: &mut RaftLog,
     tables: &mut Tables,
 ) {
-    if session.export.is_some() || (session.is_confirmed && log.has_copy()) {
+    if session.export.is_some() || (session.is_confirmed && log.has_all_keys()) {
         log.propose(tables);
         answer(session, running, log, tables);
     } else if let Some(term) = log.raft.leads().filter(|_| log.is_serving()) {
         let round = log.raft.confirm();
         session.attempt = Attempt::Confirming(Confirmation { term, round, saw: Version::NONE });
-    } else if log.is_serving() && log.has_copy() {
+    } else if log.is_serving() && log.has_all_keys() {
         session.attempt = Attempt::Asked(log.raft.ask());
     }
 }

@@ -6,7 +6,7 @@ use super::{
     sessions::Sessions,
 };
 use crate::{
-    message::{Message, Waited},
+    message::{BlockProgress, Message},
     post::Post,
     replication::raft_log::RaftLog,
 };
@@ -28,7 +28,7 @@ use raft::Term;
 pub struct Routed<'a> {
     pub batch: &'a Batch,
     /// The block state, if the batch is a blocking command.
-    pub wait: Option<Waited<'a>>,
+    pub wait: Option<BlockProgress<'a>>,
     /// Since when the first request has been waiting.
     pub since: Instant,
     /// Whether a write that was forwarded within this shard is in doubt, and must not be overtaken (L7).

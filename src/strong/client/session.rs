@@ -8,10 +8,10 @@
 use std::collections::VecDeque;
 
 use super::{
-    spread::Spread,
+    spread::Replication,
     submission::{After, Submission, Ticket},
 };
-use crate::{format::parts::SnapshotWriter, message::Waited};
+use crate::{format::parts::SnapshotWriter, message::BlockProgress};
 use base::{
     buffer::OutBuf,
     probe::{Flaw, Mutant, flawed, planted},
@@ -84,7 +84,7 @@ pub(crate) struct BlockState {
 
 /// Why a client is unblocked before its timeout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Ending {
+pub enum Unblock {
     /// CLIENT UNBLOCK with ERROR.
     Error,
     /// The client has closed its side of the connection, or the node is stopping. Later requests don't block either.
@@ -98,13 +98,16 @@ impl BlockState {
         Self { at: now, waited: Millis(0), is_expired: false, saved: None }
     }
 
-    pub(crate) fn from_wire(now: Instant, Waited { ms, is_over, memo }: Waited<'_>) -> Self {
-        Self { at: now, waited: Millis(ms), is_expired: is_over, saved: memo.map(<[u8]>::to_vec) }
+    pub(crate) fn from_wire(
+        now: Instant,
+        BlockProgress { ms, is_expired, saved }: BlockProgress<'_>,
+    ) -> Self {
+        Self { at: now, waited: Millis(ms), is_expired, saved: saved.map(<[u8]>::to_vec) }
     }
 
-    pub(super) fn to_wire(&self, now: Instant) -> Waited<'_> {
+    pub(super) fn to_wire(&self, now: Instant) -> BlockProgress<'_> {
         let ms = if flawed(Flaw::WaitsAnew) { 0 } else { now.since(self.at).0 };
-        Waited { ms, is_over: self.is_expired, memo: self.saved.as_deref() }
+        BlockProgress { ms, is_expired: self.is_expired, saved: self.saved.as_deref() }
     }
 
     /// Returns the time at which the command will have been blocked for `timeout`.
@@ -187,7 +190,7 @@ pub(crate) struct Session {
     /// started on it.
     pub(crate) is_routed: bool,
     /// The weakest replication guarantee among this client's writes at other shards.
-    pub(crate) spread: Option<Spread>,
+    pub(crate) spread: Option<Replication>,
     /// Whether the first batch has timed out waiting for a majority, and may be answered from this node's local data.
     pub(crate) has_waited: bool,
     /// Whether the first batch, of [`Class::Export`], has received the leader's confirmation.
@@ -409,9 +412,9 @@ impl Session {
     }
 
     /// Records that the client must stop blocking. Returns whether it has a blocking command in progress.
-    pub(crate) fn end_block(&mut self, ending: Ending) -> bool {
-        self.has_left |= ending == Ending::Left;
-        self.wants_error |= ending == Ending::Error;
+    pub(crate) fn end_block(&mut self, ending: Unblock) -> bool {
+        self.has_left |= ending == Unblock::Left;
+        self.wants_error |= ending == Unblock::Error;
         let Some(block) = &mut self.block else { return false };
         block.is_expired = true;
         true

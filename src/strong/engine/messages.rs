@@ -2,19 +2,19 @@
 
 use super::state::Engine;
 use crate::{
-    client::{forwarding::Routed, session::BlockState, spread::Spread},
+    client::{forwarding::Routed, session::BlockState, spread::Replication},
     format::parts::{Part, SnapshotReader},
     leader::{
-        origins::{Due, Said},
+        origins::{Due, Response},
         state::Leader,
     },
-    message::{Message, Waited, decode_replies},
+    message::{BlockProgress, Message, decode_replies},
     protocol18,
     pubsub::notices::Interest,
     replication::snapshots::Content,
-    request_id::{Guest, RequestId},
+    request_id::{OriginId, RequestId},
     shard::{
-        rollback::{Certainty, Setback},
+        rollback::{Certainty, Rollback},
         state::{Shard, log_layout},
         transfer::{Obstacle, Progress, Transfer},
     },
@@ -42,14 +42,14 @@ const MALFORMED: &str = "a message about the strong databases can't be read";
 
 /// What the node must do about a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Heard {
+pub enum Notification {
     /// The sender may be silent for this long.
     Busy(Millis),
     /// The data exceeds the sender's memory limit, given here with its eviction policy. A limit of 0 means that the
     /// data is within it again.
     Limit(u64, Policy),
     Nothing,
-    /// The sender's clients have used the keys with these hashes: see [`Engine::tell_used`].
+    /// The sender's clients have used the keys with these hashes: see [`Engine::send_used_keys`].
     Used(Vec<u8>),
 }
 
@@ -62,7 +62,7 @@ impl Engine {
     }
 
     /// Handles this node's outgoing link to a member coming up.
-    pub fn on_connected(&mut self, member: NodeId) {
+    pub fn handle_connected(&mut self, member: NodeId) {
         self.connected.add(member);
         self.log.raft.on_connected(member);
         self.subscriptions.on_connected(member);
@@ -71,14 +71,14 @@ impl Engine {
         }
     }
 
-    pub fn on_disconnected(&mut self, member: NodeId) {
+    pub fn handle_disconnected(&mut self, member: NodeId) {
         self.connected.retract(member);
         self.log.raft.on_disconnected(member);
         self.post.on_disconnected(member);
     }
 
     /// Handles the closing or replacement of the link that a member has dialed.
-    pub fn on_silenced(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
+    pub fn handle_inbound_closed(&mut self, now: Instant, member: NodeId, rng: &mut Rng) {
         self.post.take_begun(member);
         self.subscriptions.on_silenced(member);
         self.log.subscribed = self.subscriptions.subscribed_members();
@@ -97,7 +97,7 @@ impl Engine {
 
     /// Records that a member's next message is in transit: it is long, or queued behind other data that is still
     /// arriving.
-    pub fn on_receiving(&mut self, turn: &mut Turn<'_>, from: NodeId) {
+    pub fn handle_receiving(&mut self, turn: &mut Turn<'_>, from: NodeId) {
         self.log.raft.on_sign_of_life(turn.now.mono, from, turn.rng);
         if self.log.raft.leader() == Some(from) {
             self.sessions.deadlines.on_progress(turn.now.mono);
@@ -105,7 +105,7 @@ impl Engine {
     }
 
     /// Handles a `Busy` frame: `member` is in a long turn, in which it is running `request`, if any.
-    pub fn on_busy(&mut self, turn: &mut Turn<'_>, member: NodeId, request: Option<RequestId>) {
+    pub fn handle_busy(&mut self, turn: &mut Turn<'_>, member: NodeId, request: Option<RequestId>) {
         self.log.raft.on_sign_of_life(turn.now.mono, member, turn.rng);
         if let Some(id) = request
             && id == RequestId::of_follower(self.log.me, self.log.incarnation, id.number)
@@ -115,7 +115,7 @@ impl Engine {
     }
 
     /// Handles the end of a long turn on this node. Returns the time until which the other members may be silent.
-    pub fn on_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
+    pub fn handle_long_turn(&mut self, turn: &mut Turn<'_>) -> Instant {
         self.log.on_long_turn();
         // A follower with protocol 18 is silent while it applies what took this leader so long.
         let is_awaited = turn.is_mixed && self.log.raft.leads().is_some();
@@ -134,7 +134,7 @@ impl Engine {
 
     /// Passes the outgoing frames to `show`, with the receiving member and whether they are answers.
     #[inline]
-    pub fn take_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
+    pub fn poll_frames(&mut self, show: impl FnMut(NodeId, bool, &mut Vec<u8>)) {
         self.post.take(show);
     }
 }
@@ -142,14 +142,14 @@ impl Engine {
 /// Requests to the leader.
 impl Engine {
     /// Sends the leader, which does the evicting, the hashes of the keys that this node's clients have used.
-    pub fn tell_used(&mut self, keys: &[u8]) {
+    pub fn send_used_keys(&mut self, keys: &[u8]) {
         if let Some(leader) = self.log.other_leader() {
             self.post.send(leader, &Message::Used(keys));
         }
     }
 
-    /// Sends the leader the memory limit that it should evict down to: see [`Heard::Limit`].
-    pub fn tell_limit(&mut self, size: u64, policy: Policy) {
+    /// Sends the leader the memory limit that it should evict down to: see [`Notification::Limit`].
+    pub fn send_memory_limit(&mut self, size: u64, policy: Policy) {
         if let Some(leader) = self.log.other_leader() {
             self.post.send(leader, &Message::Limit { size, policy });
         }
@@ -181,19 +181,20 @@ impl Engine {
     ///
     /// # Errors
     /// If the message is malformed or impossible. The link must then be closed.
-    pub fn on_frame(
+    pub fn handle_frame(
         &mut self,
         turn: &mut Turn<'_>,
         (from, is_answer): (NodeId, bool),
         (is_last, part): (bool, &[u8]),
-    ) -> Result<Heard, &'static str> {
+    ) -> Result<Notification, &'static str> {
         let is_request = !is_answer && self.log.raft.leads().is_some();
         if is_request && !turn.is_mixed && self.post.has_received_much(from, part.len()) {
             self.post.send(from, &Message::Receiving);
         }
         if !is_last {
-            self.on_receiving(turn, from);
-            return check(!is_answer && self.post.on_part(from, part)).map(|()| Heard::Nothing);
+            self.handle_receiving(turn, from);
+            return check(!is_answer && self.post.on_part(from, part))
+                .map(|()| Notification::Nothing);
         }
         let mut begun = if is_answer { None } else { self.post.take_begun(from) };
         if let Some(begun) = &mut begun {
@@ -208,7 +209,7 @@ impl Engine {
         turn: &mut Turn<'_>,
         from: NodeId,
         message: Message<'_>,
-    ) -> Result<Heard, &'static str> {
+    ) -> Result<Notification, &'static str> {
         let (now, own_term) = (turn.now.mono, self.log.raft.term());
         match message {
             Message::Raft(bytes) => self.on_raft_message(turn, from, bytes)?,
@@ -235,10 +236,10 @@ impl Engine {
                 }
             }
             // These are about requests of an earlier incarnation of this node.
-            Message::Replies { incarnation, .. } | Message::Waits { incarnation, .. }
+            Message::Replies { incarnation, .. } | Message::Blocked { incarnation, .. }
                 if incarnation != self.log.incarnation => {}
-            Message::Waits { number, memo, .. } => {
-                self.sessions.on_blocked_at_leader(number, memo, own_term)
+            Message::Blocked { number, saved, .. } => {
+                self.sessions.on_blocked_at_leader(number, saved, own_term)
             }
             Message::Replies { number, replies, .. } => {
                 let replies = decode_replies(replies).ok_or(MALFORMED)?;
@@ -254,29 +255,31 @@ impl Engine {
                 self.log.propose_configuration(&Map::decode(map).ok_or(MALFORMED)?)
             }
             Message::Transfer { term, to } => self.log.begin_transfer(now, term, to),
-            Message::Limit { size, policy } => return Ok(Heard::Limit(size, policy)),
-            Message::Used(keys) => return Ok(Heard::Used(keys.to_vec())),
+            Message::Limit { size, policy } => return Ok(Notification::Limit(size, policy)),
+            Message::Used(keys) => return Ok(Notification::Used(keys.to_vec())),
             Message::Subscriptions { incarnation, number, is_whole, counts } => {
                 let is_read =
                     self.subscriptions.on_counts(from, incarnation, number, is_whole, counts);
                 self.log.subscribed = self.subscriptions.subscribed_members();
                 check(is_read)?;
             }
-            Message::Copy { term, number, part } => {
+            Message::Snapshot { term, number, part } => {
                 self.on_snapshot_part(turn, from, term, number, part)?
             }
-            Message::Copied { number, size } => self.snapshots.on_acknowledged(from, number, size),
+            Message::SnapshotAck { number, size } => {
+                self.snapshots.on_acknowledged(from, number, size)
+            }
             Message::Declined { number } => self.snapshots.on_declined(now, from, number),
         }
-        Ok(Heard::Nothing)
+        Ok(Notification::Nothing)
     }
 
     /// Handles the leader's notice that it may be silent for `span`.
-    fn on_notice(&mut self, turn: &mut Turn<'_>, leader: NodeId, span: Millis) -> Heard {
+    fn on_notice(&mut self, turn: &mut Turn<'_>, leader: NodeId, span: Millis) -> Notification {
         let span = span.min(protocol18::LONG_NOTICE);
         self.log.raft.expect_at(turn.now.mono + span, leader, turn.rng);
         self.sessions.deadlines.expect_progress_at(turn.now.mono + span);
-        Heard::Busy(span)
+        Notification::Busy(span)
     }
 
     fn on_raft_message(
@@ -327,7 +330,7 @@ impl Engine {
                 self.follow_log(turn);
                 self.sessions.advance(turn, &self.log, &mut self.lua);
                 self.sessions.hide_attempts(head.snapshot.last.term, self.log.now);
-                self.news.skip_to(self.log.committed().index);
+                self.events.skip_to(self.log.committed().index);
                 self.log.raft.set_fitness(Fitness::Void);
                 let reader = SnapshotReader::begin(head, turn.tables);
                 self.log.content =
@@ -338,7 +341,7 @@ impl Engine {
             {
                 check(reader.on_keys(&part, turn.tables))?;
                 *size += bytes.len() as u64;
-                self.post.send(leader, &Message::Copied { number, size: *size });
+                self.post.send(leader, &Message::SnapshotAck { number, size: *size });
             }
             (Part::End { parts }, Content::Loading { from, reader, .. })
                 if *from == (leader, number) =>
@@ -360,55 +363,55 @@ impl Engine {
 /// Origin nodes, which relay requests or move slots to this shard.
 impl Engine {
     /// Returns the term in which this node serves origin nodes, if it does.
-    pub fn hosts(&self) -> Option<Term> {
-        self.current_leader().filter(|_| self.log.has_copy()).map(|leader| leader.term)
+    pub fn serving_term(&self) -> Option<Term> {
+        self.current_leader().filter(|_| self.log.has_all_keys()).map(|leader| leader.term)
     }
 
     /// Returns the leader's state if it serves origin nodes in `term`.
     fn leader_of(&mut self, term: Term) -> Option<&mut Leader> {
-        let serves = self.hosts() == Some(term);
+        let serves = self.serving_term() == Some(term);
         self.leader.as_deref_mut().filter(|_| serves)
     }
 
     /// Queues a relayed batch. Returns false if the bytes are not valid requests.
-    pub fn on_relayed(
+    pub fn handle_relayed(
         &mut self,
         now: Instant,
-        (origin, term, number): (Guest, Term, u64),
-        block: Option<Waited<'_>>,
+        (origin, term, number): (OriginId, Term, u64),
+        block: Option<BlockProgress<'_>>,
         requests: &[u8],
     ) -> bool {
         let is_held = self.shard.is_held;
         let Some(leader) = self.leader_of(term) else { return true };
         if leader.inbox.is_full() || is_held {
-            leader.origins.respond(Due::Now, origin, number, Said::Replies(Replies::default()));
+            leader.origins.respond(Due::Now, origin, number, Response::Replies(Replies::default()));
             return true;
         }
         let block = block.map(|block| BlockState::from_wire(now, block));
-        leader.inbox.push(RequestId::of_guest(origin, number), true, block, requests)
+        leader.inbox.push(RequestId::of_origin(origin, number), true, block, requests)
     }
 
     /// Handles a question about the outcome of a batch. The batch was addressed to `term`, at a time when entry `since`
     /// was committed.
-    pub fn on_inquired(
+    pub fn handle_inquiry(
         &mut self,
-        (origin, term, number): (Guest, Term, u64),
+        (origin, term, number): (OriginId, Term, u64),
         since: Index,
         tables: &Tables,
     ) {
         if let Some(leader) =
-            self.hosts().filter(|own| term <= *own).and_then(|own| self.leader_of(own))
+            self.serving_term().filter(|own| term <= *own).and_then(|own| self.leader_of(own))
         {
-            leader.cancel(RequestId::of_guest(origin, number), tables);
+            leader.cancel(RequestId::of_origin(origin, number), tables);
             leader.origins.on_inquiry(origin, number, since);
         }
     }
 
     /// Unblocks a relayed blocking command, after CLIENT UNBLOCK or when its client has closed its side.
-    pub fn end_relayed_wait(&mut self, origin: Guest, number: u64, tables: &Tables) {
+    pub fn handle_relayed_unblock(&mut self, origin: OriginId, number: u64, tables: &Tables) {
         if let Some(leader) = &mut self.leader {
             leader.on_resent(
-                RequestId::of_guest(origin, number),
+                RequestId::of_origin(origin, number),
                 true,
                 true,
                 &mut self.post,
@@ -418,14 +421,14 @@ impl Engine {
     }
 
     /// Drops a relayed batch, unless it has already run.
-    pub fn drop_relayed(&mut self, origin: Guest, number: u64, tables: &Tables) {
+    pub fn handle_relayed_cancel(&mut self, origin: OriginId, number: u64, tables: &Tables) {
         if let Some(leader) = &mut self.leader {
-            leader.cancel(RequestId::of_guest(origin, number), tables);
+            leader.cancel(RequestId::of_origin(origin, number), tables);
         }
     }
 
     /// Handles an update on which keys the clients of an origin node cache.
-    pub fn on_interest(&mut self, (origin, term): (Guest, Term), interest: Interest<'_>) {
+    pub fn handle_interest(&mut self, (origin, term): (OriginId, Term), interest: Interest<'_>) {
         let committed = self.log.committed().index;
         if let Some(leader) = self.leader_of(term) {
             leader.origins.tracked.on_interest(origin, interest, committed);
@@ -433,13 +436,13 @@ impl Engine {
     }
 
     /// Handles a message from the leader of a shard that gives slots to this one.
-    pub fn on_transfer(
+    pub fn handle_transfer(
         &mut self,
-        (origin, term): (Guest, Term),
+        (origin, term): (OriginId, Term),
         transfer: Transfer,
         tables: &Tables,
     ) {
-        if self.hosts() == Some(term)
+        if self.serving_term() == Some(term)
             && let Some(leader) = &mut self.leader
         {
             leader.moves.on_transfer(origin, transfer, &self.log, tables, &mut leader.origins);
@@ -447,7 +450,7 @@ impl Engine {
     }
 
     /// Drops all state of an origin node whose link has closed.
-    pub fn on_guest_gone(&mut self, origin: Guest, tables: &Tables) {
+    pub fn handle_origin_closed(&mut self, origin: OriginId, tables: &Tables) {
         if let Some(leader) = &mut self.leader {
             leader.forget_origin(origin, tables);
         }
@@ -456,30 +459,30 @@ impl Engine {
 
     /// Returns the next response to send, with its receiver and the number that it refers to.
     #[inline]
-    pub fn poll_said(&mut self) -> Option<(Guest, u64, Said)> {
+    pub fn poll_response(&mut self) -> Option<(OriginId, u64, Response)> {
         self.leader.as_mut()?.origins.poll()
     }
 
     /// Returns the origin nodes that have unsent notices about cached keys.
     #[inline]
-    pub fn unnotified(&self) -> impl Iterator<Item = Guest> {
+    pub fn unnotified(&self) -> impl Iterator<Item = OriginId> {
         self.leader.iter().flat_map(|leader| leader.origins.tracked.unnotified())
     }
 
     /// Returns the unsent notices for an origin node, with their serial number.
-    pub fn poll_notices(&mut self, origin: Guest) -> Option<(u64, Vec<u8>)> {
+    pub fn poll_notices(&mut self, origin: OriginId) -> Option<(u64, Vec<u8>)> {
         self.leader.as_mut()?.origins.tracked.take(origin)
     }
 
     /// Returns the hashes of the keys that origin nodes have used since the last call. `is_wanted` says whether to keep
     /// recording them.
-    pub fn take_used_by_guests(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
+    pub fn poll_keys_used_by_origins(&mut self, is_wanted: bool) -> Option<Vec<u8>> {
         std::mem::replace(&mut self.leader.as_mut()?.origins.used, is_wanted.then(Vec::new))
     }
 
     /// Returns for how long this leader has announced in this turn that it may be silent, for nodes with protocol 18.
     #[inline]
-    pub fn take_announced(&mut self) -> Option<Millis> {
+    pub fn poll_announced_silence(&mut self) -> Option<Millis> {
         self.leader.as_mut()?.notices.announced.take()
     }
 }
@@ -504,25 +507,31 @@ impl Engine {
 
     /// Ends a routed attempt with at least one reply, for a prefix of the requests. With `keeps`, the next attempt goes
     /// to the router too.
-    pub fn on_routed(&mut self, now: Instant, client: LinkId, replies: Replies, keeps: bool) {
+    pub fn handle_routed_replies(
+        &mut self,
+        now: Instant,
+        client: LinkId,
+        replies: Replies,
+        keeps: bool,
+    ) {
         self.sessions.on_routed_replies(client, replies, keeps, now);
     }
 
     /// Records that the client's command is blocked at a shard's leader, with the state `saved`. `None` means that it
     /// has stopped being blocked there.
-    pub fn on_routed_wait(&mut self, now: Instant, client: LinkId, saved: Option<&[u8]>) {
+    pub fn handle_routed_block(&mut self, now: Instant, client: LinkId, saved: Option<&[u8]>) {
         self.sessions.on_routed_block(client, saved, now);
     }
 
     /// Records that another shard has run a write of this client.
-    pub fn on_written_abroad(&mut self, client: LinkId, spread: Spread) {
+    pub fn handle_routed_write(&mut self, client: LinkId, spread: Replication) {
         if let Some(session) = self.sessions.get_mut(client) {
             session.spread = Some(session.spread.unwrap_or(spread).least(spread));
         }
     }
 
     /// Returns the weakest replication guarantee among the client's writes at other shards, if there were any.
-    pub fn written_abroad(&self, client: LinkId) -> Option<Spread> {
+    pub fn routed_replication(&self, client: LinkId) -> Option<Replication> {
         self.sessions.get(client)?.spread
     }
 
@@ -587,7 +596,7 @@ impl Engine {
     }
 
     /// Records that the link to a shard's leader is up or down. Everything in transit is lost with a link.
-    pub fn on_reach(&mut self, shard: ShardId, is_reachable: bool) {
+    pub fn handle_shard_reachable(&mut self, shard: ShardId, is_reachable: bool) {
         if is_reachable {
             self.shard.reachable.insert(shard);
         } else {
@@ -601,7 +610,12 @@ impl Engine {
     }
 
     /// Handles a shard's response to an attempt to move slots there.
-    pub fn on_progress(&mut self, now: Instant, attempt: (ShardId, u64), progress: Progress) {
+    pub fn handle_move_progress(
+        &mut self,
+        now: Instant,
+        attempt: (ShardId, u64),
+        progress: Progress,
+    ) {
         if let Some(Leader { moves, .. }) = self.leader.as_deref_mut() {
             moves.departures.on_progress(now, attempt, progress, &self.log, &mut moves.throttle);
         }
@@ -630,11 +644,11 @@ impl Engine {
     }
 
     /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.
-    pub fn setback(&self) -> Option<Setback> {
-        self.shard.rollback(self.hosts().is_some())
+    pub fn rollback(&self) -> Option<Rollback> {
+        self.shard.rollback(self.serving_term().is_some())
     }
 
-    /// See [`Setback::Forgotten`].
+    /// See [`Rollback::Forgotten`].
     #[inline]
     pub const fn is_forgotten(&self) -> bool {
         self.shard.is_forgotten
@@ -644,13 +658,13 @@ impl Engine {
         self.shard.is_forgotten = is_forgotten;
     }
 
-    /// See [`Setback::Orphans`].
+    /// See [`Rollback::Orphans`].
     pub const fn set_orphans(&mut self, has_orphans: bool) {
         self.shard.has_orphans = has_orphans;
     }
 
     /// Records that a disaster recovery start is about to elect a leader.
-    pub fn on_disaster(&mut self, all_have_what_was_synced: bool) {
+    pub fn handle_disaster_recovery(&mut self, all_have_what_was_synced: bool) {
         let is_whole = all_have_what_was_synced || flawed(Flaw::ServesUnsure);
         self.shard.synced_in = is_whole.then(|| self.log.raft.term());
     }

@@ -8,13 +8,13 @@ use crate::{
     client::{
         export::export,
         reads::{count_subscribers, list_committed, read, read_committed},
-        session::{Attempt, Batch, Class, Confirmation, Ending, Moment, Outcome, Session},
+        session::{Attempt, Batch, Class, Confirmation, Moment, Outcome, Session, Unblock},
         submission::Submission,
     },
     format::notes::Note,
     leader::{
         job::{Job, JobId, Source},
-        origins::{Due, Said},
+        origins::{Due, Response},
         reply_path::{ReplyPath, end_attribution},
     },
     message::{Message, encode_replies},
@@ -49,28 +49,28 @@ impl Engine {
     }
 
     /// Returns the next batch whose attempt has finished, with its client, replies and outcome.
-    /// [`Engine::on_delivered`] must be called next.
+    /// [`Engine::handle_delivered`] must be called next.
     #[inline]
-    pub fn poll_over(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
+    pub fn poll_finished(&mut self) -> Option<(LinkId, &Batch, &Replies, Outcome)> {
         self.sessions.poll_finished()
     }
 
-    /// Records that the replies from [`Engine::poll_over`] were delivered. `is_paused` means that the client must read
-    /// its output before it gets more.
+    /// Records that the replies from [`Engine::poll_finished`] were delivered. `is_paused` means that the client must
+    /// read its output before it gets more.
     #[inline]
-    pub fn on_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
+    pub fn handle_delivered(&mut self, now: Instant, client: LinkId, is_paused: bool) {
         self.sessions.on_delivered(now, client, is_paused);
     }
 
     /// Resumes a paused client that has read enough of its output.
     #[inline]
-    pub fn unblock(&mut self, client: LinkId) {
+    pub fn resume(&mut self, client: LinkId) {
         self.sessions.resume(client);
     }
 
     /// Drops the requests of a client that has disconnected. An attempt in progress may still take effect.
     pub fn forget(&mut self, client: LinkId, tables: &mut Tables) {
-        self.wants_turn |= self.is_waiting(client) || self.subscriptions.has_unsent();
+        self.wants_turn |= self.is_blocked(client) || self.subscriptions.has_unsent();
         if let Some(leader) = &mut self.leader {
             leader.blocked.remove(JobId::Client(client), tables);
         }
@@ -78,7 +78,7 @@ impl Engine {
     }
 
     /// Asks the leader to unblock a client, unless it has already served that client.
-    pub fn end_wait(&mut self, client: LinkId, ending: Ending, tables: &Tables) {
+    pub fn end_block(&mut self, client: LinkId, ending: Unblock, tables: &Tables) {
         let session = self.sessions.open(client);
         if !session.end_block(ending) {
             return;
@@ -113,40 +113,40 @@ impl Engine {
     }
 
     /// Returns the error in the accounting of request bytes, which should be 0.
-    pub fn left_over(&self) -> usize {
+    pub fn miscounted(&self) -> usize {
         self.sessions.miscounted()
     }
 
     /// Returns the number of clients that are waiting for a leader.
-    pub fn parked(&self) -> usize {
+    pub fn waiting_for_leader(&self) -> usize {
         if self.log.is_serving() { 0 } else { self.sessions.queued().len() }
     }
 
     /// Returns the number of this node's clients that are blocked on a key.
     #[inline]
-    pub fn waiting(&self) -> usize {
+    pub fn blocked_clients(&self) -> usize {
         self.sessions.blocked_count()
     }
 
     /// Whether the client is blocked on a key.
-    pub fn is_waiting(&self, client: LinkId) -> bool {
+    pub fn is_blocked(&self, client: LinkId) -> bool {
         self.sessions.get(client).is_some_and(|session| session.is_blocked)
     }
 
     /// Whether the client's blocking command was told to end, and has no reply yet.
-    pub fn is_ending_wait(&self, client: LinkId) -> bool {
+    pub fn is_unblocking(&self, client: LinkId) -> bool {
         let block = self.sessions.get(client).and_then(|session| session.block.as_ref());
         block.is_some_and(|block| block.is_expired)
     }
 
     /// Whether one of the client's requests is blocked on a key, or may block later.
-    pub fn may_wait(&self, client: LinkId) -> bool {
+    pub fn may_block(&self, client: LinkId) -> bool {
         self.sessions.get(client).is_some_and(|session| session.batches.iter().any(Batch::blocks))
     }
 
     /// Returns the number of keys that this node's clients are blocked on, and how many of those keys would unblock a
     /// client by being deleted.
-    pub fn awaited_keys(&self) -> (usize, usize) {
+    pub fn blocking_keys(&self) -> (usize, usize) {
         self.sessions.blocking_keys()
     }
 
@@ -280,7 +280,7 @@ impl Engine {
         }
         let exports = if class == Class::Export { self.sessions.exports() } else { 0 };
         let Some(session) = self.sessions.get_mut(client) else { return };
-        let (is_serving, has_copy) = (log.is_serving(), log.has_copy());
+        let (is_serving, has_all_keys) = (log.is_serving(), log.has_all_keys());
         let has_majority = || log.raft.leader().is_some() || log.raft.reaches_quorum();
         let is_listing = matches!(class, Class::Keys | Class::Scan);
         let is_local =
@@ -292,16 +292,16 @@ impl Engine {
             Class::Export => return export(session, exports, log, turn.tables),
             Class::Keys
                 if leads
-                    && has_copy
+                    && has_all_keys
                     && (is_local || is_serving)
                     && turn.tables.sharded().is_none() =>
             {
                 return list_committed(session, turn, log, !is_local);
             }
-            _ if is_listing && leads && has_copy && session.has_waited => {
+            _ if is_listing && leads && has_all_keys && session.has_waited => {
                 read_committed(session, turn, log, lua, budget);
             }
-            _ if is_local && (has_copy || (self.is_new && log.is_whole())) => {
+            _ if is_local && (has_all_keys || (self.is_new && log.is_whole())) => {
                 budget.add(read(session, turn, Mode::Copy, log.raft.leads(), lua, &log.limits), 0);
             }
             _ if !is_serving || (leads && class == Class::Write && !log.has_room()) => return,
@@ -311,7 +311,7 @@ impl Engine {
             }
             _ => {
                 // A follower that is behind can't wait for its own log to deliver the replies.
-                let is_behind = !has_copy
+                let is_behind = !has_all_keys
                     || log.raft.leader_commit() > log.raft.commit()
                     || log.is_held_by_disk();
                 if (is_listing || class == Class::Read) && !is_behind && !session.is_fenced {
@@ -357,7 +357,7 @@ impl Engine {
     fn run_batch(&mut self, turn: &mut Turn<'_>, job: &Job, budget: &mut Budget) -> Option<Wait> {
         let mode = self.log.leader_mode()?;
         let mut path = ReplyPath::of(job);
-        let is_relayed = matches!(path, ReplyPath::Guest { .. });
+        let is_relayed = matches!(path, ReplyPath::Origin { .. });
         let (requests, _) = job.requests(&self.sessions)?;
         if is_relayed {
             self.leader.as_mut()?.origins.record_use(requests);
@@ -396,7 +396,7 @@ impl Engine {
             self.expired += outcome.expired;
             budget.add_outcome(&outcome);
             if let ReplyPath::Client(client) = path {
-                self.news.on_changed(client, version, outcome.saw);
+                self.events.on_changed(client, version, outcome.saw);
             }
             if stop != Stop::Ready || !self.serve_unblocked(turn, budget) {
                 break (stop, outcome.wait);
@@ -427,10 +427,10 @@ impl Engine {
                 session.replies = replies;
                 session.is_routed |= is_refused;
             }
-            (ReplyPath::Guest { guest, number, .. }, Some(leader)) if is_refused => {
-                leader.origins.respond(Due::Now, *guest, *number, Said::Replies(replies));
+            (ReplyPath::Origin { origin, number, .. }, Some(leader)) if is_refused => {
+                leader.origins.respond(Due::Now, *origin, *number, Response::Replies(replies));
             }
-            (ReplyPath::Follower { .. } | ReplyPath::Guest { .. }, _) => {}
+            (ReplyPath::Follower { .. } | ReplyPath::Origin { .. }, _) => {}
         }
     }
 
@@ -460,13 +460,13 @@ impl Engine {
                     leader.inbox.reply_after(at.index, member, message);
                 }
             }
-            ReplyPath::Guest { guest, number, last_write, logged } => {
+            ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
                     Due::Confirmed(confirm(flawed(Flaw::RelaysUnconfirmed)), saw)
                 });
-                leader.origins.respond(due, guest, number, Said::Replies(replies));
+                leader.origins.respond(due, origin, number, Response::Replies(replies));
                 if last_write.is_some() {
-                    let id = RequestId::of_guest(guest, number);
+                    let id = RequestId::of_origin(origin, number);
                     self.shard.logged_replies.add(self.log.now, at.index, id, logged);
                 }
             }
@@ -544,7 +544,7 @@ impl Engine {
             match note {
                 Note::Reply(reply) if next < batch.requests.len() => {
                     replies.push(reply);
-                    self.news.on_changed(client, before, version);
+                    self.events.on_changed(client, before, version);
                 }
                 Note::Read if next < batch.requests.len() => {
                     // The leader has finished the request, so no clock limits it here.

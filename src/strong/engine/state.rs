@@ -8,7 +8,7 @@ use crate::{
     leader::state::Leader,
     message::Message,
     post::Post,
-    pubsub::{backlog::Backlog, events::News, subscriptions::Subscriptions},
+    pubsub::{backlog::Backlog, events::CommittedEvents, subscriptions::Subscriptions},
     replication::{
         disk::Disk,
         log_reader::{LogRead, LogReader},
@@ -50,7 +50,7 @@ pub struct Engine {
     pub(super) post: Post,
     pub(super) lua: lua::Engine,
     pub(super) subscriptions: Subscriptions,
-    pub(super) news: News,
+    pub(super) events: CommittedEvents,
     pub(super) hooks: Hooks,
 
     /// Whether databases 1 and 2 are strong databases too.
@@ -98,7 +98,7 @@ impl Engine {
             post: Post::default(),
             lua: lua::Engine::new(&limits),
             subscriptions: Subscriptions::default(),
-            news: News::default(),
+            events: CommittedEvents::default(),
             hooks: Hooks::default(),
             all_are_strong: false,
             is_new: false,
@@ -149,7 +149,7 @@ impl Engine {
 
     /// Tells Raft that this node may have lost data that it acknowledged (L10), or takes part in a disaster recovery
     /// start (L12).
-    pub fn mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
+    pub fn set_mark(&mut self, turn: &mut Turn<'_>, mark: Mark) {
         self.disk.drop_backup(&mut self.log, turn.tables);
         self.log.raft.set_mark(turn.now.mono, mark, turn.rng);
     }
@@ -216,7 +216,7 @@ impl Engine {
             leader.origins.follow(&self.log);
             leader.moves.departures.scan_entries(&self.log, turn.tables);
         }
-        self.news.follow(&self.log.raft, committed);
+        self.events.follow(&self.log.raft, committed);
         self.log.raft.compact(committed);
         self.log_reader.plan(&self.log.raft, self.log.limits.log_read_size);
     }
@@ -266,7 +266,7 @@ impl Engine {
         // What all members keep may rest on entries that are about to be undone, or applied again.
         self.sessions.unblock_all(self.log.now);
         self.subscriptions.on_new_term();
-        self.news.on_new_term();
+        self.events.on_new_term();
         self.shard.logged_replies.undo(self.log.committed().index);
         self.wants_turn = true;
     }
@@ -352,7 +352,7 @@ impl Engine {
 impl Engine {
     /// Returns the committed progress of the import.
     #[inline]
-    pub const fn founding(&self) -> Import {
+    pub const fn import(&self) -> Import {
         self.log.import()
     }
 
@@ -368,7 +368,7 @@ impl Engine {
 
     /// Returns the followers that have acknowledged entries to this leader. They can't be downgraded to a release
     /// before Raft.
-    pub fn followers_heard(&self) -> Votes {
+    pub fn acknowledging_followers(&self) -> Votes {
         let followers = self.log.raft.followers().filter(|(_, matched, _)| matched.0 > 0);
         followers.map(|(member, ..)| member).collect()
     }
@@ -395,8 +395,8 @@ impl Engine {
     }
 
     /// Appends the unwritten log records to `out`, with at most `room` bytes of entries. Returns whether the write must
-    /// be synced. [`Engine::on_written`] must be called before the next call.
-    pub fn write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
+    /// be synced. [`Engine::handle_written`] must be called before the next call.
+    pub fn poll_write(&mut self, room: usize, out: &mut Vec<u8>) -> bool {
         self.disk.write_adoption(out);
         self.write_numbering(out);
         let cluster = self.shard.committed_layout().map(|layout| layout.plan.cluster);
@@ -419,7 +419,7 @@ impl Engine {
     }
 
     /// Handles the completion of all writes that were handed to the disk.
-    pub fn on_written(&mut self, now: Instant, rng: &mut Rng) {
+    pub fn handle_written(&mut self, now: Instant, rng: &mut Rng) {
         self.disk.on_written(now, &mut self.log, rng);
     }
 
@@ -429,7 +429,7 @@ impl Engine {
         self.log_reader.poll_read()
     }
 
-    pub fn on_log_read(&mut self, chunk: &log::Chunk) {
+    pub fn handle_log_read(&mut self, chunk: &log::Chunk) {
         self.log_reader.on_read(&mut self.log.raft, chunk);
         self.wants_turn = true;
     }
@@ -451,12 +451,7 @@ impl Engine {
     }
 
     /// Appends about `size` bytes of the checkpoint. Returns false if nothing was left to write.
-    pub fn write_checkpoint(
-        &mut self,
-        tables: &mut Tables,
-        size: usize,
-        out: &mut Vec<u8>,
-    ) -> bool {
+    pub fn poll_checkpoint(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) -> bool {
         self.disk.write_checkpoint(tables, self.all_are_strong, size, out)
     }
 
@@ -507,8 +502,8 @@ impl Engine {
 
     /// Whether the tables match the log, and include all keys of the initial import.
     #[inline]
-    pub const fn has_copy(&self) -> bool {
-        self.log.has_copy()
+    pub const fn has_all_keys(&self) -> bool {
+        self.log.has_all_keys()
     }
 
     /// Whether there is a leader ready to serve, so that a new request is likely to succeed.
@@ -556,7 +551,9 @@ impl Engine {
 
     /// Whether this node has all of the cluster's initial data, and counts toward a quorum.
     pub const fn has_recovered(&self) -> bool {
-        self.is_started() && matches!(self.log.raft.promise().mark, Mark::None) && self.has_copy()
+        self.is_started()
+            && matches!(self.log.raft.promise().mark, Mark::None)
+            && self.has_all_keys()
     }
 
     /// Whether the tables contain everything that the leader had committed as of its last message.
@@ -600,7 +597,7 @@ impl Engine {
     }
 
     /// Returns how far a follower lags, or `None` if this node is not its leader.
-    pub fn lacks(&self, member: NodeId) -> Option<Lag> {
+    pub fn lag(&self, member: NodeId) -> Option<Lag> {
         let (raft, matched) = (&self.log.raft, self.matched(member)?);
         let entries = raft.last().index.0.saturating_sub(matched.0);
         let is_far = entries > 0 && raft.entry(matched.next()).is_none();
@@ -664,23 +661,23 @@ impl Engine {
     }
 
     /// Requests another turn, to send subscription changes that were made at the end of this one.
-    pub const fn on_late_subscriptions(&mut self) {
+    pub const fn request_turn(&mut self) {
         self.wants_turn = true;
     }
 
     #[inline]
-    pub const fn news(&self) -> &News {
-        &self.news
+    pub const fn events(&self) -> &CommittedEvents {
+        &self.events
     }
 
-    pub const fn news_mut(&mut self) -> &mut News {
-        &mut self.news
+    pub const fn events_mut(&mut self) -> &mut CommittedEvents {
+        &mut self.events
     }
 
     /// Returns the entries that were committed since the last call, and this node's id and incarnation for
-    /// [`News::items`].
-    pub fn take_news(&mut self) -> (News, (NodeId, u64)) {
-        (self.news.take(self.log.committed_version()), (self.log.me, self.log.incarnation))
+    /// [`CommittedEvents::items`].
+    pub fn poll_events(&mut self) -> (CommittedEvents, (NodeId, u64)) {
+        (self.events.take(self.log.committed_version()), (self.log.me, self.log.incarnation))
     }
 
     /// Returns the Pub/Sub messages that the nodes of other shards may still need.

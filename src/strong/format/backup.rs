@@ -105,7 +105,7 @@ enum Stage {
     Within {
         version: Version,
         parts: u64,
-        /// The hash ([`mark`]) of the large collection that edits may currently fill.
+        /// The hash ([`fingerprint`]) of the large collection that edits may currently fill.
         open: Option<u64>,
     },
     After,
@@ -170,29 +170,29 @@ impl BackupReader {
     }
 }
 
-/// Checks that a change may come next in a snapshot whose version is `image`, and updates `open`.
+/// Checks that a change may come next in a snapshot whose version is `snapshot`, and updates `open`.
 fn check(
     change: Option<Change<'_>>,
-    image: Version,
+    snapshot: Version,
     open: &mut Option<u64>,
 ) -> Result<(), MalformedPart> {
     if let Some(Change::Edit { db, version, key, base, expires_at_ms, steps }) = change {
-        let fits = *open == Some(mark((db, key), version, expires_at_ms))
+        let fits = *open == Some(fingerprint((db, key), version, expires_at_ms))
             && base == Base::of(version)
             && steps.iter().all(|step| matches!(step, Step::Push(_)));
         return fits.then_some(()).ok_or(MalformedPart::MISFIT);
     }
     let (db, record) = put(change)
-        .filter(|(_, record)| record.version <= image)
+        .filter(|(_, record)| record.version <= snapshot)
         .ok_or(MalformedPart("a key can't be read, or is newer than its image"))?;
     if is_empty_collection(&record) {
-        *open = Some(mark((db, record.key), record.version, record.expires_at_ms));
+        *open = Some(fingerprint((db, record.key), record.version, record.expires_at_ms));
     }
     Ok(())
 }
 
 /// Returns a hash of the fields that the put and the edits of a large collection have in common.
-fn mark((db, key): (StrongDb, &[u8]), version: Version, expires_at_ms: Option<u64>) -> u64 {
+fn fingerprint((db, key): (StrongDb, &[u8]), version: Version, expires_at_ms: Option<u64>) -> u64 {
     let parts = [key, &version.to_bits().to_le_bytes(), &expires_at_ms.unwrap_or(0).to_le_bytes()];
     parts.iter().fold(db.number().into(), |seed, part| xxh3_64_with_seed(part, seed))
 }
@@ -299,7 +299,7 @@ mod tests {
     }
 
     /// Returns the parts of a snapshot with one key in each database. The key of database 5 is split into pieces.
-    fn image(version: Version) -> Vec<Vec<u8>> {
+    fn snapshot(version: Version) -> Vec<Vec<u8>> {
         let mut parts = Vec::new();
         let mut write = |part: &[u8]| {
             parts.push(part.to_vec());
@@ -331,8 +331,8 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_read_back_also_after_one_that_broke_off() {
-        let (parts, all) = (image(VERSION), StrongDb::all().collect());
+    fn a_snapshot_is_read_back_also_after_one_that_broke_off() {
+        let (parts, all) = (snapshot(VERSION), StrongDb::all().collect());
         assert!(parts.len() > 4 && parts.iter().all(|part| part.len() <= PART_SIZE));
         let again = [&parts[..4], &parts, &[BackupWriter::all_are_strong()]].concat();
         assert_eq!(read(&again), Ok(all));
@@ -366,7 +366,7 @@ mod tests {
             (vec![list(b"a"), edit(b"a", Version::from_bits(8), pushes.steps())], false),
             (vec![list(b"a"), fill, edit(b"a", VERSION, removes.steps())], false),
         ] {
-            let mut parts = image(VERSION);
+            let mut parts = snapshot(VERSION);
             changes.iter().for_each(|change| change.encode(&mut parts[1]));
             assert_eq!(read(&parts).err(), (!fits).then_some(MalformedPart::MISFIT), "{changes:?}");
         }
@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn parts_that_are_missing_cut_or_out_of_place_are_refused() {
-        let parts = image(VERSION);
+        let parts = snapshot(VERSION);
         for at in 0..parts.len() {
             let (mut without, mut cut) = (parts.clone(), parts.clone());
             without.remove(at);
@@ -382,7 +382,7 @@ mod tests {
             assert!(read(&without).is_err() && read(&cut).is_err(), "part {at}");
         }
         assert!(read(&[&parts[..], &parts].concat()).is_err(), "two images");
-        assert!(read(&image(Version::from_bits(8))).is_err(), "keys above the version");
+        assert!(read(&snapshot(Version::from_bits(8))).is_err(), "keys above the version");
         let mut other = parts;
         Change::Flush { db: StrongDb::FIRST, version: VERSION }.encode(&mut other[1]);
         assert!(read(&other).is_err(), "no put");

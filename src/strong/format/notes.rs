@@ -10,7 +10,7 @@
 //!   import  the next slot u32, the base of versions u64: see [`crate::upgrade`]
 //!   digest  database u8, first slot u32, end u32, digest u128: see [`crate::digests`]
 //!   message, listening  see [`data::messages`]
-//!   heard   member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
+//!   subscriptions  member u16, incarnation u64, number u64: see [`crate::pubsub::subscriptions`]
 //! ```
 //! Each note starts with its kind (u8). The leader may run only a prefix of the requests. If a request unblocks a
 //! blocked command, the notes of that command, from `begin` to `end`, come before those of the next request. A blocked
@@ -25,7 +25,7 @@ use data::{lua::FailedCall, messages::MESSAGE_NOTE, store::strong::Change, tx::L
 
 const IMPORT: u8 = 5;
 const DIGEST: u8 = 6;
-const HEARD: u8 = MESSAGE_NOTE + 1;
+const SUBSCRIPTIONS: u8 = MESSAGE_NOTE + 1;
 const FAILED: u8 = 12;
 const SERVED: u8 = 13;
 
@@ -36,7 +36,7 @@ pub(crate) enum Note<'a> {
     End(Lookups),
     Failed(FailedCall),
     Import(Import),
-    Heard { member: NodeId, incarnation: u64, number: u64 },
+    Subscriptions { member: NodeId, incarnation: u64, number: u64 },
     Read,
     Reply(&'a [u8]),
     Served,
@@ -64,9 +64,9 @@ impl<'a> Note<'a> {
                 import.encode(Body::of(&mut bytes));
                 Change::encode_note(IMPORT, &[&bytes], changes);
             }
-            Self::Heard { member, incarnation, number } => {
+            Self::Subscriptions { member, incarnation, number } => {
                 Body::of(&mut bytes).node(member).u64(incarnation).u64(number);
-                Change::encode_note(HEARD, &[&bytes], changes);
+                Change::encode_note(SUBSCRIPTIONS, &[&bytes], changes);
             }
             Self::Reply(reply) => Change::encode_note(2, &[reply], changes),
             Self::Read => Change::encode_note(3, &[], changes),
@@ -86,7 +86,7 @@ impl<'a> Note<'a> {
                 id: RequestId::from_fields(fields.node()?, fields.u64()?, fields.u64()?),
                 wall_ms: fields.u64()?,
             },
-            HEARD => Self::Heard {
+            SUBSCRIPTIONS => Self::Subscriptions {
                 member: fields.node()?,
                 incarnation: fields.u64()?,
                 number: fields.u64()?,

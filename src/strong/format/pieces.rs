@@ -123,7 +123,7 @@ pub(crate) enum SliceKind {
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Slices {
     /// The snapshot, until all its keys are written.
-    image: Option<ImageId>,
+    snapshot: Option<ImageId>,
     /// Whether the whole snapshot has been read, except for its large changes.
     is_read: bool,
     /// The large change that is being written.
@@ -133,13 +133,13 @@ pub(crate) struct Slices {
 impl Slices {
     /// Wraps a snapshot that has just been started. Changes that are large by the limit `value_size_max` are split into
     /// pieces.
-    pub(crate) fn new(image: ImageId, value_size_max: usize, tables: &mut Tables) -> Self {
-        tables.set_large_changes_aside(image, value_size_max);
-        Self { image: Some(image), is_read: false, large: None }
+    pub(crate) fn new(snapshot: ImageId, value_size_max: usize, tables: &mut Tables) -> Self {
+        tables.set_large_changes_aside(snapshot, value_size_max);
+        Self { snapshot: Some(snapshot), is_read: false, large: None }
     }
 
     pub(crate) const fn is_done(&self) -> bool {
-        self.image.is_none()
+        self.snapshot.is_none()
     }
 
     /// Returns the kind of slice that the next call of [`Slices::write`] appends.
@@ -149,13 +149,13 @@ impl Slices {
 
     /// Appends the next slice, of about `size` bytes.
     pub(crate) fn write(&mut self, tables: &mut Tables, size: usize, out: &mut Vec<u8>) {
-        let Some(image) = self.image else { return };
+        let Some(snapshot) = self.snapshot else { return };
         match &mut self.large {
             Some(large) => large.write(size, out),
-            None => self.is_read = tables.read_image(image, size, |change| change.encode(out)),
+            None => self.is_read = tables.read_image(snapshot, size, |change| change.encode(out)),
         }
         if self.large.as_ref().is_none_or(|large| large.left() == 0) {
-            self.large = tables.take_large_change(image).map(Splitter::new);
+            self.large = tables.take_large_change(snapshot).map(Splitter::new);
         }
         if self.is_read && self.large.is_none() {
             self.abandon(tables);
@@ -165,7 +165,7 @@ impl Slices {
     /// Ends the snapshot and frees its memory.
     pub(crate) fn abandon(&mut self, tables: &mut Tables) {
         self.large = None;
-        self.image.take().into_iter().for_each(|image| tables.end_image(image));
+        self.snapshot.take().into_iter().for_each(|snapshot| tables.end_image(snapshot));
     }
 }
 
@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_image_with_large_values_comes_in_small_slices_whenever_its_keys_are_overwritten() {
+    fn a_snapshot_with_large_values_comes_in_small_slices_whenever_its_keys_are_overwritten() {
         let expected = filled().digest();
         for overwritten_at in [0, 1, 2, 5, 50, 150, usize::MAX] {
             let (mut tables, mut loaded) = (filled(), Tables::new(4, 2));

@@ -106,9 +106,9 @@ impl Replay {
     pub fn version(&self, slots: u32) -> Option<Version> {
         let Import { next_slot, version_base } = self.import;
         // A cluster that has adopted a backup imports no slot from an old table.
-        let is_image = self.has_own_keys || self.import.is_done() || next_slot >= slots.max(1);
+        let is_snapshot = self.has_own_keys || self.import.is_done() || next_slot >= slots.max(1);
         let floor = u128::from(version_base.saturating_add(self.committed.term.0)) << 64;
-        is_image.then(|| self.version.max(Version::from_bits(floor)))
+        is_snapshot.then(|| self.version.max(Version::from_bits(floor)))
     }
 
     /// Returns the first slot that the log has not imported from the old tables. The old records of earlier slots are
@@ -147,7 +147,7 @@ impl Replay {
         self.all_are_strong
     }
 
-    /// Returns the last committed layout, if the directory belongs to one of several shards. The visited changes
+    /// Returns the last committed shard state, if the directory belongs to one of several shards. The visited changes
     /// include those of slots that the shard does not own.
     #[must_use]
     pub fn sharded(&self) -> Option<&Layout> {
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn the_keys_are_an_image_once_the_founding_is_committed() {
+    fn the_keys_are_a_snapshot_once_the_import_is_committed() {
         let (mut read, mut last) = (Read::new(false), put("b", 2));
         read.append(at(0, 0), 3, put("a", 1));
         Note::Import(Import { next_slot: SLOTS, version_base: 10 }).encode(&mut last);

@@ -4,12 +4,12 @@
 //!
 //! The log does not record that slots are arriving. If the attempt fails, their keys are left over and get deleted.
 
-use super::origins::{Due, Origins, Said};
+use super::origins::{Due, Origins, Response};
 use crate::{
     format::pieces::{ChangePiece, Joiner},
     pubsub::backlog::Succession,
     replication::raft_log::RaftLog,
-    request_id::Guest,
+    request_id::OriginId,
     shard::{
         state::{high_version, log_layout},
         transfer::{Obstacle, Progress, Step, Transfer},
@@ -32,7 +32,7 @@ const WAITING_SIZE_MAX: usize = 128 * 1024 * 1024;
 /// One attempt of another shard to move slots here.
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Arrival {
-    pub(super) origin: Guest,
+    pub(super) origin: OriginId,
     pub(super) attempt: u64,
     pub(super) slots: Slots,
     epoch: u32,
@@ -53,7 +53,7 @@ pub(super) struct Arrival {
 
 impl Arrival {
     pub(super) fn new(
-        origin: Guest,
+        origin: OriginId,
         attempt: u64,
         slots: Slots,
         epoch: u32,
@@ -188,7 +188,7 @@ impl Arrival {
             Progress::Owned | Progress::Taken(_) => Due::all_committed(log),
             Progress::Refused(_) => Due::Now,
         };
-        origins.respond(due, self.origin, self.attempt, Said::Moved(progress));
+        origins.respond(due, self.origin, self.attempt, Response::Moved(progress));
     }
 }
 

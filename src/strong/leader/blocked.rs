@@ -9,7 +9,7 @@ use std::{
 };
 
 use super::job::{Job, JobId};
-use crate::request_id::{Guest, RequestId};
+use crate::request_id::{OriginId, RequestId};
 use base::{
     members::Votes,
     probe::{Mutant, planted},
@@ -114,9 +114,9 @@ impl BlockedClients {
         }
     }
 
-    /// Drops the blocked commands of a guest whose link has closed.
-    pub(crate) fn remove_origin(&mut self, guest: Guest, tables: &Tables) {
-        let id = |number| JobId::Remote(RequestId::of_guest(guest, number));
+    /// Drops the blocked commands of an origin node whose link has closed.
+    pub(crate) fn remove_origin(&mut self, origin: OriginId, tables: &Tables) {
+        let id = |number| JobId::Remote(RequestId::of_origin(origin, number));
         for id in Vec::from_iter(self.numbers.range(id(0)..=id(u64::MAX)).map(|(id, _)| *id)) {
             self.remove(id, tables);
         }

@@ -65,7 +65,7 @@ impl Inbox {
         else {
             return false;
         };
-        if matches!(id.sender, Sender::Guest(_)) {
+        if matches!(id.sender, Sender::Origin(_)) {
             requests.count_subscriptions_as_writes();
         }
         self.size += requests.size();

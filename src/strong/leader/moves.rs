@@ -4,7 +4,7 @@
 use super::{arriving::Arrival, departing::Departures, origins::Origins, throttle::Throttle};
 use crate::{
     replication::raft_log::RaftLog,
-    request_id::Guest,
+    request_id::OriginId,
     shard::{
         state::Shard,
         transfer::{Obstacle, Progress, Step, Transfer},
@@ -75,7 +75,7 @@ impl Moves {
     /// Handles a message from the leader of a shard that gives slots to this one.
     pub(crate) fn on_transfer(
         &mut self,
-        origin: Guest,
+        origin: OriginId,
         transfer: Transfer,
         log: &RaftLog,
         tables: &Tables,

@@ -6,7 +6,7 @@
 use crate::{
     pubsub::tracked::Tracked,
     replication::raft_log::RaftLog,
-    request_id::{Guest, RequestId},
+    request_id::{OriginId, RequestId},
     shard::{logged_replies::LoggedReplies, transfer::Progress},
 };
 use base::{
@@ -23,14 +23,14 @@ use xxhash_rust::xxh3::xxh3_64;
 
 /// A response to an origin node about one numbered batch of requests, or one attempt to move slots.
 #[derive(Clone, Debug, Hash)]
-pub enum Said {
+pub enum Response {
     Moved(Progress),
     /// The replies to a prefix of the requests. The other requests were not run, and never will be.
     Replies(Replies),
     /// The requests may or may not have been run.
     Unknown,
     /// A blocking command is blocked, and has saved this state.
-    Waits(Vec<u8>),
+    Blocked(Vec<u8>),
 }
 
 /// When a response may be sent.
@@ -68,14 +68,14 @@ pub(crate) struct Origins {
     pub(crate) used: Option<Vec<u8>>,
     inquiries: Vec<Inquiry>,
     /// The responses that may not be sent yet, each with its receiver and the number that it refers to.
-    held: Vec<(Due, Guest, u64, Said)>,
-    released: VecDeque<(Guest, u64, Said)>,
+    held: Vec<(Due, OriginId, u64, Response)>,
+    released: VecDeque<(OriginId, u64, Response)>,
 }
 
 /// An origin node's question about the outcome of a batch.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Inquiry {
-    origin: Guest,
+    origin: OriginId,
     number: u64,
     /// An index that was committed before the batch could be logged.
     since: Index,
@@ -93,7 +93,7 @@ impl Origins {
         }
     }
 
-    pub(crate) fn on_inquiry(&mut self, origin: Guest, number: u64, since: Index) {
+    pub(crate) fn on_inquiry(&mut self, origin: OriginId, number: u64, since: Index) {
         self.inquiries.push(Inquiry { origin, number, since });
     }
 
@@ -103,12 +103,12 @@ impl Origins {
         for Inquiry { origin, number, since } in std::mem::take(&mut self.inquiries) {
             let due =
                 if flawed(Flaw::AnswersInquiryEarly) { Due::Now } else { Due::all_committed(log) };
-            let replies = logged.find(RequestId::of_guest(origin, number), since);
-            self.respond(due, origin, number, replies.map_or(Said::Unknown, Said::Replies));
+            let replies = logged.find(RequestId::of_origin(origin, number), since);
+            self.respond(due, origin, number, replies.map_or(Response::Unknown, Response::Replies));
         }
     }
 
-    pub(crate) fn respond(&mut self, due: Due, origin: Guest, number: u64, response: Said) {
+    pub(crate) fn respond(&mut self, due: Due, origin: OriginId, number: u64, response: Response) {
         self.held.push((due, origin, number, response));
     }
 
@@ -123,12 +123,12 @@ impl Origins {
     }
 
     #[inline]
-    pub(crate) fn poll(&mut self) -> Option<(Guest, u64, Said)> {
+    pub(crate) fn poll(&mut self) -> Option<(OriginId, u64, Response)> {
         self.released.pop_front()
     }
 
     /// Drops everything pending for a node whose link has closed. It asks again on its next link.
-    pub(super) fn forget(&mut self, origin: Guest) {
+    pub(super) fn forget(&mut self, origin: OriginId) {
         self.inquiries.retain(|inquiry| inquiry.origin != origin);
         self.held.retain(|(_, to, ..)| *to != origin);
         self.released.retain(|(to, ..)| *to != origin);

@@ -4,14 +4,14 @@
 //! |---|---|---|
 //! | the leader | no replies | from the client's session |
 //! | a follower | each short reply, even if nothing changes (L6) | in the log; also in a message if the follower lags |
-//! | a guest | the replies up to the last write (S4) | in a message |
+//! | an origin node | the replies up to the last write (S4) | in a message |
 
 use std::ops::Range;
 
 use super::job::{Job, Source};
 use crate::{
     format::notes::Note,
-    request_id::{Guest, RequestId, Sender},
+    request_id::{OriginId, RequestId, Sender},
 };
 use base::{limits::Limits, record::NodeId};
 use data::{
@@ -25,9 +25,9 @@ const FOLLOWER_READ_SIZE_MAX: usize = 32;
 /// Replaces [`FOLLOWER_READ_SIZE_MAX`] if the follower would compute a different reply, or would be stalled for as long
 /// as the leader was.
 const FOLLOWER_COSTLY_READ_SIZE_MAX: usize = 24 * 1024 * 1024;
-/// A reply to a guest's read is not logged above this size. No write of the batch may then follow it, because the read
-/// may have to be repeated.
-const GUEST_READ_SIZE_MAX: usize = 16 * 1024;
+/// A reply to an origin node's read is not logged above this size. No write of the batch may then follow it, because
+/// the read may have to be repeated.
+const ORIGIN_READ_SIZE_MAX: usize = 16 * 1024;
 
 #[derive(Debug)]
 pub(crate) enum ReplyPath {
@@ -39,8 +39,8 @@ pub(crate) enum ReplyPath {
         /// Whether the batch is a blocking command.
         blocks: bool,
     },
-    Guest {
-        guest: Guest,
+    Origin {
+        origin: OriginId,
         number: u64,
         /// The index of the last request that may write.
         last_write: Option<usize>,
@@ -58,8 +58,8 @@ impl ReplyPath {
                 Sender::Follower { member, .. } => {
                     Self::Follower { id, member, is_behind, blocks: job.block.is_some() }
                 }
-                Sender::Guest(guest) => Self::Guest {
-                    guest,
+                Sender::Origin(origin) => Self::Origin {
+                    origin,
                     number: id.number,
                     last_write: (0..requests.len()).rev().find(|at| requests.may_write(*at)),
                     logged: Replies::default(),
@@ -74,7 +74,7 @@ impl ReplyPath {
     pub(crate) const fn whole_size_max(&self, limits: &Limits) -> usize {
         match self {
             Self::Client(_) | Self::Follower { is_behind: false, .. } => limits.reply_slice(),
-            Self::Follower { is_behind: true, .. } | Self::Guest { .. } => usize::MAX,
+            Self::Follower { is_behind: true, .. } | Self::Origin { .. } => usize::MAX,
         }
     }
 
@@ -83,10 +83,10 @@ impl ReplyPath {
     pub(crate) fn log_begin(&self, wall_ms: u64, entry: &mut Vec<u8>) -> Range<usize> {
         let start = entry.len();
         match *self {
-            Self::Client(_) | Self::Guest { last_write: None, .. } => {}
+            Self::Client(_) | Self::Origin { last_write: None, .. } => {}
             Self::Follower { id, .. } => Note::Begin { id, wall_ms }.encode(entry),
-            Self::Guest { guest, number, .. } => {
-                Note::Begin { id: RequestId::of_guest(guest, number), wall_ms }.encode(entry);
+            Self::Origin { origin, number, .. } => {
+                Note::Begin { id: RequestId::of_origin(origin, number), wall_ms }.encode(entry);
             }
         }
         start..entry.len()
@@ -112,15 +112,15 @@ impl ReplyPath {
                     || replies.apart().last().is_some_and(|(last, _)| *last == at);
                 if is_recomputed { Note::Read } else { Note::Reply(reply) }.encode(tx.entry());
             }
-            Self::Guest { last_write, logged, .. } if Some(at) <= *last_write => {
+            Self::Origin { last_write, logged, .. } if Some(at) <= *last_write => {
                 let reply = replies.bytes(at, at + 1);
-                if reply.len() > GUEST_READ_SIZE_MAX && !requests.may_write(at) {
+                if reply.len() > ORIGIN_READ_SIZE_MAX && !requests.may_write(at) {
                     return false;
                 }
                 Note::Reply(reply).encode(tx.entry());
                 logged.push(reply);
             }
-            Self::Guest { .. } => {}
+            Self::Origin { .. } => {}
         }
         true
     }
@@ -137,26 +137,26 @@ impl ReplyPath {
     #[inline]
     pub(crate) fn log_end(&self, replies: &Replies, entry: &mut Vec<u8>) {
         match self {
-            Self::Client(_) | Self::Guest { last_write: None, .. } => {}
+            Self::Client(_) | Self::Origin { last_write: None, .. } => {}
             Self::Follower { .. } => {
                 replies.failures.iter().for_each(|call| Note::Failed(*call).encode(entry));
                 Note::End(replies.lookups).encode(entry);
             }
-            Self::Guest { .. } => Note::End(replies.lookups).encode(entry),
+            Self::Origin { .. } => Note::End(replies.lookups).encode(entry),
         }
     }
 
-    /// Appends a note that attributes the following changes to a guest's client, if that client caches keys. Returns
-    /// the note's byte range, for [`end_attribution`].
+    /// Appends a note that attributes the following changes to an origin node's client, if that client caches keys.
+    /// Returns the note's byte range, for [`end_attribution`].
     #[inline]
     pub(crate) fn attribute(
         &self,
         requests: &Requests,
         entry: &mut Vec<u8>,
     ) -> Option<Range<usize>> {
-        let Self::Guest { guest, .. } = self else { return None };
+        let Self::Origin { origin, .. } = self else { return None };
         let (reader, start) = (Reader(requests.context.reader?), entry.len());
-        Listening::Relayed(Some((guest.0, reader))).encode(entry);
+        Listening::Relayed(Some((origin.0, reader))).encode(entry);
         Some(start..entry.len())
     }
 }

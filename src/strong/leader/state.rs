@@ -6,7 +6,7 @@ use super::{
     inbox::Inbox,
     job::{Job, JobId, Source},
     moves::Moves,
-    origins::{Due, Origins, Said},
+    origins::{Due, Origins, Response},
 };
 use crate::{
     client::{session::BlockState, sessions::Sessions},
@@ -14,7 +14,7 @@ use crate::{
     post::Post,
     protocol18::Notices,
     replication::raft_log::RaftLog,
-    request_id::{Guest, RequestId, Sender},
+    request_id::{OriginId, RequestId, Sender},
     shard::state::Shard,
     turn::Turn,
     upgrade::Importer,
@@ -132,10 +132,10 @@ impl Leader {
     ) {
         match sender {
             Sender::Follower { member, incarnation } => {
-                post.send(member, &Message::Waits { incarnation, number, memo: saved });
+                post.send(member, &Message::Blocked { incarnation, number, saved });
             }
-            Sender::Guest(origin) => {
-                self.origins.respond(Due::Now, origin, number, Said::Waits(saved.to_vec()));
+            Sender::Origin(origin) => {
+                self.origins.respond(Due::Now, origin, number, Response::Blocked(saved.to_vec()));
             }
         }
     }
@@ -185,8 +185,8 @@ impl Leader {
     }
 
     /// Drops all state of an origin node whose link has closed. Its clients may be gone too.
-    pub(crate) fn forget_origin(&mut self, origin: Guest, tables: &Tables) {
-        let sender = Sender::Guest(origin);
+    pub(crate) fn forget_origin(&mut self, origin: OriginId, tables: &Tables) {
+        let sender = Sender::Origin(origin);
         self.inbox.remove_if(|job| matches!(job.id(), JobId::Remote(id) if id.sender == sender));
         self.blocked.remove_origin(origin, tables);
         self.origins.forget(origin);

@@ -109,7 +109,7 @@ pub fn notes_in(changes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 impl Backlog {
-    /// Skips the entries up to `committed`. They don't concern other shards, since this cluster has no shard layout
+    /// Skips the entries up to `committed`. They don't concern other shards, since this cluster has no shard state
     /// yet.
     #[inline]
     pub(crate) fn pass(&mut self, committed: Index) {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use super::backlog::{Released, Succession};
-use crate::{format::notes::Note, request_id::Guest};
+use crate::{format::notes::Note, request_id::OriginId};
 use base::{
     probe::{Flaw, flawed},
     record::{
@@ -19,9 +19,9 @@ use net::LinkId;
 use raft::{Index, Payload, Raft};
 
 #[derive(Clone, Debug, Default, Hash)]
-pub struct News {
+pub struct CommittedEvents {
     /// The id under which the leaders of all shards know this node, once there are shards.
-    pub guest: Option<Guest>,
+    pub origin: Option<OriginId>,
     /// Whether any client needs committed entries. `wants_authors` is whether any needs to know which changes are its
     /// own.
     is_wanted: bool,
@@ -39,7 +39,7 @@ pub struct News {
 
 /// One event in a committed entry.
 #[derive(Clone, Copy, Debug)]
-pub enum Item<'a> {
+pub enum CommittedEvent<'a> {
     /// A change, with the client of this node that made it, if known.
     Change(Change<'a>, Option<LinkId>),
     /// See [`Listening::Flushes`].
@@ -47,7 +47,7 @@ pub enum Item<'a> {
     Released(Released),
     Succession(Succession),
     /// This node's subscription changes up to this number take effect.
-    Heard(u64),
+    Subscribed(u64),
     Message(Message<'a>),
     /// A script run by this client of this node has read this key.
     Reads(LinkId, &'a [u8]),
@@ -87,10 +87,10 @@ impl Address {
     }
 }
 
-impl<'a> Item<'a> {
+impl<'a> CommittedEvent<'a> {
     /// Converts a note to an item. Returns None if the note concerns a client of another member.
-    fn of_listening(note: Listening<'a>, member: NodeId, guest: Option<Guest>) -> Option<Self> {
-        let is_own = |other: u64| guest == Some(Guest(other));
+    fn of_listening(note: Listening<'a>, member: NodeId, origin: Option<OriginId>) -> Option<Self> {
+        let is_own = |other: u64| origin == Some(OriginId(other));
         let link = |bits: u64| (bits >> 32 == u64::from(member.0)).then_some(LinkId(bits as u32));
         match note {
             Listening::Flushes(begins) => Some(Self::Flushes(begins)),
@@ -109,11 +109,11 @@ impl<'a> Item<'a> {
     }
 }
 
-impl News {
+impl CommittedEvents {
     pub fn want(&mut self, is_wanted: bool, wants_authors: bool) {
         (self.is_wanted, self.wants_authors) = (is_wanted, wants_authors);
         if !is_wanted {
-            *self = Self { guest: self.guest, last: self.last, ..Self::default() };
+            *self = Self { origin: self.origin, last: self.last, ..Self::default() };
         }
     }
 
@@ -144,27 +144,30 @@ impl News {
         let later = self.authors.split_off(&Version::from_bits(committed.to_bits() + 1));
         let authors = std::mem::replace(&mut self.authors, later);
         let entries = std::mem::take(&mut self.entries);
-        Self { guest: self.guest, entries, authors, ..Self::default() }
+        Self { origin: self.origin, entries, authors, ..Self::default() }
     }
 
     /// Returns the events in the entries, in order, as seen by the node with this id and incarnation.
-    pub fn items(&self, own: (NodeId, u64)) -> impl Iterator<Item = Item<'_>> {
+    pub fn items(&self, own: (NodeId, u64)) -> impl Iterator<Item = CommittedEvent<'_>> {
         let changes = self.entries.iter().flat_map(|entry| Change::all(entry).flatten());
         changes.filter_map(move |change| {
             let Change::Note(note) = change else {
-                return Some(Item::Change(change, self.author_of(change.version()?)));
+                return Some(CommittedEvent::Change(change, self.author_of(change.version()?)));
             };
-            Message::decode(note).map(Item::Message).or_else(|| match Note::decode(note) {
-                Some(Note::Heard { member, incarnation, number }) => {
-                    let is_current = incarnation == own.1 || flawed(Flaw::TakesEarlierNotes);
-                    (member == own.0 && is_current).then_some(Item::Heard(number))
+            Message::decode(note).map(CommittedEvent::Message).or_else(|| {
+                match Note::decode(note) {
+                    Some(Note::Subscriptions { member, incarnation, number }) => {
+                        let is_current = incarnation == own.1 || flawed(Flaw::TakesEarlierNotes);
+                        (member == own.0 && is_current)
+                            .then_some(CommittedEvent::Subscribed(number))
+                    }
+                    Some(_) => None,
+                    None => match Listening::decode(note) {
+                        Some(note) => CommittedEvent::of_listening(note, own.0, self.origin),
+                        None => (Succession::decode(note).map(CommittedEvent::Succession))
+                            .or_else(|| Released::decode(note).map(CommittedEvent::Released)),
+                    },
                 }
-                Some(_) => None,
-                None => match Listening::decode(note) {
-                    Some(note) => Item::of_listening(note, own.0, self.guest),
-                    None => (Succession::decode(note).map(Item::Succession))
-                        .or_else(|| Released::decode(note).map(Item::Released)),
-                },
             })
         })
     }

@@ -7,7 +7,7 @@ use base::{
 };
 use data::store::strong::Change;
 
-/// The last shard layout among the changes seen, provided that no changes were skipped since.
+/// The last shard state among the changes seen, provided that no changes were skipped since.
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Served(Option<Box<Layout>>);
 
@@ -26,8 +26,8 @@ impl Served {
     }
 }
 
-/// Whether a layout invalidates all cached keys. Released slots change at their next owner from then on, and an empty
-/// cluster that joins starts to serve the keys of all shards.
+/// Whether a shard state invalidates all cached keys. Released slots change at their next owner from then on, and an
+/// empty cluster that joins starts to serve the keys of all shards.
 fn outdates_caches(layout: &Layout) -> bool {
     (layout.holding.released.is_some() && !flawed(Flaw::CachesReleased))
         || (layout.is_joining() && !flawed(Flaw::CachesEmptyCluster))

@@ -5,7 +5,7 @@
 //! changes take effect at that point in the log. So a message is delivered to the subscribers that its PUBLISH has
 //! counted.
 //!
-//! A leader also counts the subscribers at the nodes of other shards (its guests), which send it their counts.
+//! A leader also counts the subscribers at origin nodes, which send it their counts.
 //!
 //! ```text
 //!   counts   for each: topic u8, the name after its size u32, the number of subscribers u64
@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{format::notes::Note, message::Message, post::Post, request_id::Guest};
+use crate::{format::notes::Note, message::Message, post::Post, request_id::OriginId};
 use base::{
     members::Votes,
     probe::{Flaw, flawed},
@@ -35,11 +35,11 @@ const NO_ROOM: &str = "ERR the clients of a node can subscribe to at most 65536 
 
 #[derive(Clone, Debug, Default, Hash)]
 pub struct Subscriptions {
-    /// The summed counts of all members and guests.
+    /// The summed counts of all members and origin nodes.
     pub(crate) audience: Audience,
     own: Member,
     others: BTreeMap<NodeId, Member>,
-    guests: BTreeMap<Guest, Member>,
+    origins: BTreeMap<OriginId, Member>,
     size: usize,
     /// The encoded counts that have changed in this turn, and are not sent yet.
     unsent: Vec<u8>,
@@ -197,7 +197,7 @@ impl Subscriptions {
         for (member, of) in self.others.iter_mut().chain([(&me, &mut self.own)]) {
             if std::mem::replace(&mut of.logged, of.number) != of.number {
                 let (member, incarnation, number) = (*member, of.incarnation, of.number);
-                Note::Heard { member, incarnation, number }.encode(changes);
+                Note::Subscriptions { member, incarnation, number }.encode(changes);
                 waiting.add(member);
             }
         }
@@ -215,12 +215,12 @@ impl Subscriptions {
     }
 
     #[inline]
-    pub fn has_untold_abroad(&self) -> bool {
+    pub fn has_unsent_to_shards(&self) -> bool {
         self.unsent_to_shards.as_ref().is_some_and(|unsent| !unsent.is_empty())
     }
 
     /// Returns the counts that have changed since the last call, provided that `keeps` was true in that call.
-    pub fn take_untold_abroad(&mut self, keeps: bool) -> Vec<u8> {
+    pub fn take_unsent_to_shards(&mut self, keeps: bool) -> Vec<u8> {
         std::mem::replace(&mut self.unsent_to_shards, keeps.then(Vec::new)).unwrap_or_default()
     }
 
@@ -231,26 +231,26 @@ impl Subscriptions {
         out
     }
 
-    /// Stores the counts received from a guest, and calls `on_left` for each name whose count is 0. Returns None if the
-    /// counts can't be decoded.
-    pub fn on_told_by_guest(
+    /// Stores the counts received from an origin node, and calls `on_left` for each name whose count is 0. Returns None
+    /// if the counts can't be decoded.
+    pub fn on_origin_counts(
         &mut self,
-        guest: Guest,
+        origin: OriginId,
         counts: &[u8],
         on_left: impl FnMut(Topic, &[u8]),
     ) -> Option<()> {
-        self.guests.entry(guest).or_default().take(&mut self.audience, counts, on_left)
+        self.origins.entry(origin).or_default().take(&mut self.audience, counts, on_left)
     }
 
-    pub fn forget_guest(&mut self, guest: Guest) {
-        if let Some(gone) = self.guests.remove(&guest) {
+    pub fn forget_origin(&mut self, origin: OriginId) {
+        if let Some(gone) = self.origins.remove(&origin) {
             gone.leave(&mut self.audience);
         }
     }
 
-    /// Returns the counts that a guest has sent.
-    pub fn of_guest(&self, guest: Guest) -> Option<&Audience> {
-        self.guests.get(&guest).map(|of| &of.counts)
+    /// Returns the counts that an origin node has sent.
+    pub fn of_origin(&self, origin: OriginId) -> Option<&Audience> {
+        self.origins.get(&origin).map(|of| &of.counts)
     }
 }
 

@@ -1,12 +1,12 @@
 //! The keys that clients at other shards may have cached (`docs/protocol.md#caches-across-shards`). Only a leader has
-//! this state, for one term and one link of each guest (a node that relays requests to it). It examines no entries
-//! while no guest has registered anything.
+//! this state, for one term and one link of each origin node. It examines no entries
+//! while no origin node has registered anything.
 
 use super::{
     notices::{Interest, Notice},
     served::Served,
 };
-use crate::request_id::Guest;
+use crate::request_id::OriginId;
 use base::probe::{Flaw, flawed};
 use data::{
     messages::{Listening, Reader},
@@ -19,26 +19,27 @@ use std::{
     ops::Bound,
 };
 
-/// Maximum bytes of tracked keys, which count with `ITEM_COST` extra bytes for each guest that tracks them. Beyond that
-/// some are dropped.
+/// Maximum bytes of tracked keys, which count with `ITEM_COST` extra bytes for each origin node that tracks them.
+/// Beyond that some are dropped.
 const SIZE_MAX: usize = 256 * 1024 * 1024;
 const ITEM_COST: usize = 64;
-/// Maximum bytes of unsent notices for one guest. Beyond that the guest is told that any key may have changed.
+/// Maximum bytes of unsent notices for one origin node. Beyond that the origin node is told that any key may have
+/// changed.
 const UNSENT_SIZE_MAX: usize = 4 * 1024 * 1024;
 
 type Name = Box<[u8]>;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Tracked {
-    registrations: BTreeMap<Guest, Registration>,
-    /// The guests that track each key, with the numbers of their registrations. Guests that have left stay here
-    /// until the key changes.
-    keys: BTreeMap<Name, SmallVec<[(Guest, u64); 1]>>,
+    registrations: BTreeMap<OriginId, Registration>,
+    /// The origin nodes that track each key, with the numbers of their registrations. Origin nodes that have left stay
+    /// here until the key changes.
+    keys: BTreeMap<Name, SmallVec<[(OriginId, u64); 1]>>,
     size: usize,
-    /// The guests that track prefixes.
-    with_prefixes: BTreeSet<Guest>,
-    /// The guests that have unsent notices.
-    unnotified: BTreeSet<Guest>,
+    /// The origin nodes that track prefixes.
+    with_prefixes: BTreeSet<OriginId>,
+    /// The origin nodes that have unsent notices.
+    unnotified: BTreeSet<OriginId>,
     /// The last entry that was examined.
     last: Index,
     served: Served,
@@ -55,70 +56,75 @@ struct Registration {
     read_at: u64,
 }
 
-/// Messages from and to guests.
+/// Messages from and to origin nodes.
 impl Tracked {
-    /// Handles a guest's update on what its clients track. The guest will be notified of the changes committed after
-    /// `committed`.
-    pub(crate) fn on_interest(&mut self, guest: Guest, interest: Interest<'_>, committed: Index) {
+    /// Handles an origin node's update on what its clients track. The origin node will be notified of the changes
+    /// committed after `committed`.
+    pub(crate) fn on_interest(
+        &mut self,
+        origin: OriginId,
+        interest: Interest<'_>,
+        committed: Index,
+    ) {
         if self.registrations.is_empty() {
             self.last = committed;
         }
         match interest {
             Interest::Forget(serial, keys) => {
-                // The guest may not know yet that a script has read one of these keys again.
+                // The origin node may not know yet that a script has read one of these keys again.
                 let is_informed = |registration: &Registration| {
                     registration.read_at <= serial || flawed(Flaw::ForgetsScriptReads)
                 };
-                if self.registrations.get(&guest).is_some_and(is_informed) {
-                    keys.iter().for_each(|key| self.retain(key, |(other, _)| other != guest));
+                if self.registrations.get(&origin).is_some_and(is_informed) {
+                    keys.iter().for_each(|key| self.retain(key, |(other, _)| other != origin));
                 }
             }
-            Interest::Leave => self.forget(guest),
+            Interest::Leave => self.forget(origin),
             Interest::Prefixes(number, prefixes) => {
-                self.with_prefixes.remove(&guest);
-                self.with_prefixes.extend((!prefixes.is_empty()).then_some(guest));
-                self.registration(guest).prefixes = prefixes.into_iter().map(Box::from).collect();
-                self.notify(guest, Notice::Confirmed(number));
+                self.with_prefixes.remove(&origin);
+                self.with_prefixes.extend((!prefixes.is_empty()).then_some(origin));
+                self.registration(origin).prefixes = prefixes.into_iter().map(Box::from).collect();
+                self.notify(origin, Notice::Confirmed(number));
             }
             Interest::Reads(keys) => {
-                self.registration(guest);
-                keys.iter().for_each(|key| self.list(guest, key));
+                self.registration(origin);
+                keys.iter().for_each(|key| self.list(origin, key));
             }
         }
     }
 
-    /// Drops the registration of a guest that has left, or whose link has closed.
-    pub(crate) fn forget(&mut self, guest: Guest) {
-        self.with_prefixes.remove(&guest);
-        self.unnotified.remove(&guest);
-        if self.registrations.remove(&guest).is_some() && self.registrations.is_empty() {
+    /// Drops the registration of an origin node that has left, or whose link has closed.
+    pub(crate) fn forget(&mut self, origin: OriginId) {
+        self.with_prefixes.remove(&origin);
+        self.unnotified.remove(&origin);
+        if self.registrations.remove(&origin).is_some() && self.registrations.is_empty() {
             *self = Self { serial: self.serial, ..Self::default() };
         }
     }
 
-    /// Returns the guests that have unsent notices.
+    /// Returns the origin nodes that have unsent notices.
     #[inline]
-    pub(crate) fn unnotified(&self) -> impl Iterator<Item = Guest> {
+    pub(crate) fn unnotified(&self) -> impl Iterator<Item = OriginId> {
         self.unnotified.iter().copied()
     }
 
-    /// Removes and returns a guest's unsent notices, with their serial number.
-    pub(crate) fn take(&mut self, guest: Guest) -> Option<(u64, Vec<u8>)> {
-        let registration = self.registrations.get_mut(&self.unnotified.take(&guest)?)?;
+    /// Removes and returns an origin node's unsent notices, with their serial number.
+    pub(crate) fn take(&mut self, origin: OriginId) -> Option<(u64, Vec<u8>)> {
+        let registration = self.registrations.get_mut(&self.unnotified.take(&origin)?)?;
         self.serial += 1;
         registration.read_at = registration.read_at.min(self.serial);
         Some((self.serial, std::mem::take(&mut registration.unsent)))
     }
 
-    fn registration(&mut self, guest: Guest) -> &mut Registration {
+    fn registration(&mut self, origin: OriginId) -> &mut Registration {
         self.serial += 1;
         self.registrations
-            .entry(guest)
+            .entry(origin)
             .or_insert_with(|| Registration { number: self.serial, ..Registration::default() })
     }
 
-    fn notify(&mut self, guest: Guest, notice: Notice<'_>) {
-        let Some(registration) = self.registrations.get_mut(&guest) else { return };
+    fn notify(&mut self, origin: OriginId, notice: Notice<'_>) {
+        let Some(registration) = self.registrations.get_mut(&origin) else { return };
         if matches!(notice, Notice::Read(..)) {
             registration.read_at = u64::MAX;
         }
@@ -130,20 +136,20 @@ impl Tracked {
             registration.unsent = brief;
         }
         notice.encode(&mut registration.unsent);
-        self.unnotified.insert(guest);
+        self.unnotified.insert(origin);
     }
 }
 
 /// The list of keys.
 impl Tracked {
-    fn list(&mut self, guest: Guest, key: &[u8]) {
-        let Some(registration) = self.registrations.get(&guest) else { return };
-        let (guests, item) =
-            (self.keys.entry(key.into()).or_default(), (guest, registration.number));
-        match guests.binary_search_by_key(&guest, |(other, _)| *other) {
-            Ok(at) => guests[at] = item,
+    fn list(&mut self, origin: OriginId, key: &[u8]) {
+        let Some(registration) = self.registrations.get(&origin) else { return };
+        let (origins, item) =
+            (self.keys.entry(key.into()).or_default(), (origin, registration.number));
+        match origins.binary_search_by_key(&origin, |(other, _)| *other) {
+            Ok(at) => origins[at] = item,
             Err(at) => {
-                guests.insert(at, item);
+                origins.insert(at, item);
                 self.size += key.len() + ITEM_COST;
             }
         }
@@ -152,19 +158,19 @@ impl Tracked {
 
     fn keep_size(&mut self, size_max: usize) {
         while self.size > size_max
-            && let Some((key, guests)) = self.keys.pop_first()
+            && let Some((key, origins)) = self.keys.pop_first()
         {
-            self.size -= guests.len() * (key.len() + ITEM_COST);
-            guests.into_iter().for_each(|(guest, _)| self.notify(guest, Notice::Dropped(&key)));
+            self.size -= origins.len() * (key.len() + ITEM_COST);
+            origins.into_iter().for_each(|(origin, _)| self.notify(origin, Notice::Dropped(&key)));
         }
     }
 
-    fn retain(&mut self, key: &[u8], stays: impl Fn((Guest, u64)) -> bool) {
-        let Some(guests) = self.keys.get_mut(key) else { return };
-        let before = guests.len();
-        guests.retain(|item| stays(*item));
-        self.size -= (before - guests.len()) * (key.len() + ITEM_COST);
-        if guests.is_empty() {
+    fn retain(&mut self, key: &[u8], stays: impl Fn((OriginId, u64)) -> bool) {
+        let Some(origins) = self.keys.get_mut(key) else { return };
+        let before = origins.len();
+        origins.retain(|item| stays(*item));
+        self.size -= (before - origins.len()) * (key.len() + ITEM_COST);
+        if origins.is_empty() {
             self.keys.remove(key);
         }
     }
@@ -209,47 +215,47 @@ impl Tracked {
                         self.notify_all();
                     }
                 }
-                (Some(Listening::Reads { key, .. }), Some((guest, reader))) => {
-                    self.notify(guest, Notice::Read(reader, key));
-                    self.list(guest, key);
+                (Some(Listening::Reads { key, .. }), Some((origin, reader))) => {
+                    self.notify(origin, Notice::Read(reader, key));
+                    self.list(origin, key);
                 }
                 (Some(Listening::Relayed(next)), _) => {
-                    client = next.map(|(guest, reader)| (Guest(guest), reader));
+                    client = next.map(|(origin, reader)| (OriginId(origin), reader));
                 }
                 _ => {}
             }
         }
     }
 
-    /// Notifies the guests that track a changed key. The key stays tracked until its guest forgets it, because a read
-    /// of it may be in progress.
-    fn on_key(&mut self, (db, key): (StrongDb, &[u8]), client: Option<(Guest, Reader)>) {
+    /// Notifies the origin nodes that track a changed key. The key stays tracked until its origin node forgets it,
+    /// because a read of it may be in progress.
+    fn on_key(&mut self, (db, key): (StrongDb, &[u8]), client: Option<(OriginId, Reader)>) {
         let all = self.keys.get(key).map_or(&[][..], |all| all);
-        let is_registered = |(guest, number): &&_| {
-            self.registrations.get(guest).is_some_and(|of| of.number == *number)
+        let is_registered = |(origin, number): &&_| {
+            self.registrations.get(origin).is_some_and(|of| of.number == *number)
         };
         let listed =
-            SmallVec::<[(Guest, u64); 4]>::from_iter(all.iter().filter(is_registered).copied());
+            SmallVec::<[(OriginId, u64); 4]>::from_iter(all.iter().filter(is_registered).copied());
         if listed.len() < all.len() {
             self.retain(key, |item| listed.contains(&item));
         }
-        let is_broadcast = |guest: &Guest| {
+        let is_broadcast = |origin: &OriginId| {
             self.registrations
-                .get(guest)
+                .get(origin)
                 .is_some_and(|registration| registration.has_prefix_of(key))
-                && listed.binary_search_by_key(guest, |(other, _)| *other).is_err()
+                && listed.binary_search_by_key(origin, |(other, _)| *other).is_err()
         };
         let others = self.with_prefixes.iter().copied().filter(is_broadcast);
-        let others = SmallVec::<[_; 4]>::from_iter(others.map(|guest| (guest, false)));
-        for (guest, is_listed) in listed.iter().map(|(guest, _)| (*guest, true)).chain(others) {
-            let author = client.filter(|(own, _)| *own == guest).map(|(_, reader)| reader);
-            self.notify(guest, Notice::Changed { db, key, author, is_listed });
+        let others = SmallVec::<[_; 4]>::from_iter(others.map(|origin| (origin, false)));
+        for (origin, is_listed) in listed.iter().map(|(origin, _)| (*origin, true)).chain(others) {
+            let author = client.filter(|(own, _)| *own == origin).map(|(_, reader)| reader);
+            self.notify(origin, Notice::Changed { db, key, author, is_listed });
         }
     }
 
     fn notify_all(&mut self) {
-        let guests = Vec::from_iter(self.registrations.keys().copied());
-        guests.into_iter().for_each(|guest| self.notify(guest, Notice::All));
+        let origins = Vec::from_iter(self.registrations.keys().copied());
+        origins.into_iter().for_each(|origin| self.notify(origin, Notice::All));
     }
 }
 
@@ -267,7 +273,7 @@ mod tests {
     use super::*;
     use base::record::Version;
 
-    const GUEST: Guest = Guest(7);
+    const ORIGIN: OriginId = OriginId(7);
 
     fn delete(tracked: &mut Tracked, key: &[u8]) {
         let mut entry = Vec::new();
@@ -276,32 +282,32 @@ mod tests {
     }
 
     #[test]
-    fn a_guest_is_told_what_there_is_no_room_for() {
+    fn an_origin_is_told_what_there_is_no_room_for() {
         let mut tracked = Tracked::default();
-        tracked.on_interest(GUEST, Interest::Reads(vec![b"a", b"b"]), Index(0));
+        tracked.on_interest(ORIGIN, Interest::Reads(vec![b"a", b"b"]), Index(0));
         tracked.keep_size(ITEM_COST + 1);
         delete(&mut tracked, b"a");
-        let (_, notices) = tracked.take(GUEST).unwrap();
+        let (_, notices) = tracked.take(ORIGIN).unwrap();
         assert_eq!(Vec::from_iter(Notice::all(&notices)), [Notice::Dropped(b"a")]);
 
         let long = [b'k'; 60_000];
-        tracked.on_interest(GUEST, Interest::Prefixes(5, vec![b"j", b"k"]), Index(0));
+        tracked.on_interest(ORIGIN, Interest::Prefixes(5, vec![b"j", b"k"]), Index(0));
         (0..100).for_each(|_| delete(&mut tracked, &long));
-        let (_, notices) = tracked.take(GUEST).unwrap();
+        let (_, notices) = tracked.take(ORIGIN).unwrap();
         assert!(notices.len() < UNSENT_SIZE_MAX);
         assert!(Notice::all(&notices).take(2).eq([Notice::Confirmed(5), Notice::All]));
     }
 
     #[test]
-    fn nothing_is_kept_for_guests_that_have_left() {
+    fn nothing_is_kept_for_origins_that_have_left() {
         let mut tracked = Tracked::default();
-        tracked.on_interest(Guest(8), Interest::Reads(vec![b"b"]), Index(0));
-        tracked.on_interest(GUEST, Interest::Reads(vec![b"a"]), Index(0));
-        tracked.on_interest(GUEST, Interest::Leave, Index(0));
-        tracked.on_interest(GUEST, Interest::Reads(Vec::new()), Index(0));
+        tracked.on_interest(OriginId(8), Interest::Reads(vec![b"b"]), Index(0));
+        tracked.on_interest(ORIGIN, Interest::Reads(vec![b"a"]), Index(0));
+        tracked.on_interest(ORIGIN, Interest::Leave, Index(0));
+        tracked.on_interest(ORIGIN, Interest::Reads(Vec::new()), Index(0));
         delete(&mut tracked, b"a");
         assert_eq!((tracked.unnotified().count(), tracked.size), (0, ITEM_COST + 1));
-        [GUEST, Guest(8)].into_iter().for_each(|guest| tracked.forget(guest));
+        [ORIGIN, OriginId(8)].into_iter().for_each(|origin| tracked.forget(origin));
         assert!(tracked.keys.is_empty() && tracked.size == 0);
     }
 }

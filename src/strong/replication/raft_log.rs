@@ -115,7 +115,7 @@ impl RaftLog {
     }
 
     /// Whether the tables match the log, and include all keys of the initial import.
-    pub(crate) const fn has_copy(&self) -> bool {
+    pub(crate) const fn has_all_keys(&self) -> bool {
         self.is_whole() && self.import().is_done()
     }
 
@@ -300,7 +300,7 @@ impl RaftLog {
 
     /// Returns the mode in which a leader runs requests, or `None` if this node is not ready to be one.
     pub(crate) fn leader_mode(&self) -> Option<Mode> {
-        let term = self.raft.leads().filter(|_| self.has_copy())?;
+        let term = self.raft.leads().filter(|_| self.has_all_keys())?;
         Some(Mode::Leader { floor: self.floor(term) })
     }
 

@@ -133,7 +133,7 @@ impl SnapshotSends {
                 if goes_on && send.can_send() {
                     post.send_with(
                         send.to,
-                        &Message::Copy { term: raft.term(), number: send.number, part: &[] },
+                        &Message::Snapshot { term: raft.term(), number: send.number, part: &[] },
                         |out| {
                             let before = out.len();
                             send.writer.write(tables, size, out);

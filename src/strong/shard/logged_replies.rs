@@ -1,5 +1,5 @@
-//! The logged replies to writes that other nodes (guests) have relayed. Each member extracts them from the
-//! entries that it applies, and keeps them for a while. So any later leader can tell a guest the outcome of its
+//! The logged replies to writes that other nodes have relayed. Each member extracts them from the
+//! entries that it applies, and keeps them for a while. So any later leader can tell an origin node the outcome of its
 //! requests, or that they were never run (S4).
 
 use crate::{
@@ -14,7 +14,7 @@ use data::tx::Replies;
 use raft::Index;
 use std::collections::VecDeque;
 
-/// How long replies are kept: several times as long as a guest waits for an answer.
+/// How long replies are kept: several times as long as an origin node waits for an answer.
 const AGE_MAX: Millis = Millis(10_000);
 /// Maximum bytes of replies: a few seconds' worth under the heaviest load.
 const SIZE_MAX: usize = 64 * 1024 * 1024;
@@ -55,7 +55,7 @@ impl LoggedReplies {
     #[inline]
     pub(crate) fn on_note(&mut self, now: Instant, index: Index, note: &Note<'_>) {
         match *note {
-            Note::Begin { id, .. } if matches!(id.sender, Sender::Guest(_)) => {
+            Note::Begin { id, .. } if matches!(id.sender, Sender::Origin(_)) => {
                 self.begun.push(Some((id, Replies::default())))
             }
             _ if self.begun.is_empty() => {}
@@ -119,10 +119,10 @@ impl LoggedReplies {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::request_id::Guest;
+    use crate::request_id::OriginId;
 
     const fn id(number: u64) -> RequestId {
-        RequestId::of_guest(Guest(7), number)
+        RequestId::of_origin(OriginId(7), number)
     }
 
     fn count(logged: &LoggedReplies, number: u64, since: u64) -> Option<usize> {

@@ -5,27 +5,27 @@ use raft::TERMS_SKIPPED;
 
 /// Why a shard does not serve its slots.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Setback {
-    /// Other shards list this cluster as a shard, but its log has no shard layout.
+pub enum Rollback {
+    /// Other shards list this cluster as a shard, but its log has no shard state.
     Forgotten,
     /// The shard has taken over slots of which its log has no record. It serves its other slots.
     Orphans,
     /// The log may have been rolled back, and the shard has not compared its slots with the others yet.
-    Unsure,
+    Unverified,
 }
 
-/// How far a leader can trust its shard layout.
+/// How far a leader can trust its shard state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Certainty {
-    Sure,
-    /// The layout is unverified only because all members lost power. That loses no layout, since layouts are always
-    /// synced.
+    Verified,
+    /// The shard state is unverified only because all members lost power. That loses no shard state, since shard states
+    /// are always synced.
     Synced,
-    Unsure,
+    Unverified,
 }
 
-impl Setback {
-    /// The message with which a member of a [`Setback::Forgotten`] shard reports its own state.
+impl Rollback {
+    /// The message with which a member of a [`Rollback::Forgotten`] shard reports its own state.
     pub const OF_THIS_CLUSTER: &str = "running shards list this cluster as one of them, and this node's data \
         says nothing of that, so it serves nothing; start members with newer data, or stop those shards, or send \
         SHARDS RECOVER to its leader, which deletes the keys of their slots here";
@@ -34,7 +34,7 @@ impl Setback {
         match self {
             Self::Forgotten => "forgotten",
             Self::Orphans => "lost_slots",
-            Self::Unsure => "comparing",
+            Self::Unverified => "comparing",
         }
     }
 
@@ -43,7 +43,7 @@ impl Setback {
         let what = match self {
             Self::Forgotten => "has data from before it was a shard, or none",
             Self::Orphans => "has gone back to older data, and has lost slots with their keys",
-            Self::Unsure => {
+            Self::Unverified => {
                 "may have gone back to older data, and serves nothing until it has compared its slots with all shards"
             }
         };
@@ -52,6 +52,6 @@ impl Setback {
 }
 
 /// Returns the shard state that a leader logs to tell its members that their log was rolled back.
-pub fn unsure(layout: Layout) -> Layout {
+pub fn unverified(layout: Layout) -> Layout {
     Layout { lift: layout.lift.saturating_add(TERMS_SKIPPED), ..layout }
 }

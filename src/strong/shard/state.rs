@@ -7,7 +7,7 @@
 
 use super::{
     logged_replies::LoggedReplies,
-    rollback::{Certainty, Setback},
+    rollback::{Certainty, Rollback},
     transfer::Transfer,
 };
 use crate::{pubsub::backlog::Backlog, replication::raft_log::RaftLog, turn::Turn};
@@ -46,7 +46,7 @@ pub(crate) struct Shard {
     pub(crate) is_held: bool,
     /// Whether the shard state was unverified in the last turn.
     was_unverified: bool,
-    /// See [`Setback::Forgotten`].
+    /// See [`Rollback::Forgotten`].
     pub(crate) is_forgotten: bool,
     /// Whether this node found, when it last led, that the shard has taken over slots of which its log has no record.
     pub(crate) has_orphans: bool,
@@ -76,13 +76,13 @@ impl Shard {
     }
 
     /// Returns why this shard does not serve its slots, if it does not. Only a leader reports `Orphans`.
-    pub(crate) fn rollback(&self, leads: bool) -> Option<Setback> {
+    pub(crate) fn rollback(&self, leads: bool) -> Option<Rollback> {
         if self.is_forgotten {
-            Some(Setback::Forgotten)
+            Some(Rollback::Forgotten)
         } else if self.was_unverified {
-            Some(Setback::Unsure)
+            Some(Rollback::Unverified)
         } else {
-            (self.has_orphans && leads).then_some(Setback::Orphans)
+            (self.has_orphans && leads).then_some(Rollback::Orphans)
         }
     }
 
@@ -94,9 +94,9 @@ impl Shard {
     pub(crate) fn certainty(&self, log: &RaftLog, tables: &Tables) -> Certainty {
         let synced = self.synced_in.zip(tables.logged_layout());
         match synced.and_then(|(term, logged)| age(logged, term, log)) {
-            _ if !Self::is_unverified(log, tables) => Certainty::Sure,
+            _ if !Self::is_unverified(log, tables) => Certainty::Verified,
             Some(..TERMS_SKIPPED) => Certainty::Synced,
-            Some(_) | None => Certainty::Unsure,
+            Some(_) | None => Certainty::Unverified,
         }
     }
 

@@ -30,7 +30,7 @@ use crate::{
     LinkId,
     conn::{Done, Ticket, Tracking},
     shards::{Abroad, Feeds},
-    strong::{Address, Engine, Item},
+    strong::{Address, CommittedEvent, Engine},
 };
 use base::{
     limits::Timing,
@@ -90,7 +90,7 @@ impl Listeners {
         requests: (&Stored, Style),
         strong: &mut Engine,
     ) -> Stored {
-        let told = self.subscribers.begin_transaction(exec, strong.news().guest, requests);
+        let told = self.subscribers.begin_transaction(exec, strong.events().origin, requests);
         self.on_changed(strong);
         told
     }
@@ -98,7 +98,7 @@ impl Listeners {
     /// Ends a client's transaction. Returns the messages that were held back for it.
     pub(crate) fn end_transaction(&mut self, link: LinkId, strong: &mut Engine) -> Vec<u8> {
         if self.subscribers.is_announced(link) {
-            strong.on_late_subscriptions();
+            strong.request_turn();
         }
         let held = self.subscribers.end_transaction(link, strong.subscriptions_mut());
         self.on_changed(strong);
@@ -160,7 +160,7 @@ impl Listeners {
         mut shards: Option<Abroad<'_>>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
-        let has_gap = strong.news_mut().poll_gap() && !flawed(Flaw::SilentGap);
+        let has_gap = strong.events_mut().poll_gap() && !flawed(Flaw::SilentGap);
 
         self.gives_up_at = (!strong.follows_log())
             .then(|| self.gives_up_at.unwrap_or(now.mono + copies.timing.request));
@@ -197,7 +197,7 @@ impl Listeners {
         mut feeds: Option<&mut Feeds>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
-        let ((news, own), mut messages) = (strong.take_news(), Vec::<Message<'_>>::new());
+        let ((news, own), mut messages) = (strong.poll_events(), Vec::<Message<'_>>::new());
         let (mut is_flushing, mut relayed) = (false, None);
         let me = feeds.as_ref().map_or(ShardId::FIRST, |feeds| feeds.me);
         let until = deadline(now, strong, copies.timing);
@@ -206,35 +206,37 @@ impl Listeners {
                 continue;
             }
             match item {
-                Item::Change(..) if is_flushing => {}
-                Item::Released(_) | Item::Succession(_) => {}
-                Item::Flushes(true) => {
+                CommittedEvent::Change(..) if is_flushing => {}
+                CommittedEvent::Released(_) | CommittedEvent::Succession(_) => {}
+                CommittedEvent::Flushes(true) => {
                     is_flushing = true;
                     self.trackers.invalidate_all(strong, table);
                 }
-                Item::Flushes(false) => is_flushing = false,
-                Item::Change(change, author) => {
+                CommittedEvent::Flushes(false) => is_flushing = false,
+                CommittedEvent::Change(change, author) => {
                     self.trackers.on_change(&change, relayed.or(author), strong, table)
                 }
-                Item::Heard(number) => {
+                CommittedEvent::Subscribed(number) => {
                     let counts = strong.subscriptions_mut();
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.retain(|_| flawed(Flaw::DeliversTwice));
                     self.subscribers.confirm(number, table);
                 }
-                Item::Message(message) => messages.push(message),
-                Item::Reads(link, key) => self.trackers.track(link, key, None),
-                Item::Relayed(reader) => relayed = reader.and_then(|of| self.trackers.link_of(of)),
-                Item::RelayedReads(key) => {
+                CommittedEvent::Message(message) => messages.push(message),
+                CommittedEvent::Reads(link, key) => self.trackers.track(link, key, None),
+                CommittedEvent::Relayed(reader) => {
+                    relayed = reader.and_then(|of| self.trackers.link_of(of))
+                }
+                CommittedEvent::RelayedReads(key) => {
                     relayed.into_iter().for_each(|link| self.trackers.track(link, key, None))
                 }
-                Item::Subscribes(link, name) => {
+                CommittedEvent::Subscribes(link, name) => {
                     let counts = strong.subscriptions_mut();
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
                     messages.clear();
                     let counts = strong.subscriptions_mut();
                     self.subscribers.carry_out((link, name), (me, until), counts, table);
-                    strong.on_late_subscriptions();
+                    strong.request_turn();
                 }
             }
         }
@@ -249,7 +251,7 @@ impl Listeners {
     }
 
     fn on_changed(&mut self, strong: &mut Engine) {
-        strong.news_mut().want(self.is_on(), self.trackers.wants_authors());
+        strong.events_mut().want(self.is_on(), self.trackers.wants_authors());
         self.gives_up_at = self.gives_up_at.filter(|_| self.is_on());
     }
 }

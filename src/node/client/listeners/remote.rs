@@ -11,7 +11,7 @@ use super::{
 use crate::{
     client::connections::Connections,
     shards::{Caches, Feeds, Lapse, Merge, Next, Outage},
-    strong::{Address, Engine, Item, Released, notes_in},
+    strong::{Address, CommittedEvent, Engine, Released, notes_in},
 };
 use base::{
     limits::Timing,
@@ -97,7 +97,7 @@ impl Subscribers {
             {
                 let counts = strong.subscriptions_mut();
                 self.carry_out((link, name), (shard, until), counts, table);
-                strong.on_late_subscriptions();
+                strong.request_turn();
             }
         }
         self.deliver(now, (shard, me), &messages, strong.subscriptions_mut(), table);
@@ -114,7 +114,7 @@ impl Trackers {
         strong: &mut Engine,
         table: &mut Connections,
     ) {
-        let mut unsure = BTreeSet::from_iter(strong.news_mut().take_relayed());
+        let mut unsure = BTreeSet::from_iter(strong.events_mut().take_relayed());
         unsure.retain(|_| !flawed(Flaw::TrustsRelayedReads));
         for Lapse { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
@@ -130,15 +130,15 @@ impl Trackers {
 
 /// Passes an item of this node's own log to the merge of all shards' messages, if the item is for subscribers. Returns
 /// whether it was consumed.
-pub(super) fn merge_own(item: Item<'_>, feeds: &mut Feeds) -> bool {
+pub(super) fn merge_own(item: CommittedEvent<'_>, feeds: &mut Feeds) -> bool {
     let Feeds { merge, me, .. } = feeds;
     match item {
-        Item::Succession(succession) => feeds.on_succession(feeds.me, succession),
+        CommittedEvent::Succession(succession) => feeds.on_succession(feeds.me, succession),
         _ if !merge.is_on() => return false,
-        Item::Released(released) => merge.on_released(*me, released),
-        Item::Subscribes(_, name) => merge.on_place(*me, name),
-        Item::Heard(number) => merge.on_heard(*me, number),
-        Item::Message(message) => merge.on_message(*me, message),
+        CommittedEvent::Released(released) => merge.on_released(*me, released),
+        CommittedEvent::Subscribes(_, name) => merge.on_place(*me, name),
+        CommittedEvent::Subscribed(number) => merge.on_heard(*me, number),
+        CommittedEvent::Message(message) => merge.on_message(*me, message),
         _ => return false,
     }
     true

@@ -344,7 +344,7 @@ impl Trackers {
                 return;
             }
             // A blocked request could delay the invalidation indefinitely, so it is also sent at once.
-            if strong.may_wait(to) || flawed(Flaw::InvalidatesEarly) {
+            if strong.may_block(to) || flawed(Flaw::InvalidatesEarly) {
                 connection.push_message(copied.in_style(style));
             }
             if !flawed(Flaw::InvalidatesEarly) {

@@ -15,7 +15,7 @@ use crate::{
     LinkId,
     refusal::Refusal,
     reply_to::{ReplyTo, TOO_LATE},
-    strong::Setback,
+    strong::Rollback,
 };
 use base::{
     limits::Timing,
@@ -282,7 +282,7 @@ impl Errands {
             return errand.left.push(item);
         }
         errand.has_progress = true;
-        let own = bench.strong.is_forgotten().then(|| Setback::OF_THIS_CLUSTER.to_owned());
+        let own = bench.strong.is_forgotten().then(|| Rollback::OF_THIS_CLUSTER.to_owned());
         let why = own.or_else(|| bench.shards.excuse(now, shard)).unwrap_or_else(|| why(shard));
         self.fail(&item, Refusal::new(why).reply(item.job.is_read()));
     }

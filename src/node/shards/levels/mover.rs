@@ -176,13 +176,13 @@ impl Mover {
 /// Work in each turn.
 impl Mover {
     pub(super) fn is_outdated(&self, strong: &Engine) -> bool {
-        self.term != strong.hosts()
+        self.term != strong.serving_term()
     }
 
     /// Resets the state if the term has changed or the shard may serve nothing. Must be called first in a turn.
     pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
         if self.is_outdated(bench.strong) || bench.strong.is_held() {
-            *self = Self { term: bench.strong.hosts(), ..Self::default() };
+            *self = Self { term: bench.strong.serving_term(), ..Self::default() };
         }
         self.is_settled &= !has_news;
     }
