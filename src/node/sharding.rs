@@ -158,11 +158,7 @@ impl Node {
             let own = outlook!(self).own_state(&self.strong);
             self.with_strong(now, |strong, turn| shards.review(&own, strong, turn));
         }
-        if shards.take_inputs(
-            now.mono,
-            (&mut self.strong, &self.replica.store.strong),
-            &mut self.rng,
-        ) {
+        if shards.take_inputs(now.mono, &mut self.strong, &self.replica.store.strong) {
             let own = outlook!(self).own_state(&self.strong);
             let numbering = Proposal {
                 all_are_strong: self.numbering.all_are_strong(),

@@ -1,33 +1,39 @@
-//! The clients whose requests are relayed to shard leaders: when their next round starts, and when their requests time
-//! out.
+//! Decides, for the clients whose requests are relayed to shard leaders, when their next round starts, and when their
+//! requests time out.
+//!
+//! The requests stay in their client's session in the engine. The router keeps only the replies that can't be delivered
+//! yet. It sends nothing itself: its owner sends the parts of each round, and passes it the responses.
 
-use super::{caches::Caches, message::Question, relays::Relays, scatter::Scatter, ways::Ways};
-use crate::{
-    LinkId,
-    client::listeners::Trackers,
-    strong::{Engine, Response},
+use super::{
+    scatter::{Part, Scatter},
+    ways::Ways,
 };
+use crate::LinkId;
 use base::{
     limits::{Limits, Timing},
     probe::{Flaw, flawed},
     proto::Style,
     rng::Rng,
-    shards::{Owners, ShardId},
+    shards::ShardId,
     slot::Slot,
     time::{Earliest, Instant, Millis},
 };
-use data::tx::Extent;
+use data::tx::{Extent, Replies, Requests};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     net::IpAddr,
 };
+use strong::{Engine, Response};
 
 /// The pause before requests that a shard has refused are sent again, unless a new ownership hint arrives first.
 const RETRY: Millis = Millis(5);
 
-#[derive(Clone, Debug, Default, Hash)]
+#[derive(Clone, Debug, Hash)]
 pub(super) struct Router {
-    errands: BTreeMap<LinkId, Errand>,
+    timing: Timing,
+    /// While a client has more bytes of replies waiting for earlier ones, only its first request is sent.
+    replies_size_max: usize,
+    pending: BTreeMap<LinkId, Pending>,
     /// Clients whose next round can start.
     runnable: VecDeque<LinkId>,
     /// Clients that wait for an ownership hint, or for a leader.
@@ -41,12 +47,12 @@ pub(super) struct Router {
     pub(super) due_at: Option<Instant>,
 }
 
+/// The progress of one client's batch.
 #[derive(Clone, Debug, Hash)]
-struct Errand {
+struct Pending {
     scatter: Scatter,
     /// Since when the client has had no reply. `None` between attempts, and while the client is blocked at a leader.
     since: Option<Instant>,
-    is_parked: bool,
     /// When the current round started.
     sent_at: Instant,
     /// Whether a shard has answered a request in this round.
@@ -54,40 +60,35 @@ struct Errand {
     retry_at: Option<Instant>,
 }
 
+/// What must be sent for a client.
+#[derive(Debug)]
+pub(super) enum Round {
+    Nothing,
+    /// These parts. [`Router::on_sent`] must be called for each one that is sent, and then [`Router::end_round`].
+    Parts(Vec<(Part, Requests)>),
+    /// The request to unblock the command that was sent to this shard under this number.
+    Unblock(ShardId, u64),
+}
+
 /// Returns the address at which a client has reached this node.
 pub(super) type Reached<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
-/// What the router needs to know of the clients: the address that each has reached, and their key tracking.
-type Clients<'a> = (Reached<'a>, &'a Trackers);
-
-/// The parts of the node that the router borrows.
-pub(super) struct Bench<'a> {
-    pub(super) now: Instant,
-    pub(super) me: ShardId,
-    pub(super) owners: &'a Owners,
-    pub(super) relays: &'a mut Relays,
-    pub(super) caches: &'a mut Caches,
-    pub(super) strong: &'a mut Engine,
-    pub(super) rng: &'a mut Rng,
-    pub(super) limits: &'a Limits,
-    pub(super) timing: &'a Timing,
-}
-
-macro_rules! ways {
-    ($bench:ident) => {
-        Ways {
-            now: $bench.now,
-            patience: $bench.timing.request,
-            owners: $bench.owners,
-            relays: $bench.relays,
-            me: $bench.me,
-        }
-    };
-}
-
 impl Router {
+    pub(super) const fn new(limits: &Limits, timing: Timing) -> Self {
+        Self {
+            timing,
+            replies_size_max: limits.output_pause,
+            pending: BTreeMap::new(),
+            runnable: VecDeque::new(),
+            stalled: BTreeSet::new(),
+            doubted: BTreeSet::new(),
+            busy_at: Instant::ZERO,
+            due_at: None,
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
-        self.errands.is_empty()
+        self.pending.is_empty()
     }
 
     pub(super) const fn postpone(&mut self, now: Instant) {
@@ -99,186 +100,200 @@ impl Router {
         self.runnable.extend(std::mem::take(&mut self.stalled));
     }
 
-    /// Drops the requests of a client that has disconnected. Those in flight may still take effect.
-    pub(super) fn forget(&mut self, client: LinkId, relays: &mut Relays) {
+    /// Drops the state of a client that has disconnected. Returns its parts in flight, which must be cancelled.
+    pub(super) fn forget(&mut self, client: LinkId) -> Vec<Part> {
         self.stalled.remove(&client);
         self.doubted.remove(&client);
-        for part in self.errands.remove(&client).into_iter().flat_map(|errand| errand.scatter.parts)
-        {
-            relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
-        }
+        self.pending.remove(&client).map(|pending| pending.scatter.parts).unwrap_or_default()
     }
 
-    /// Handles [`super::relay::Event::Said`].
-    pub(super) fn on_said(
+    /// Handles a shard's response to the part with this number. `None` means that the shard's leader was lost.
+    pub(super) fn on_response(
         &mut self,
-        bench: &mut Bench<'_>,
-        (client, shard, number): (LinkId, ShardId, u64),
-        said: Option<Response>,
+        ways: &Ways<'_>,
+        strong: &mut Engine,
+        client: LinkId,
+        shard: ShardId,
+        number: u64,
+        response: Option<Response>,
     ) {
-        let (now, Some(errand)) = (bench.now, self.errands.get_mut(&client)) else { return };
-        if let Some(Response::Blocked(memo)) = &said {
-            (errand.since, errand.is_parked) = (None, true);
-            return bench.strong.handle_routed_block(now, client, Some(memo));
-        } else if std::mem::take(&mut errand.is_parked) {
-            errand.since = Some(now);
-            self.due_at = Earliest::of(self.due_at, Some(now + bench.timing.request));
-            bench.strong.handle_routed_block(now, client, None);
+        let (now, Some(pending)) = (ways.now, self.pending.get_mut(&client)) else { return };
+        if let Some(Response::Blocked(saved)) = &response {
+            pending.since = None;
+            return strong.handle_routed_block(now, client, Some(saved));
+        } else if strong.is_blocked(client) {
+            pending.since = Some(now);
+            self.due_at = Earliest::of(self.due_at, Some(now + self.timing.request));
+            strong.handle_routed_block(now, client, None);
         }
-        let Some((said, routed)) = said.zip(bench.strong.routed(client, now)) else { return };
-        let Some(part) = errand.scatter.take_part(shard, number) else { return };
+        let Some((response, routed)) = response.zip(strong.routed(client, now)) else { return };
+        let Some(part) = pending.scatter.take_part(shard, number) else { return };
         let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
-        let is_answered = match said {
-            Response::Replies(replies) => {
-                errand.scatter.on_replies(&part, &replies);
-                if shard == bench.me {
-                    self.doubted.remove(&client);
-                }
-                !replies.is_empty()
+        let is_answered = if let Response::Replies(replies) = response {
+            pending.scatter.on_replies(&part, &replies);
+            if shard == ways.me {
+                self.doubted.remove(&client);
             }
-            _ => {
-                errand.scatter.on_unknown(&part, &routed.batch.requests);
-                true
-            }
+            !replies.is_empty()
+        } else {
+            pending.scatter.on_unknown(&part, &routed.batch.requests);
+            true
         };
         if is_answered {
-            (errand.since, errand.has_progress) = (Some(now), true);
-        } else if errand.sent_at + bench.timing.silence < now {
+            pending.since = Some(now);
+            pending.has_progress = true;
+        } else if pending.sent_at + self.timing.silence < now {
             // The requests have waited for a leader that has been lost. The search for the next one gets its full time.
-            errand.since = errand.since.max(Some(now.before(bench.timing.silence)));
+            pending.since = pending.since.max(Some(now.before(self.timing.silence)));
         }
-        if is_answered && writes && shard != bench.me {
-            let state = bench.relays.get(&shard).and_then(|relay| relay.state.as_ref());
-            bench.strong.handle_routed_write(
+        if is_answered && writes && shard != ways.me {
+            let state = ways.relays.get(&shard).and_then(|relay| relay.state.as_ref());
+            strong.handle_routed_write(
                 client,
                 state.map(|state| state.role.spread).unwrap_or_default(),
             );
         }
         if is_answered && reads && !part.is_tracked {
-            bench.strong.events_mut().on_relayed(client);
+            strong.events_mut().on_relayed(client);
         }
-        if (errand.scatter.parts.is_empty() || flawed(Flaw::OverlapsRounds)) && errand.has_progress
-        {
+        let is_round_over = pending.scatter.parts.is_empty();
+        if pending.has_progress && (is_round_over || flawed(Flaw::OverlapsRounds)) {
             self.runnable.push_back(client);
-        } else if errand.scatter.parts.is_empty() {
-            errand.retry_at = Some(now + RETRY);
-            self.due_at = Earliest::of(self.due_at, errand.retry_at);
+        } else if is_round_over {
+            pending.retry_at = Some(now + RETRY);
+            self.due_at = Earliest::of(self.due_at, pending.retry_at);
             self.stalled.insert(client);
         }
     }
 
-    /// Starts the rounds that can start, and ends the attempts that have replies.
-    pub(super) fn run(&mut self, bench: &mut Bench<'_>, clients: Clients<'_>) {
-        if self.due_at.take_if(|due| *due <= bench.now).is_some() {
-            self.run_timers(bench);
-        }
-        while let Some(client) = self.runnable.pop_front().or_else(|| bench.strong.poll_routed()) {
-            self.go_on(bench, client, clients);
-        }
+    /// Returns the next client for which [`Router::begin_round`] is due.
+    pub(super) fn poll_runnable(&mut self, strong: &mut Engine) -> Option<LinkId> {
+        self.runnable.pop_front().or_else(|| strong.poll_routed())
     }
 
-    fn go_on(&mut self, bench: &mut Bench<'_>, client: LinkId, (reached, trackers): Clients<'_>) {
-        let Some(routed) = bench.strong.routed(client, bench.now) else { return };
-        let (requests, ways) = (&routed.batch.requests, ways!(bench));
-        let errand = self.errands.entry(client).or_insert_with(|| Errand {
-            scatter: Scatter::new(&routed, &ways),
+    /// Ends a client's attempt if it has replies, and otherwise starts its next round, unless one is in progress.
+    pub(super) fn begin_round(
+        &mut self,
+        ways: &Ways<'_>,
+        strong: &mut Engine,
+        client: LinkId,
+        reached: Reached<'_>,
+        rng: &mut Rng,
+    ) -> Round {
+        let Some(routed) = strong.routed(client, ways.now) else { return Round::Nothing };
+        let requests = &routed.batch.requests;
+        let pending = self.pending.entry(client).or_insert_with(|| Pending {
+            scatter: Scatter::new(&routed, ways),
             since: Some(routed.since),
-            is_parked: false,
-            sent_at: bench.now,
+            sent_at: ways.now,
             has_progress: false,
             retry_at: None,
         });
-        if let Some(part) = errand.scatter.parts.first().filter(|_| !flawed(Flaw::OverlapsRounds)) {
-            if routed.wait.is_some_and(|wait| wait.is_expired) {
-                bench
-                    .relays
-                    .entry(part.shard)
-                    .and_modify(|relay| relay.ask(&Question::EndWait { number: part.number }));
-            }
-            return;
+        if let Some(part) = pending.scatter.parts.first().filter(|_| !flawed(Flaw::OverlapsRounds))
+        {
+            let ends = routed.wait.is_some_and(|wait| wait.is_expired);
+            return if ends { Round::Unblock(part.shard, part.number) } else { Round::Nothing };
         }
-        let since = *errand.since.get_or_insert(bench.now);
-        (errand.has_progress, errand.retry_at, errand.sent_at) = (false, None, bench.now);
+        pending.since.get_or_insert(ways.now);
+        pending.sent_at = ways.now;
+        pending.has_progress = false;
+        pending.retry_at = None;
         // A person typing into netcat could not follow a redirect.
         if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
-            errand.scatter.redirect(requests, |slot| moved(slot, &ways, reached(client)));
+            pending.scatter.redirect(requests, |slot| moved(slot, ways, reached(client)));
         }
-        let mut replies = errand.scatter.take_replies(requests, bench.rng);
-        if replies.is_none() {
-            for (mut part, mut sent) in
-                errand.scatter.next_round(requests, &ways, bench.limits.output_pause)
-            {
-                let Some(relay) = bench.relays.get_mut(&part.shard) else { continue };
-                let to = (part.shard, part.shard == bench.me, &mut *relay);
-                let what = (&mut sent, requests.context.reader.is_some());
-                part.is_tracked = bench.caches.before_send((client, trackers), to, what);
-                if let Some(number) = relay.send(client, &sent, routed.wait) {
-                    part.number = number;
-                    errand.scatter.parts.push(part);
-                }
-            }
-            replies = errand
-                .scatter
-                .parts
-                .is_empty()
-                .then(|| errand.scatter.take_replies(requests, bench.rng))
-                .flatten();
+        let Some(replies) = pending.scatter.take_replies(requests, rng) else {
+            return Round::Parts(pending.scatter.next_round(requests, ways, self.replies_size_max));
+        };
+        self.end_attempt(ways.now, strong, client, replies);
+        Round::Nothing
+    }
+
+    pub(super) fn on_sent(&mut self, client: LinkId, part: Part) {
+        if let Some(pending) = self.pending.get_mut(&client) {
+            pending.scatter.parts.push(part);
         }
-        let Some(replies) = replies else {
-            self.stalled.extend(errand.scatter.parts.is_empty().then_some(client));
-            self.due_at = Earliest::of(self.due_at, Some(since + bench.timing.request));
+    }
+
+    /// Waits for the parts that were sent. If there are none, the requests have failed, or wait for a leader.
+    pub(super) fn end_round(
+        &mut self,
+        now: Instant,
+        strong: &mut Engine,
+        client: LinkId,
+        rng: &mut Rng,
+    ) {
+        let (Some(pending), Some(routed)) =
+            (self.pending.get_mut(&client), strong.routed(client, now))
+        else {
             return;
         };
-        let has_more = !errand.scatter.is_empty();
-        errand.since = None;
-        if !has_more {
-            self.errands.remove(&client);
+        if pending.scatter.parts.is_empty() {
+            if let Some(replies) = pending.scatter.take_replies(&routed.batch.requests, rng) {
+                return self.end_attempt(now, strong, client, replies);
+            }
+            self.stalled.insert(client);
         }
-        bench.strong.handle_routed_replies(
-            bench.now,
+        self.due_at =
+            Earliest::of(self.due_at, pending.since.map(|since| since + self.timing.request));
+    }
+
+    fn end_attempt(&mut self, now: Instant, strong: &mut Engine, client: LinkId, replies: Replies) {
+        let Some(pending) = self.pending.get_mut(&client) else { return };
+        pending.since = None;
+        let has_more = !pending.scatter.is_empty();
+        if !has_more {
+            self.pending.remove(&client);
+        }
+        strong.handle_routed_replies(
+            now,
             client,
             replies,
             has_more || self.doubted.contains(&client),
         );
     }
 
-    fn run_timers(&mut self, bench: &mut Bench<'_>) {
-        let (now, mut due) = (bench.now, Earliest::NONE);
-        for (client, errand) in &mut self.errands {
-            let (Some(since), Some(routed)) = (errand.since, bench.strong.routed(*client, now))
-            else {
+    /// Schedules the retries that are due, and fails the overdue requests. Returns the parts that must be cancelled.
+    pub(super) fn run_timers(&mut self, ways: &Ways<'_>, strong: &Engine) -> Vec<Part> {
+        let (now, timing) = (ways.now, &self.timing);
+        let (mut due, mut cancelled) = (Earliest::NONE, Vec::new());
+        if self.due_at.is_none_or(|at| now < at) {
+            return cancelled;
+        }
+        for (client, pending) in &mut self.pending {
+            let (Some(since), Some(routed)) = (pending.since, strong.routed(*client, now)) else {
                 continue;
             };
             let relays =
-                errand.scatter.parts.iter().filter_map(|part| bench.relays.get(&part.shard));
-            let earliest = since.max(self.busy_at) + bench.timing.request;
-            let deadline = relays
-                .map(|relay| relay.deadlines.of(since, bench.timing))
-                .fold(earliest, Instant::max);
-            if errand.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
+                pending.scatter.parts.iter().filter_map(|part| ways.relays.get(&part.shard));
+            let earliest = since.max(self.busy_at) + timing.request;
+            let deadline =
+                relays.map(|relay| relay.deadlines.of(since, timing)).fold(earliest, Instant::max);
+            if pending.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
                 self.runnable.push_back(*client);
             }
             if now < deadline {
                 // The deadline comes sooner if a leader is lost.
-                due.add(deadline.min(earliest.max(now + bench.timing.heartbeat)));
-                due.maybe(errand.retry_at);
+                due.add(deadline.min(earliest.max(now + timing.heartbeat)));
+                due.maybe(pending.retry_at);
                 continue;
             }
             let (requests, parts) =
-                (&routed.batch.requests, std::mem::take(&mut errand.scatter.parts));
+                (&routed.batch.requests, std::mem::take(&mut pending.scatter.parts));
             for part in &parts {
-                bench.relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
-                if errand.scatter.on_unknown(part, requests) && part.shard == bench.me {
+                if pending.scatter.on_unknown(part, requests) && part.shard == ways.me {
                     self.doubted.insert(*client);
                 }
             }
-            if !errand.scatter.give_up(requests, &ways!(bench), false) && parts.is_empty() {
-                errand.scatter.give_up(requests, &ways!(bench), true);
+            if !pending.scatter.give_up(requests, ways, false) && parts.is_empty() {
+                pending.scatter.give_up(requests, ways, true);
             }
-            errand.since = Some(now);
+            pending.since = Some(now);
             self.runnable.push_back(*client);
+            cancelled.extend(parts);
         }
         self.due_at = due.get();
+        cancelled
     }
 }
 

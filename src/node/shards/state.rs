@@ -199,7 +199,7 @@ impl Shards {
             guests: Guests::default(),
             commons: Commons::default(),
             relays: Relays::default(),
-            router: Router::default(),
+            router: Router::new(&limits, timing),
             feeding: Feeding::default(),
             feeds: Feeds::default(),
             caches: Caches::default(),
@@ -303,7 +303,8 @@ impl Shards {
         self.is_stirred |= !self.router.is_empty();
         self.commons.branch.forget(client);
         self.caches.forget(client);
-        self.router.forget(client, &mut self.relays);
+        let parts = self.router.forget(client);
+        self.cancel(parts);
     }
 }
 

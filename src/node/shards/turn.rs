@@ -4,12 +4,15 @@ use super::{
     message::{Answer, Question, State},
     planner::Planner,
     relay::{Event, Relay},
-    router::{Bench, Reached},
+    router::{Reached, Round},
+    scatter::Part,
     state::{Outlook, Shards},
     survey::{self, Count},
+    ways::Ways,
 };
 use crate::{
     Action,
+    client::listeners::Trackers,
     numbering::Proposal,
     strong::{Engine, Turn},
 };
@@ -24,18 +27,15 @@ use data::{crossings::Crossings, store::strong::Tables};
 use net::Target;
 use std::sync::Arc;
 
-macro_rules! bench {
-    ($shards:ident, $now:ident, $strong:ident, $rng:expr) => {
-        Bench {
+/// Borrows what chooses the shard for a request, and leaves the router free to be changed.
+macro_rules! ways {
+    ($shards:ident, $now:ident) => {
+        Ways {
             now: $now,
-            me: $shards.me(),
+            patience: $shards.timing.request,
             owners: &$shards.owners,
-            relays: &mut $shards.relays,
-            caches: &mut $shards.caches,
-            strong: $strong,
-            rng: $rng,
-            limits: &$shards.limits,
-            timing: &$shards.timing,
+            relays: &$shards.relays,
+            me: $shards.me(),
         }
     };
 }
@@ -47,14 +47,14 @@ impl Shards {
     pub(crate) fn take_inputs(
         &mut self,
         now: Instant,
-        (strong, tables): (&mut Engine, &Tables),
-        rng: &mut Rng,
+        strong: &mut Engine,
+        tables: &Tables,
     ) -> bool {
         for guest in self.guests.silent(now, &self.timing) {
             self.close_guest(guest, (strong, tables));
         }
         if self.is_stirred {
-            self.take_events(now, strong, rng);
+            self.take_events(now, strong);
         }
         self.needs_list |= self.has_news;
         std::mem::take(&mut self.has_news) && strong.serving_term().is_some()
@@ -128,7 +128,7 @@ impl Shards {
         }
     }
 
-    fn take_events(&mut self, now: Instant, strong: &mut Engine, rng: &mut Rng) {
+    fn take_events(&mut self, now: Instant, strong: &mut Engine) {
         for (shard, event) in self.relays.take_events() {
             match event {
                 Event::Close(link) => {
@@ -142,11 +142,8 @@ impl Shards {
                     self.router.on_news();
                 }
                 Event::Said { client, number, said } => {
-                    self.router.on_said(
-                        &mut bench!(self, now, strong, rng),
-                        (client, shard, number),
-                        said,
-                    );
+                    let ways = &ways!(self, now);
+                    self.router.on_response(ways, strong, client, shard, number, said);
                 }
             }
         }
@@ -221,13 +218,65 @@ impl Shards {
             self.list_relays(now, outlook, strong);
         }
         self.relays.run_timers(now, &self.timing);
-        self.take_events(now, strong, rng);
+        self.take_events(now, strong);
         self.feeds.run((now, &self.timing), &mut self.relays, strong.subscriptions_mut());
         self.caches.run(self.me(), &mut self.relays, outlook.trackers);
-        self.router.run(&mut bench!(self, now, strong, rng), (reached, outlook.trackers));
+        self.run_router(now, reached, outlook.trackers, strong, rng);
         // Run the timers again, because a relay with pending requests pings more often.
         self.relays.run_timers(now, &self.timing);
         self.relays.end_turn(|link| self.links.mark_dirty(link));
+    }
+
+    /// Sends the rounds that can start, and ends the attempts that have replies.
+    fn run_router(
+        &mut self,
+        now: Instant,
+        reached: Reached<'_>,
+        trackers: &Trackers,
+        strong: &mut Engine,
+        rng: &mut Rng,
+    ) {
+        let ways = &ways!(self, now);
+        let overdue = self.router.run_timers(ways, strong);
+        self.cancel(overdue);
+        while let Some(client) = self.router.poll_runnable(strong) {
+            let ways = &ways!(self, now);
+            match self.router.begin_round(ways, strong, client, reached, rng) {
+                Round::Nothing => {}
+                Round::Parts(parts) => {
+                    let (me, Some(routed)) = (self.me(), strong.routed(client, now)) else {
+                        continue;
+                    };
+                    let has_reader = routed.batch.requests.context.reader.is_some();
+                    for (mut part, mut requests) in parts {
+                        let Some(relay) = self.relays.get_mut(&part.shard) else { continue };
+                        let to = (part.shard, part.shard == me, &mut *relay);
+                        part.is_tracked = self.caches.before_send(
+                            (client, trackers),
+                            to,
+                            (&mut requests, has_reader),
+                        );
+                        if let Some(number) = relay.send(client, &requests, routed.wait) {
+                            part.number = number;
+                            self.router.on_sent(client, part);
+                        }
+                    }
+                    self.router.end_round(now, strong, client, rng);
+                }
+                Round::Unblock(shard, number) => {
+                    self.relays
+                        .entry(shard)
+                        .and_modify(|relay| relay.ask(&Question::EndWait { number }));
+                }
+            }
+        }
+    }
+
+    /// Cancels parts whose replies are not needed. They may still take effect.
+    pub(super) fn cancel(&mut self, parts: Vec<Part>) {
+        for part in parts {
+            self.relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
+        }
     }
 
     /// Keeps one relay for each shard of the plan, unless the first shard is alone and nothing is left to relay.
