@@ -1,0 +1,280 @@
+//! Three engines with links and disks in memory. A turn takes one millisecond, and so do a message and a write.
+
+use std::collections::BTreeMap;
+
+use base::{
+    limits::{Limits, RequestLimits, Timing},
+    members::Members,
+    proto::{Stored, Style},
+    record::{NodeId, Version},
+    rng::Rng,
+    time::{Millis, Now},
+};
+use data::{
+    command::Spec,
+    messages::Events,
+    store::{Store, strong::StrongDb},
+    tx::{Context, Extent, Replies, Requests},
+};
+use net::{
+    LinkId,
+    wire::{Frame, FrameStep},
+};
+use quorate_strong::{
+    After, BlockProgress, Engine, OriginId, Outcome, Response, Submission, Ticket, Turn,
+};
+
+/// The node of another shard that relays requests.
+pub(crate) const ORIGIN: OriginId = OriginId(7);
+const SIZE: usize = 3;
+const SLOTS: u32 = 16;
+const CONTEXT: Context = Context {
+    db: StrongDb::FIRST,
+    style: Style::Resp,
+    all_are_strong: true,
+    user: None,
+    shortage: None,
+    reader: None,
+    extent: Extent::Cluster,
+};
+
+pub(crate) struct Cluster {
+    members: Vec<Member>,
+    now: Now,
+    rng: Rng,
+    isolated: Option<usize>,
+    /// The replies that each client of each member has got.
+    replies: BTreeMap<(usize, LinkId), String>,
+    /// The last response to each batch of [`ORIGIN`].
+    responses: BTreeMap<u64, Response>,
+}
+
+struct Member {
+    engine: Engine,
+    store: Store,
+    disk: Vec<u8>,
+}
+
+impl Member {
+    fn new(at: usize) -> Self {
+        let all = Vec::from_iter((0..SIZE).map(|at| format!("127.0.0.1:{}", 7000 + at)));
+        let members = Members::form(&all[at], &all).unwrap();
+        let engine = Engine::new(&members, Limits::DEFAULT, Timing::DEFAULT);
+        Self { engine, store: Store::new(SLOTS, 1, 1), disk: Vec::new() }
+    }
+}
+
+impl Cluster {
+    /// Returns a cluster that has elected a leader.
+    pub(crate) fn new() -> Self {
+        let mut cluster = Self {
+            members: (0..SIZE).map(Member::new).collect(),
+            now: Now::default(),
+            rng: Rng::new(1),
+            isolated: None,
+            replies: BTreeMap::new(),
+            responses: BTreeMap::new(),
+        };
+        (0..SIZE).for_each(|at| cluster.with(at, |engine, turn| engine.start(turn, 1)));
+        cluster.run(1000);
+        cluster
+    }
+
+    pub(crate) fn engine(&self, at: usize) -> &Engine {
+        &self.members[at].engine
+    }
+
+    pub(crate) fn leader(&self) -> usize {
+        (0..SIZE).find(|at| Some(*at) != self.isolated && self.engine(*at).takes_writes()).unwrap()
+    }
+
+    pub(crate) fn follower(&self) -> usize {
+        (self.leader() + 1) % SIZE
+    }
+
+    /// Drops all messages from and to one member, without closing its links. Replaces the links that were cut before.
+    pub(crate) fn isolate(&mut self, member: Option<usize>) {
+        if let Some(old) = std::mem::replace(&mut self.isolated, member) {
+            for other in (0..SIZE).filter(|other| *other != old) {
+                self.members[old].engine.handle_disconnected(NodeId(other as u16));
+                self.members[other].engine.handle_disconnected(NodeId(old as u16));
+            }
+        }
+    }
+
+    /// Stops a member in order, and starts it from its disk.
+    pub(crate) fn restart(&mut self, at: usize) {
+        self.members[at].engine.write_all();
+        self.run(2);
+        let Member { engine, disk, .. } = std::mem::replace(&mut self.members[at], Member::new(at));
+        let (member, mut rest) = (&mut self.members[at], &disk[..]);
+        while let Some(log::Entry::Strong(part)) = log::Entry::split_first(&mut rest).unwrap() {
+            member.engine.recover(part, &mut member.store.strong);
+        }
+        member.disk = disk;
+        self.with(at, |next, turn| next.start(turn, engine.incarnation() + 1));
+    }
+
+    /// Submits a pipeline, whose requests are separated by semicolons.
+    pub(crate) fn submit(&mut self, at: usize, client: u32, pipeline: &str) {
+        for args in parse(pipeline).iter() {
+            let called = Spec::of(args).unwrap();
+            let request = Submission {
+                called,
+                args,
+                more: &[],
+                may_write: called.may_write,
+                transaction: None,
+                scripts: &[],
+                context: &CONTEXT,
+                readonly: false,
+                is_tracked: false,
+                ticket: Ticket(0),
+                after: After::Nothing,
+            };
+            self.members[at].engine.submit(self.now.mono, LinkId(client), &request);
+        }
+    }
+
+    /// Relays a pipeline from [`ORIGIN`] as its batch `number`.
+    pub(crate) fn relay(&mut self, at: usize, number: u64, pipeline: &str) {
+        let (mut requests, mut bytes) = (Requests::new(CONTEXT), Vec::new());
+        parse(pipeline).iter().for_each(|args| requests.push(Spec::of(args).unwrap(), args));
+        requests.encode(0, &mut bytes);
+        let block = requests.called(0).blocks.then_some(BlockProgress {
+            ms: 0,
+            is_expired: false,
+            saved: None,
+        });
+        let engine = &mut self.members[at].engine;
+        assert!(engine.handle_relayed(
+            self.now.mono,
+            (ORIGIN, engine.raft().term(), number),
+            block,
+            &bytes
+        ));
+    }
+
+    /// Returns the replies that a client has got, with spaces in place of line ends.
+    pub(crate) fn replies(&self, at: usize, client: u32) -> &str {
+        self.replies.get(&(at, LinkId(client))).map_or("", |text| text.trim_end())
+    }
+
+    pub(crate) fn response(&mut self, number: u64) -> Option<Response> {
+        self.responses.remove(&number)
+    }
+
+    pub(crate) fn relayed_replies(&mut self, number: u64) -> String {
+        match self.response(number) {
+            Some(Response::Replies(replies)) => text_of(&replies).trim_end().to_owned(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    pub(crate) fn assert_equal_tables(&self) {
+        let digests =
+            Vec::from_iter(self.members.iter().map(|member| member.store.strong.digest()));
+        assert_eq!(digests, [digests[0]; SIZE]);
+    }
+
+    pub(crate) fn with<T>(
+        &mut self,
+        at: usize,
+        work: impl FnOnce(&mut Engine, &mut Turn<'_>) -> T,
+    ) -> T {
+        let Member { engine, store, .. } = &mut self.members[at];
+        let turn = &mut Turn {
+            now: self.now,
+            tables: &mut store.strong,
+            rng: &mut self.rng,
+            is_reluctant: false,
+            is_mixed: false,
+            limits: RequestLimits::DEFAULT,
+            clock: None,
+            events: Events::NONE,
+        };
+        work(engine, turn)
+    }
+
+    pub(crate) fn run(&mut self, ms: u64) {
+        for _ in 0..ms {
+            self.now = Now { mono: self.now.mono + Millis(1), wall_ms: self.now.wall_ms + 1 };
+            for at in 0..SIZE {
+                self.dial(at);
+                self.end_turn(at);
+                self.send_frames(at);
+            }
+        }
+    }
+
+    fn is_up(&self, from: usize, to: usize) -> bool {
+        self.isolated.is_none_or(|isolated| isolated != from && isolated != to)
+    }
+
+    fn dial(&mut self, at: usize) {
+        for other in (0..SIZE).filter(|other| *other != at) {
+            let (id, is_up) = (NodeId(other as u16), self.is_up(at, other));
+            let engine = &mut self.members[at].engine;
+            if is_up && !engine.connected().contains(id) {
+                engine.handle_connected(id);
+            }
+        }
+    }
+
+    fn end_turn(&mut self, at: usize) {
+        let Member { engine, store, .. } = &mut self.members[at];
+        engine.handle_written(self.now.mono, &mut self.rng);
+        if engine.imports() {
+            engine.import_next(store, Version::NONE, &mut self.rng);
+        }
+        self.with(at, Engine::end_turn);
+        let Member { engine, disk, .. } = &mut self.members[at];
+        if engine.has_unwritten() {
+            engine.poll_write(usize::MAX, disk);
+        }
+        while let Some((client, _, replies, outcome)) = engine.poll_finished() {
+            self.replies.entry((at, client)).or_default().push_str(&match outcome {
+                Outcome::Answered => text_of(replies),
+                Outcome::Failed { is_in_doubt: true, .. } => "in doubt ".to_owned(),
+                Outcome::Failed { is_in_doubt: false, .. } => "refused ".to_owned(),
+            });
+            engine.handle_delivered(self.now.mono, client, false);
+        }
+        while let Some((_, number, response)) = engine.poll_response() {
+            self.responses.insert(number, response);
+        }
+    }
+
+    fn send_frames(&mut self, from: usize) {
+        let mut sent = Vec::new();
+        self.members[from]
+            .engine
+            .poll_frames(|to, is_answer, frames| sent.push((to, is_answer, frames.clone())));
+        sent.retain(|(to, ..)| self.is_up(from, to.index()));
+        for (to, is_answer, frames) in sent {
+            let (sender, mut rest) = ((NodeId(from as u16), is_answer), &frames[..]);
+            while let FrameStep::Complete { frame: Frame::Strong { is_last, part }, consumed } =
+                Frame::next(rest, usize::MAX)
+            {
+                self.with(to.index(), |engine, turn| {
+                    engine.handle_frame(turn, sender, (is_last, part))
+                })
+                .unwrap();
+                rest = &rest[consumed..];
+            }
+        }
+    }
+}
+
+fn parse(pipeline: &str) -> Stored {
+    let mut stored = Stored::default();
+    for request in pipeline.split(';') {
+        request.split(' ').for_each(|word| stored.push_word(word.as_bytes()));
+        stored.end_request();
+    }
+    stored
+}
+
+fn text_of(replies: &Replies) -> String {
+    String::from_utf8_lossy(replies.bytes(0, replies.len())).replace("\r\n", " ")
+}

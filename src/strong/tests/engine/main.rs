@@ -1,0 +1,114 @@
+//! Tests of the engine through its public interface, without a node.
+
+mod cluster;
+
+use cluster::{Cluster, ORIGIN};
+use quorate_strong::Response;
+
+#[test]
+fn a_batch_has_the_same_replies_wherever_its_client_is() {
+    let mut cluster = Cluster::new();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    // The reply to GET is too long to be logged, so a follower computes it between the two writes.
+    let value = "v".repeat(100);
+    let requests = format!("SET k {value};GET k;INCR k;DEL k");
+    let expected = format!("+OK $100 {value} -ERR value is not an integer or out of range :1");
+
+    cluster.submit(leader, 1, &requests);
+    cluster.submit(follower, 1, &requests);
+    cluster.relay(leader, 1, &requests);
+    cluster.run(50);
+    assert_eq!(cluster.replies(leader, 1), expected);
+    assert_eq!(cluster.replies(follower, 1), expected);
+    assert_eq!(cluster.relayed_replies(1), expected);
+}
+
+#[test]
+fn blocked_clients_are_served_oldest_first_wherever_they_are() {
+    let mut cluster = Cluster::new();
+    let (leader, follower) = (cluster.leader(), cluster.follower());
+    cluster.submit(follower, 1, "BLPOP q 0");
+    cluster.run(20);
+    cluster.relay(leader, 1, "BLPOP q 0");
+    cluster.run(20);
+    cluster.submit(leader, 1, "BLPOP q 0");
+    cluster.run(20);
+    assert_eq!([leader, follower].map(|at| cluster.engine(at).blocked_clients()), [1, 1]);
+
+    // The blocked clients come before the next request of the pipeline.
+    cluster.submit(follower, 2, "RPUSH q a b c d;LPOP q");
+    cluster.run(50);
+    assert_eq!(cluster.replies(follower, 1), "*2 $1 q $1 a");
+    assert_eq!(cluster.relayed_replies(1), "*2 $1 q $1 b");
+    assert_eq!(cluster.replies(leader, 1), "*2 $1 q $1 c");
+    assert_eq!(cluster.replies(follower, 2), ":4 $1 d");
+}
+
+#[test]
+fn a_deposed_leader_undoes_its_write_and_sends_its_clients_to_the_next_one() {
+    let mut cluster = Cluster::new();
+    let old = cluster.leader();
+    cluster.submit(old, 1, "BLPOP q 0");
+    cluster.run(20);
+    cluster.isolate(Some(old));
+    cluster.submit(old, 2, "INCR n");
+    cluster.run(900);
+    assert_ne!(cluster.leader(), old);
+    assert_eq!(cluster.replies(old, 2), "");
+
+    cluster.isolate(None);
+    cluster.run(300);
+    cluster.submit(cluster.leader(), 1, "RPUSH q a;GET n");
+    cluster.run(50);
+    assert_eq!(cluster.replies(old, 1), "*2 $1 q $1 a");
+    assert_eq!(cluster.replies(old, 2), ":1");
+    assert_eq!(cluster.replies(cluster.leader(), 1), ":1 $1 1");
+    cluster.assert_equal_tables();
+}
+
+#[test]
+fn without_a_majority_a_logged_write_is_in_doubt_and_a_later_one_is_refused() {
+    let mut cluster = Cluster::new();
+    let leader = cluster.leader();
+    cluster.isolate(Some(leader));
+    cluster.submit(leader, 1, "SET a 1");
+    cluster.run(900);
+    cluster.submit(leader, 2, "SET b 1");
+    cluster.run(3000);
+    assert_eq!([1, 2].map(|client| cluster.replies(leader, client)), ["in doubt", "refused"]);
+}
+
+#[test]
+fn the_next_leader_knows_the_replies_to_a_relayed_write() {
+    let mut cluster = Cluster::new();
+    let old = cluster.leader();
+    let (term, since) = (cluster.engine(old).raft().term(), cluster.engine(old).applied().index);
+    cluster.relay(old, 1, "INCR n");
+    cluster.run(50);
+    assert_eq!(cluster.relayed_replies(1), ":1");
+    cluster.isolate(Some(old));
+    cluster.run(900);
+
+    let next = cluster.leader();
+    for number in [1, 2] {
+        cluster.with(next, |engine, turn| {
+            engine.handle_inquiry((ORIGIN, term, number), since, turn.tables)
+        });
+    }
+    cluster.run(50);
+    assert_eq!(cluster.relayed_replies(1), ":1");
+    assert!(matches!(cluster.response(2), Some(Response::Replies(none)) if none.is_empty()));
+}
+
+#[test]
+fn a_restarted_member_replays_its_log() {
+    let mut cluster = Cluster::new();
+    let follower = cluster.follower();
+    cluster.submit(follower, 1, "SET a 1;RPUSH q x y;INCR a");
+    cluster.run(50);
+    cluster.restart(follower);
+    // The isolation shows that the keys come from the member's own disk.
+    cluster.isolate(Some(follower));
+    cluster.run(10);
+    cluster.assert_equal_tables();
+}
