@@ -209,7 +209,7 @@ impl Node {
                 let incarnations = incarnations.ok_or(Hangup::Unexpected)?;
                 ctx.replica.horizon.on_common(Watermark { hlc: watermark, incarnations });
                 if let Some(peer) = ctx.peers.get_mut(from).filter(|_| is_answer) {
-                    peer.stream.horizon.on_told(hlc, behind);
+                    peer.stream.horizon.on_received(hlc, behind);
                 }
                 if parts.on_horizon(ctx, from, hlc) {
                     self.on_fallen_behind(now);
@@ -224,7 +224,10 @@ impl Node {
             (Frame::Prepared { hlc }, false) => rounds.on_prepared(ctx, from, hlc),
             (Frame::RoundOver { hlc }, true) => Rounds::on_round_over(ctx, parts, from, hlc),
             (Frame::ShowAll, false) => {
-                ctx.peers.get_mut(from).into_iter().for_each(|peer| peer.stream.show_anew(now));
+                ctx.peers
+                    .get_mut(from)
+                    .into_iter()
+                    .for_each(|peer| peer.stream.restart_repair(now));
             }
             _ => return Err(Hangup::Unexpected),
         }

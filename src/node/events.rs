@@ -54,7 +54,7 @@ impl Node {
             members: &greeting,
         };
         self.cluster.handle_dialed(to);
-        if let Some(stale) = exchange!(self, now).say_hello(link, hello) {
+        if let Some(stale) = exchange!(self, now).send_hello(link, hello) {
             self.drop_link(stale);
         }
     }

@@ -129,7 +129,7 @@ impl Node {
         if greeting.address.as_ref().is_some_and(|address| self.members.set_address(from, address))
         {
             self.actions.push_back(Action::SetMembers);
-            self.peers.tell_addresses(&self.members);
+            self.peers.send_addresses(&self.members);
         }
         if self.strong.all_are_strong() {
             self.links.send(link, &Frame::AllStrong);
@@ -206,7 +206,7 @@ impl Node {
         let incarnation = welcome.incarnation;
         self.on_link_changed(now, to);
         let asked_ms = self.links.peer(link).map_or(0, |open| clock::millis(open.opened_at()));
-        self.peers.clock.on_told(now.mono, to, asked_ms, welcome.wall_ms);
+        self.peers.clock.on_received(now.mono, to, asked_ms, welcome.wall_ms);
         self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.logs.on_welcome();
         if let Some(rollback) = self.cluster.handle_welcome(to, welcome) {
             match rollback {

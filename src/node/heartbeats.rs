@@ -34,7 +34,7 @@ impl Node {
 
     /// Handles the response to a ping. `wall_ms` is the peer's wall clock, and `asked_ms` is when the ping was sent.
     pub(crate) fn on_pong(&mut self, now: Now, from: NodeId, asked_ms: u64, wall_ms: u64) {
-        self.peers.clock.on_told(now.mono, from, asked_ms, wall_ms);
+        self.peers.clock.on_received(now.mono, from, asked_ms, wall_ms);
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.links.handle_answer();
         peer.health.received.get_or_insert_default();

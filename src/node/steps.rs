@@ -7,7 +7,7 @@ use crate::{
     capacity::{Cache, Candidate, disk::Fullness},
     client::{self, Bench, Clients, Input, keeper::ROSTER, local},
     ctx::{ctx, exchange},
-    peers::{OldTableShown, Service, timers::Due},
+    peers::{OldTableMerged, Service, timers::Due},
     refusal::Refusal,
     strong::{Engine, Turn, protocol18},
     wire::Frame,
@@ -134,7 +134,7 @@ impl Node {
                 Due::Talk { link, is_pinged, repairs } => {
                     if is_pinged {
                         self.removal.look_at_watermark(ctx, &self.cluster);
-                        ctx.tell_watermark(id, link, false);
+                        ctx.send_watermark(id, link, false);
                     }
                     if repairs {
                         ctx.start_repair(id, link);
@@ -401,7 +401,7 @@ impl Node {
         let shown = self
             .peers
             .iter()
-            .filter(|peer| peer.stream.old_table == OldTableShown::Whole)
+            .filter(|peer| peer.stream.old_table == OldTableMerged::Whole)
             .map(|peer| peer.id);
         let sources =
             shown.collect::<Votes>().among(heard).with(Votes::from_iter([self.members.me()]));
@@ -417,9 +417,9 @@ impl Node {
         for peer in self
             .peers
             .iter_mut()
-            .filter(|peer| heard.contains(peer.id) && peer.stream.old_table == OldTableShown::No)
+            .filter(|peer| heard.contains(peer.id) && peer.stream.old_table == OldTableMerged::No)
         {
-            peer.stream.old_table = OldTableShown::Asked;
+            peer.stream.old_table = OldTableMerged::Asked;
             peer.ask(&Frame::ShowAll);
         }
     }

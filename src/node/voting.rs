@@ -68,7 +68,7 @@ impl Node {
             Output::SyncLog => log.force_sync(),
             Output::Identity(identity) => {
                 log.log_before_talking(&Entry::Cluster { identity });
-                exchange!(self, now).say_to_all(&Frame::Cluster { identity: identity.to_bits() });
+                exchange!(self, now).send_to_all(&Frame::Cluster { identity: identity.to_bits() });
             }
             Output::DiscardAcks(member) => {
                 self.quorum.discard(&mut ctx!(self, now), member);
@@ -144,7 +144,7 @@ impl Node {
         self.with_cluster(now, |cluster, _, _| cluster.announce_vote());
         if self.members.map().is_changing() {
             // Earlier repair passes lacked the data that this node has recovered (M7).
-            self.peers.iter_mut().for_each(|peer| peer.stream.show_anew(now));
+            self.peers.iter_mut().for_each(|peer| peer.stream.restart_repair(now));
         }
     }
 
@@ -183,7 +183,7 @@ impl Node {
 
     /// Called when a peer has completed a repair pass, in which it offered this node all records that it held.
     pub(crate) fn on_full_pass(&mut self, from: NodeId) {
-        self.replica.watermarks.on_shown(from);
+        self.replica.watermarks.on_pass_complete(from);
         say(Word::RepairPassEnded(from.0));
         if let Some(peer) = self.peers.get_mut(from) {
             peer.stream.on_full_pass();

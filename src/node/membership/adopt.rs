@@ -97,7 +97,7 @@ impl Node {
             .log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
         self.membership.unsaved = Some(self.replica.group_commit.gathering());
         self.send_frames(now);
-        exchange!(self, now).say_to_all(&Frame::Map { map: &bytes });
+        exchange!(self, now).send_to_all(&Frame::Map { map: &bytes });
     }
 
     /// Drops the records written by removed members, if this node may have copied from them (M11). The current members

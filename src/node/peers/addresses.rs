@@ -35,7 +35,7 @@ impl Peers {
     }
 
     /// Sends all peers the addresses of the reachable members that have moved. Called when a peer becomes reachable.
-    pub(crate) fn tell_addresses(&mut self, members: &Members) {
+    pub(crate) fn send_addresses(&mut self, members: &Members) {
         let reached =
             members.map().members.iter().filter(|member| self.in_reach().contains(member.id));
         let moved = reached.filter(|member| *members.address(member.id) != member.address);

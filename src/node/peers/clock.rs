@@ -29,12 +29,12 @@ type Offset = i64;
 
 /// The bounds of a member's clock offset. When that clock was read is known only to within the round-trip time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Seen {
+struct Bounds {
     least: Offset,
     most: Offset,
 }
 
-impl Seen {
+impl Bounds {
     /// Returns by how much at least this clock is ahead of `offset`; negative if it is behind.
     const fn away_from(self, offset: Offset) -> Offset {
         if self.least > offset {
@@ -55,14 +55,14 @@ pub(crate) struct Clock {
     apart_max: u64,
     /// How long the local clock may disagree before it counts as wrong. If all clocks are set at once, a node learns of
     /// the others a little later.
-    patience: Millis,
+    grace: Millis,
     own: Offset,
     /// Offset of the last time on which a majority agreed.
     known: Option<Offset>,
     /// Offset of the time to use, if that is not the local clock's.
     instead: Option<Offset>,
     /// The clocks of the other members, indexed by `NodeId::bit`.
-    others: Vec<Option<Seen>>,
+    others: Vec<Option<Bounds>>,
     doubted_since: Option<Instant>,
     wrong: bool,
 }
@@ -75,11 +75,11 @@ impl Hash for Clock {
 }
 
 impl Clock {
-    pub(crate) fn new(members: usize, apart_max: Millis, patience: Millis, now: Now) -> Self {
+    pub(crate) fn new(members: usize, apart_max: Millis, grace: Millis, now: Now) -> Self {
         Self {
             quorum: members / 2 + 1,
             apart_max: apart_max.0,
-            patience,
+            grace,
             own: beyond(now.wall_ms, now.mono),
             known: None,
             instead: None,
@@ -117,18 +117,18 @@ impl Clock {
 
     /// Records a member's wall clock reading, which was taken at some time since `asked_ms` on this node's monotonic
     /// clock.
-    pub(crate) fn on_told(&mut self, now: Instant, from: NodeId, asked_ms: u64, wall_ms: u64) {
+    pub(crate) fn on_received(&mut self, now: Instant, from: NodeId, asked_ms: u64, wall_ms: u64) {
         let Some(held) = self.others.get_mut(from.bit()) else { return };
         let wall_ms = wall_ms.min(WALL_MAX) as Offset;
         let most = wall_ms - asked_ms.min(millis(now)) as Offset;
-        let told = Seen { least: wall_ms - millis(now) as Offset, most };
+        let received = Bounds { least: wall_ms - millis(now) as Offset, most };
         // A longer round trip gives wider bounds, which are ignored unless they show that the clock was set.
-        let vague = |held: &Seen| {
-            let apart = told.least > held.most || told.most < held.least;
-            !apart && told.most - told.least > held.most - held.least
+        let vague = |held: &Bounds| {
+            let apart = received.least > held.most || received.most < held.least;
+            !apart && received.most - received.least > held.most - held.least
         };
         if !held.as_ref().is_some_and(vague) {
-            *held = Some(told);
+            *held = Some(received);
         }
         self.decide(now);
     }
@@ -142,7 +142,7 @@ impl Clock {
 
     /// Returns whether the local clock is wrong, if that has changed since the last call.
     pub(crate) fn poll(&mut self, now: Instant) -> Option<bool> {
-        let wrong = self.doubted_since.is_some_and(|since| since + self.patience <= now);
+        let wrong = self.doubted_since.is_some_and(|since| since + self.grace <= now);
         (std::mem::replace(&mut self.wrong, wrong) != wrong).then_some(wrong)
     }
 
@@ -186,14 +186,14 @@ impl Clock {
         Some(at(least, now))
     }
 
-    fn agree(&self, seen: Seen, offset: Offset) -> bool {
+    fn agree(&self, seen: Bounds, offset: Offset) -> bool {
         seen.away_from(offset).unsigned_abs() <= self.apart_max
     }
 
     /// Decides which time to use, and whether the local clock is in doubt.
     fn decide(&mut self, now: Instant) {
         let heard = self.others.iter().copied().flatten();
-        let heard: Vec<Seen> = heard.filter(|_| !planted(Mutant::ClockTrusted)).collect();
+        let heard: Vec<Bounds> = heard.filter(|_| !planted(Mutant::ClockTrusted)).collect();
         let agree = |offset| heard.iter().filter(|seen| self.agree(**seen, offset)).count();
         // Prefer the known time: it is exact, while the others' readings are late by their time in transit.
         let mut times = self.known.into_iter().chain(heard.iter().map(|seen| seen.least));
@@ -277,7 +277,7 @@ mod tests {
                 for member in 1..self.off.len() {
                     let id = NodeId(member as u16);
                     match self.shown(member) {
-                        Some(shown) => self.clock.on_told(self.mono, id, asked_ms, shown - 50),
+                        Some(shown) => self.clock.on_received(self.mono, id, asked_ms, shown - 50),
                         None => self.clock.forget(self.mono, id),
                     }
                 }
@@ -366,7 +366,7 @@ mod tests {
         let asked_ms = millis(world.mono);
         world.mono = world.mono + Millis(300_000);
         let late = (EPOCH as u64) + asked_ms;
-        (1..3).for_each(|id| world.clock.on_told(world.mono, NodeId(id), asked_ms, late));
+        (1..3).for_each(|id| world.clock.on_received(world.mono, NodeId(id), asked_ms, late));
         assert!(world.clock.doubted_since.is_none());
         assert_eq!(
             world.clock.slowest_ms(world.mono).map(|ms| ms + 100 >= world.shown(0).expect("ours")),

@@ -3,7 +3,7 @@
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct PeerHorizon {
     /// What the peer has reported on this node's current link to it: its horizon, and whether it is behind.
-    told: (u64, bool),
+    reported: (u64, bool),
     /// Whether the peer was behind, as reported on the last link that was welcomed.
     is_behind: bool,
     /// Whether this node has raised a horizon without the peer since that link.
@@ -16,7 +16,7 @@ pub(crate) struct PeerHorizon {
 impl PeerHorizon {
     /// Returns the peer's horizon; 0 if there is no link, or while the peer is behind.
     pub(crate) const fn hlc(&self) -> u64 {
-        self.told.0
+        self.reported.0
     }
 
     /// Whether the peer is behind the horizon. Such a peer acknowledges old records without storing them.
@@ -24,17 +24,17 @@ impl PeerHorizon {
         self.is_behind
     }
 
-    pub(crate) const fn on_told(&mut self, hlc: u64, is_behind: bool) {
-        (self.told, self.is_behind) = ((hlc, is_behind), is_behind);
+    pub(crate) const fn on_received(&mut self, hlc: u64, is_behind: bool) {
+        (self.reported, self.is_behind) = ((hlc, is_behind), is_behind);
     }
 
     /// Handles the peer's welcome. A peer that has reported no horizon before its welcome has none.
     pub(super) const fn on_welcome(&mut self) {
-        (self.is_behind, self.is_left_out) = (self.told.1, false);
+        (self.is_behind, self.is_left_out) = (self.reported.1, false);
     }
 
     pub(super) const fn on_link_gone(&mut self) {
-        self.told = (0, false);
+        self.reported = (0, false);
     }
 
     /// Records that this node raises a horizon without the peer. Returns whether this is the first time since the peer

@@ -8,7 +8,7 @@ use crate::{
     ctx::Exchange,
     peers::hangup::Hangup,
     peers::{
-        Cursor, OldTableShown, Peer, Peers,
+        Cursor, OldTableMerged, Peer, Peers,
         repair::{self, Wanted},
     },
     replica::group_commit::GroupCommit,
@@ -81,14 +81,14 @@ impl Peers {
         incarnation: impl Fn(&Peer) -> u64,
     ) {
         if let Some(incarnation) = self.get(from).map(incarnation) {
-            self.logs.on_told(from, incarnation, last);
+            self.logs.on_received(from, incarnation, last);
         }
     }
 
     /// Whether this node accepts the records of a database from the peer's current repair pass.
     fn takes(&self, from: NodeId, db: Db) -> bool {
         db != Db::STRONG
-            || self.get(from).is_some_and(|peer| peer.stream.old_table == OldTableShown::Partly)
+            || self.get(from).is_some_and(|peer| peer.stream.old_table == OldTableMerged::Partly)
     }
 }
 

@@ -25,10 +25,10 @@ const NOTE_EVERY: Millis = Millis(1000);
 /// What this node has reported to a peer about its own log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Logs {
-    /// The last frame of this node's log that was reported to the peer on the link dialed by this node. `said` is the
-    /// same for the link dialed by the peer.
-    pub(crate) asked: Seq,
-    pub(crate) said: Seq,
+    /// The last frame of this node's log that was reported to the peer on the link dialed by this node. `sent_accepted`
+    /// is the same for the link dialed by the peer.
+    pub(crate) sent_dialed: Seq,
+    pub(crate) sent_accepted: Seq,
     /// Whether the peer's welcome has arrived, with what it remembers of this node's earlier incarnations.
     welcomed: bool,
     /// Whether the peer's welcome has arrived, or an attempt to connect to the peer has failed.
@@ -36,11 +36,11 @@ pub(crate) struct Logs {
 }
 
 impl Logs {
-    /// Writes the number of the last frame of this node's log to `out`, unless `told` shows that it was already sent on
+    /// Writes the number of the last frame of this node's log to `out`, unless `sent` shows that it was already sent on
     /// this link.
-    fn tell(welcomed: bool, told: &mut Seq, position: Seq, out: &mut Vec<u8>) {
-        if position > *told && welcomed {
-            *told = position;
+    fn send(welcomed: bool, sent: &mut Seq, position: Seq, out: &mut Vec<u8>) {
+        if position > *sent && welcomed {
+            *sent = position;
             Frame::Logged { last: position.0 }.encode(out);
         }
     }
@@ -51,13 +51,13 @@ impl Logs {
     }
 
     /// Reports the log position on the link dialed by this node. Call this before writing requests to that link.
-    pub(crate) fn tell_asked(&mut self, position: Seq, out: &mut Vec<u8>) {
-        Self::tell(self.welcomed, &mut self.asked, position, out);
+    pub(crate) fn send_before_requests(&mut self, position: Seq, out: &mut Vec<u8>) {
+        Self::send(self.welcomed, &mut self.sent_dialed, position, out);
     }
 
     /// Reports the log position on the link dialed by the peer. Call this before writing answers to that link.
-    pub(crate) fn tell_said(&mut self, position: Seq, out: &mut Vec<u8>) {
-        Self::tell(self.welcomed, &mut self.said, position, out);
+    pub(crate) fn send_before_responses(&mut self, position: Seq, out: &mut Vec<u8>) {
+        Self::send(self.welcomed, &mut self.sent_accepted, position, out);
     }
 }
 
@@ -65,9 +65,9 @@ impl Logs {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct PeerLogs {
     /// For each member: its incarnation, and the last frame of its log.
-    told: BTreeMap<NodeId, (u64, u64)>,
-    /// Whether `told` has changes that are not in this node's log yet.
-    has_news: bool,
+    known: BTreeMap<NodeId, (u64, u64)>,
+    /// Whether `known` has changes that are not in this node's log yet.
+    is_dirty: bool,
     /// The size of this node's log at the last check, in bytes.
     size: u64,
     /// When to log the changes. Set while the log grows by other entries: if these entries counted too, idle members
@@ -83,28 +83,28 @@ impl Hash for PeerLogs {
 impl PeerLogs {
     /// Returns the last incarnation in which a member has reported its log position, and that position.
     pub(crate) fn of(&self, member: NodeId) -> (u64, u64) {
-        self.told.get(&member).copied().unwrap_or_default()
+        self.known.get(&member).copied().unwrap_or_default()
     }
 
-    pub(crate) fn on_told(&mut self, member: NodeId, incarnation: u64, last: u64) {
-        let told = self.told.entry(member).or_default();
-        self.has_news |= (incarnation, last) > *told;
-        *told = (*told).max((incarnation, last));
+    pub(crate) fn on_received(&mut self, member: NodeId, incarnation: u64, last: u64) {
+        let known = self.known.entry(member).or_default();
+        self.is_dirty |= (incarnation, last) > *known;
+        *known = (*known).max((incarnation, last));
     }
 
     /// Replays an entry of the log.
     pub(crate) fn recover(&mut self, member: NodeId, incarnation: u64, last: u64) {
-        self.on_told(member, incarnation, last);
-        self.has_news = false;
+        self.on_received(member, incarnation, last);
+        self.is_dirty = false;
     }
 
     pub(crate) fn forget(&mut self, member: NodeId) {
-        self.told.remove(&member);
+        self.known.remove(&member);
     }
 
     /// Writes an entry for each peer.
     pub(crate) fn log(&self, out: &mut Vec<u8>) {
-        for (&member, &(incarnation, last)) in &self.told {
+        for (&member, &(incarnation, last)) in &self.known {
             Entry::PeerLog { member, incarnation, last }.encode(out);
         }
     }
@@ -113,7 +113,7 @@ impl PeerLogs {
     #[inline]
     pub(crate) fn note(&mut self, now: Now, group_commit: &mut GroupCommit, stops: bool) {
         let size = group_commit.logged() + group_commit.gathered() as u64;
-        let entries = if stops { self.take_news() } else { self.poll_entries(now.mono, size) };
+        let entries = if stops { self.take_entries() } else { self.poll_entries(now.mono, size) };
         if !entries.is_empty() {
             group_commit.log_entries(&entries);
         }
@@ -124,7 +124,7 @@ impl PeerLogs {
     fn poll_entries(&mut self, now: Instant, size: u64) -> Vec<u8> {
         let has_grown = size != self.size;
         let entries = match self.due_at {
-            Some(due_at) if due_at <= now => self.take_news(),
+            Some(due_at) if due_at <= now => self.take_entries(),
             None if has_grown => Vec::new(),
             Some(_) | None => return Vec::new(),
         };
@@ -133,9 +133,9 @@ impl PeerLogs {
         entries
     }
 
-    fn take_news(&mut self) -> Vec<u8> {
+    fn take_entries(&mut self) -> Vec<u8> {
         let mut entries = Vec::new();
-        if std::mem::take(&mut self.has_news) {
+        if std::mem::take(&mut self.is_dirty) {
             self.log(&mut entries);
         }
         entries
@@ -156,12 +156,15 @@ mod tests {
         for ms in (0..9000).step_by(100) {
             size += if ms < 1500 { 50 } else { 0 };
             // The peer's log keeps growing, as it would by logging positions itself.
-            logs.on_told(NodeId(1), 7, ms + 1);
+            logs.on_received(NodeId(1), 7, ms + 1);
             let entries = logs.poll_entries(at(ms), size);
             size += entries.len() as u64;
             notes.extend((!entries.is_empty()).then_some(ms));
         }
         assert_eq!(notes, [1000, 2000, 3000]);
-        assert!(!logs.take_news().is_empty() && logs.take_news().is_empty(), "once more at a stop");
+        assert!(
+            !logs.take_entries().is_empty() && logs.take_entries().is_empty(),
+            "once more at a stop"
+        );
     }
 }

@@ -46,7 +46,7 @@ mod stream;
 pub(crate) mod timers;
 
 pub(crate) use service::{NO_PEER_MET, Service};
-pub(crate) use stream::{Cursor, OldTableShown};
+pub(crate) use stream::{Cursor, OldTableMerged};
 
 /// One other member.
 #[derive(Clone, Debug, Hash)]
@@ -107,7 +107,7 @@ impl Peer {
         self.all_are_strong = false;
         self.is_undecided = false;
 
-        self.logs.asked = Seq(0);
+        self.logs.sent_dialed = Seq(0);
         self.users.heard = None;
         self.health.received = None;
     }
@@ -117,7 +117,7 @@ impl Peer {
         self.stream.acks.clear();
         self.owed.clear();
         self.links.responses().clear();
-        self.logs.said = Seq(0);
+        self.logs.sent_accepted = Seq(0);
         self.users.said = None;
         self.health.sent = health::Health::default();
     }
@@ -247,7 +247,7 @@ impl Peers {
             let mut peer = before.remove(&id).unwrap_or_else(|| Peer::new(id, limits, now));
             peer.is_candidate = members.map().candidates().any(|candidate| candidate == id);
             peer.stream.sent_watermark = SentWatermark::default();
-            peer.stream.show_anew(now);
+            peer.stream.restart_repair(now);
             self.all.push(peer);
         }
         (self.ids, self.quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));

@@ -67,7 +67,7 @@ impl Peers {
                 && let Some(link) = peer.links.dialed().filter(|_| peer.links.is_live())
                 && let Some(open) = links.peer_mut(link)
             {
-                peer.logs.tell_asked(position, open.link.queue());
+                peer.logs.send_before_requests(position, open.link.queue());
                 move_bytes(peer.links.requests(), open.link.queue());
                 if peer.stream.outbox.is_behind() {
                     behind.push((peer.id, link));
@@ -79,7 +79,7 @@ impl Peers {
                 && let Some(link) = peer.links.accepted()
                 && let Some(open) = links.peer_mut(link)
             {
-                peer.logs.tell_said(position, open.link.queue());
+                peer.logs.send_before_responses(position, open.link.queue());
                 open.link.send_bytes(peer.links.responses());
                 links.mark_dirty(link);
             }
@@ -118,7 +118,7 @@ impl Peers {
 impl Exchange<'_> {
     /// Sends the hello on a link that this node has just dialed. Returns the earlier link that this one replaces, if
     /// any.
-    pub(crate) fn say_hello(&mut self, link: LinkId, hello: Hello<'_>) -> Option<LinkId> {
+    pub(crate) fn send_hello(&mut self, link: LinkId, hello: Hello<'_>) -> Option<LinkId> {
         let peer = self.peers.get_mut(hello.to)?;
         let stale = peer.links.dialed().filter(|stale| *stale != link);
         peer.on_link_gone();
@@ -155,7 +155,7 @@ impl Exchange<'_> {
         if self.peers.get(to).is_some_and(|peer| peer.stream.repair.is_needed()) {
             self.start_repair(to, link);
         }
-        self.peers.tell_addresses(self.members);
+        self.peers.send_addresses(self.members);
         if let Some(peer) = self.peers.get_mut(to) {
             peer.ask_for_owed_pass();
         }
@@ -165,7 +165,7 @@ impl Exchange<'_> {
     /// Starts a repair pass to a peer, on this node's live link to it.
     pub(crate) fn start_repair(&mut self, id: NodeId, link: LinkId) {
         let jitter = Millis(self.rng.below(self.setup.timing.repair.0 / 4 + 1));
-        self.tell_watermark(id, link, true);
+        self.send_watermark(id, link, true);
         let repair_at = self.now.mono + self.setup.timing.repair + jitter;
         let Some((peer, repair_pass)) = self.repair_pass(id, link) else { return };
         peer.stream.repair_at = repair_at;
@@ -208,7 +208,7 @@ impl Exchange<'_> {
 
     /// Sends a peer the GC watermark, and how far this node has applied each member's stream. Does so only if these
     /// have changed, or if a repair pass starts (`begins`).
-    pub(crate) fn tell_watermark(&mut self, id: NodeId, link: LinkId, begins: bool) {
+    pub(crate) fn send_watermark(&mut self, id: NodeId, link: LinkId, begins: bool) {
         let (Some(peer), Some(open)) = (self.peers.get_mut(id), self.links.peer_mut(link)) else {
             return;
         };
@@ -219,7 +219,7 @@ impl Exchange<'_> {
         let promises =
             watermarks.is_whole() && peer.stream.is_caught_up() && !peer.stream.outbox.has_unsent();
         let promised = if promises { self.replica.promise() } else { 0 };
-        let (hlc, incarnations) = self.replica.watermark_told();
+        let (hlc, incarnations) = self.replica.watermark_to_send();
         let mut row = Vec::with_capacity(incarnations.len() * 2);
         let watermarks = &self.replica.watermarks;
         // A node that is behind the horizon lacks deletions, so other nodes must not rely on what it has applied.
@@ -243,14 +243,14 @@ impl Exchange<'_> {
     /// Sends this node's horizon on a new link, if it knows of any horizon.
     pub(crate) fn greet_with_horizon(&mut self, link: LinkId) {
         if self.replica.horizon.known() > 0 {
-            self.tell_horizon(link);
+            self.send_horizon(link);
         }
     }
 
     /// Sends this node's horizon. A node that is behind sends 0, because no other node may catch up from it.
-    pub(crate) fn tell_horizon(&mut self, link: LinkId) {
+    pub(crate) fn send_horizon(&mut self, link: LinkId) {
         let (horizon, (watermark, incarnations)) =
-            (&self.replica.horizon, self.replica.watermark_told());
+            (&self.replica.horizon, self.replica.watermark_to_send());
         let behind = horizon.is_behind();
         let hlc = if behind { 0 } else { horizon.hlc() };
         self.links
@@ -258,7 +258,7 @@ impl Exchange<'_> {
     }
 
     /// Puts a frame into the links with all peers, in both directions.
-    pub(crate) fn say_to_all(&mut self, frame: &Frame<'_>) {
+    pub(crate) fn send_to_all(&mut self, frame: &Frame<'_>) {
         self.peers.links().for_each(|link| self.links.send(link, frame));
     }
 

@@ -41,14 +41,14 @@ pub(crate) struct Stream {
     pub(super) acks: VecDeque<(Option<Batch>, Cursor)>,
     /// Whether the peer has completed a repair pass to this node during this node's incarnation.
     pub(crate) has_full_pass: bool,
-    pub(crate) old_table: OldTableShown,
+    pub(crate) old_table: OldTableMerged,
     /// Epoch of the last configuration that the peer has sent on the link that it dialed.
     pub(crate) epoch: u32,
 }
 
 /// How much of a peer's [old table](crate::replica::old_table) this node has merged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum OldTableShown {
+pub(crate) enum OldTableMerged {
     No,
     /// This node has asked for a repair pass.
     Asked,
@@ -88,7 +88,7 @@ impl Stream {
             cursor: Cursor::default(),
             acks: VecDeque::new(),
             has_full_pass: false,
-            old_table: OldTableShown::No,
+            old_table: OldTableMerged::No,
             epoch: 1,
         }
     }
@@ -96,8 +96,8 @@ impl Stream {
     /// Forgets what was sent and asked on the link that this node had dialed.
     pub(super) fn on_link_gone(&mut self) {
         self.repair.on_close();
-        if self.old_table == OldTableShown::Asked {
-            self.old_table = OldTableShown::No;
+        if self.old_table == OldTableMerged::Asked {
+            self.old_table = OldTableMerged::No;
         }
         self.horizon.on_link_gone();
         self.sent_watermark = SentWatermark::default();
@@ -127,7 +127,7 @@ impl Stream {
     }
 
     /// Schedules another repair pass at once, because this node has received records that the peer may lack.
-    pub(crate) fn show_anew(&mut self, now: Now) {
+    pub(crate) fn restart_repair(&mut self, now: Now) {
         self.caught_up = 0;
         self.repair.need_anew();
         self.repair_at = now.mono;
@@ -174,24 +174,24 @@ impl Stream {
     /// from that pass.
     pub(crate) fn on_pass_begun(&mut self, takes_old_table: bool) {
         self.horizon.owes_pass = false;
-        if self.old_table != OldTableShown::Whole {
+        if self.old_table != OldTableMerged::Whole {
             self.old_table =
-                if takes_old_table { OldTableShown::Partly } else { OldTableShown::No };
+                if takes_old_table { OldTableMerged::Partly } else { OldTableMerged::No };
         }
     }
 
     /// Records that the peer's repair pass is complete: it has offered this node everything that it held.
     pub(crate) fn on_full_pass(&mut self) {
         self.has_full_pass = !self.horizon.owes_pass;
-        if self.old_table == OldTableShown::Partly {
-            self.old_table = OldTableShown::Whole;
+        if self.old_table == OldTableMerged::Partly {
+            self.old_table = OldTableMerged::Whole;
         }
     }
 
     /// Records that the peer has restarted: its stream starts again, and its earlier repair passes don't count.
     pub(crate) const fn on_restarted(&mut self, incarnation: u64) {
         self.has_full_pass = false;
-        self.old_table = OldTableShown::No;
+        self.old_table = OldTableMerged::No;
         self.cursor = Cursor { incarnation, generation: 0, pos: 0 };
     }
 }

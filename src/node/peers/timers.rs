@@ -119,7 +119,7 @@ impl Exchange<'_> {
             return Due::Nothing;
         }
         if is_pinged {
-            peer.logs.tell_asked(position, open.link.queue());
+            peer.logs.send_before_requests(position, open.link.queue());
             self.links.send(link, &Frame::Ping { asked_ms: clock::millis(now.mono) });
         }
         Due::Talk {

@@ -430,7 +430,7 @@ impl Quorum {
 /// Sends a member the GC watermark, up to which deletions have reached all members. The member may not know of a
 /// deletion whose tombstone this node has already removed.
 fn tell_watermark(replica: &Replica, peer: &mut Peer) {
-    let (hlc, incarnations) = replica.watermark_told();
+    let (hlc, incarnations) = replica.watermark_to_send();
     if !incarnations.is_empty() {
         let (begins, sound, row, incarnations) =
             (false, replica.watermarks.is_sound(), &[][..], &incarnations[..]);

@@ -455,7 +455,7 @@ fn a_version_ahead_of_all_clocks_is_exceeded_and_a_wrong_clock_writes_nothing() 
     let held = world.own();
     let hour_ms = 3_600_000;
     for member in [A, B] {
-        world.peers.clock.on_told(world.now.mono, member, 0, 1000 + hour_ms);
+        world.peers.clock.on_received(world.now.mono, member, 0, 1000 + hour_ms);
     }
     assert_eq!(world.peers.clock.poll(world.now.mono + Timing::DEFAULT.silence), Some(true));
     world.set("v");

@@ -41,7 +41,7 @@ impl HorizonParts<'_> {
             [peer.links.accepted(), peer.links.dialed().filter(|_| peer.links.is_live())]
         });
         let links: Vec<LinkId> = links.flatten().collect();
-        links.into_iter().for_each(|link| ctx.tell_horizon(link));
+        links.into_iter().for_each(|link| ctx.send_horizon(link));
     }
 
     /// Handles the horizon that a peer has sent. Returns whether this node has fallen behind as a result.
@@ -90,7 +90,7 @@ impl HorizonParts<'_> {
         });
         if let Some(peer) = source {
             horizon.set_source(peer.id, Step::Cleaning);
-            peer.stream.show_anew(ctx.now);
+            peer.stream.restart_repair(ctx.now);
         } else if ctx
             .peers
             .iter()
@@ -154,7 +154,10 @@ impl Removal {
         let horizon = &mut ctx.replica.horizon;
         if horizon.source() == Some((member, Step::Copying)) {
             horizon.set_source(member, Step::Checking);
-            ctx.peers.get_mut(member).into_iter().for_each(|peer| peer.stream.show_anew(ctx.now));
+            ctx.peers
+                .get_mut(member)
+                .into_iter()
+                .for_each(|peer| peer.stream.restart_repair(ctx.now));
         } else if horizon.hlc() > 0 && !self.is_under_way() {
             // The pass may have brought a tombstone from below the horizon.
             self.sweep_leftovers(ctx.replica);
@@ -204,7 +207,7 @@ impl Removal {
                         .peers
                         .get_mut(from)
                         .into_iter()
-                        .for_each(|p| p.stream.show_anew(ctx.now));
+                        .for_each(|p| p.stream.restart_repair(ctx.now));
                 }
                 unmerged.push(&held);
             }

@@ -342,7 +342,7 @@ impl Replica {
 
     /// Returns the GC watermark to send to peers: its clock reading and its encoded incarnations, which are empty if
     /// this node knows of no watermark.
-    pub(crate) fn watermark_told(&self) -> (u64, Vec<u8>) {
+    pub(crate) fn watermark_to_send(&self) -> (u64, Vec<u8>) {
         Self::encoded(self.watermarks.known())
     }
 

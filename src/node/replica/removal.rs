@@ -17,7 +17,7 @@ use crate::{
     replica::{
         self, Refused, Replica, SWEPT,
         unmerged::Unmerged,
-        watermark::{Mark, News, Told, Watermark},
+        watermark::{Effect, Mark, PeerWatermark, Watermark},
     },
     wire,
 };
@@ -125,7 +125,8 @@ impl Removal {
         if !replica::is_possible(clock.max(hlc).max(promised)) {
             return Err(Hangup::Refused(Refused::Ahead));
         }
-        let told = Told { begins, sound, clock, watermark: Watermark { hlc, incarnations } };
+        let received =
+            PeerWatermark { begins, sound, clock, watermark: Watermark { hlc, incarnations } };
         let peer = ctx.peers.get_mut(from).ok_or(Hangup::Unexpected)?;
         if begins {
             say(Word::RepairPassBegun(from.0));
@@ -133,17 +134,17 @@ impl Removal {
             peer.stream.on_pass_begun(takes_old_table);
         }
         let (incarnation, epoch) = (peer.stream.cursor.incarnation, peer.stream.epoch);
-        match ctx.replica.watermarks.on_told(from, told) {
-            News::Donor => {
+        match ctx.replica.watermarks.on_received(from, received) {
+            Effect::Donor => {
                 reached(Hook::WatermarkDonorFound);
                 peer.stream.repair.need_anew();
                 peer.stream.repair_at = ctx.now.mono;
             }
-            News::Higher => {
+            Effect::Higher => {
                 ctx.replica.log_watermark();
                 self.begin();
             }
-            News::None => {}
+            Effect::None => {}
         }
         // Marks are valid only within one configuration (M10).
         if epoch != ctx.members.map().epoch {
@@ -176,7 +177,7 @@ impl Removal {
         }
         self.begin();
         for peer in ctx.peers.iter_mut() {
-            peer.stream.show_anew(ctx.now);
+            peer.stream.restart_repair(ctx.now);
         }
     }
 

@@ -231,7 +231,7 @@ impl Rounds {
         for peer in ctx.peers.iter_mut().filter(|peer| peer.links.is_live()) {
             ends.push((peer.id, peer.stream.outbox.end()));
             if !has_shown {
-                peer.stream.show_anew(ctx.now);
+                peer.stream.restart_repair(ctx.now);
             }
         }
         self.attempt =

@@ -49,7 +49,7 @@ pub(crate) struct Mark {
 
 /// The watermark state that a member sends about itself.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Told {
+pub(crate) struct PeerWatermark {
     /// Whether the member is starting a repair pass, which covers all its records.
     pub(crate) begins: bool,
     pub(crate) sound: bool,
@@ -61,7 +61,7 @@ pub(crate) struct Told {
 
 /// The effect of receiving a member's watermark state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum News {
+pub(crate) enum Effect {
     /// The member has become this node's donor. This node must offer it all its records, to learn which of them were
     /// deleted.
     Donor,
@@ -76,12 +76,12 @@ pub(crate) struct Watermarks {
     me: NodeId,
     stage: Stage,
     watermark: Watermark,
-    /// The members, in the order of rows, marks and `shows`.
+    /// The members, in the order of rows, marks and `passes`.
     ids: Vec<NodeId>,
     /// See [`base::members::Map::next_id`].
     next_id: u16,
     rows: Vec<Row>,
-    shows: Vec<Shows>,
+    passes: Vec<Passes>,
     /// Marks that take effect once their batch is durable, with their origin. There is at most one per origin and
     /// batch.
     pending: VecDeque<(Batch, NodeId, Mark)>,
@@ -131,7 +131,7 @@ struct Row {
 
 /// The state of a member's repair passes towards this node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Shows {
+struct Passes {
     /// Whether a pass is in progress.
     began: bool,
     /// Whether the last pass covered all records.
@@ -153,7 +153,7 @@ impl Watermarks {
             ids: (0..members as u16).map(NodeId).collect(),
             next_id: members as u16,
             rows: (0..members).map(|_| row()).collect(),
-            shows: vec![Shows::default(); members],
+            passes: vec![Passes::default(); members],
             pending: VecDeque::new(),
         }
     }
@@ -166,7 +166,7 @@ impl Watermarks {
             marks: vec![Mark::default(); ids.len()],
         };
         self.rows = before().map(row).collect();
-        self.shows = before().map(|at| self.shows.get(at).copied().unwrap_or_default()).collect();
+        self.passes = before().map(|at| self.passes.get(at).copied().unwrap_or_default()).collect();
         (self.ids, self.next_id) = (ids, next_id);
         self.pending.clear();
     }
@@ -186,9 +186,9 @@ impl Watermarks {
     /// Invalidates the members' repair passes and promises, because this node has refused records that it needs after
     /// all.
     pub(crate) fn void_passes(&mut self) {
-        self.shows
+        self.passes
             .iter_mut()
-            .for_each(|shows| *shows = Shows { sound: shows.sound, ..Shows::default() });
+            .for_each(|passes| *passes = Passes { sound: passes.sound, ..Passes::default() });
         self.pending.clear();
         if let Some(row) = self.rows.get_mut(place(&self.ids, self.me)) {
             row.marks.fill(Mark::default());
@@ -231,7 +231,7 @@ impl Watermarks {
     pub(crate) fn is_clean(&self) -> bool {
         match &self.stage {
             Stage::Bare(Some(donor)) => donor.is_done(),
-            Stage::Bare(None) => !self.shows.iter().any(|shows| shows.sound),
+            Stage::Bare(None) => !self.passes.iter().any(|passes| passes.sound),
             Stage::Sound { .. } => true,
         }
     }
@@ -277,8 +277,8 @@ impl Watermarks {
     pub(crate) fn on_incarnation(&mut self, member: NodeId, incarnation: u64) {
         self.begin(member, incarnation);
         self.on_link_lost(member);
-        if let Some(shows) = self.shows.get_mut(place(&self.ids, member)) {
-            *shows = Shows::default();
+        if let Some(passes) = self.passes.get_mut(place(&self.ids, member)) {
+            *passes = Passes::default();
         }
     }
 
@@ -293,8 +293,8 @@ impl Watermarks {
     /// are not complete, another member will become the donor. All members must then repeat their passes, to send the
     /// records that were refused in the meantime.
     pub(crate) fn on_link_lost(&mut self, member: NodeId) {
-        if let Some(shows) = self.shows.get_mut(place(&self.ids, member)) {
-            shows.began = false;
+        if let Some(passes) = self.passes.get_mut(place(&self.ids, member)) {
+            passes.began = false;
         }
         if let Stage::Bare(Some(donor)) = &self.stage
             && donor.from == member
@@ -302,42 +302,44 @@ impl Watermarks {
         {
             // With an empty watermark nothing was refused.
             if donor.watermark.hlc > 0 {
-                self.shows.iter_mut().for_each(|shows| (shows.began, shows.done) = (false, false));
+                self.passes
+                    .iter_mut()
+                    .for_each(|passes| (passes.began, passes.done) = (false, false));
             }
             self.stage = Stage::Bare(None);
         }
     }
-    pub(crate) fn on_told(&mut self, from: NodeId, told: Told) -> News {
-        let Some(shows) = self.shows.get_mut(place(&self.ids, from)) else { return News::None };
-        shows.sound = told.sound;
-        if told.begins {
-            shows.began = true;
+    pub(crate) fn on_received(&mut self, from: NodeId, received: PeerWatermark) -> Effect {
+        let Some(passes) = self.passes.get_mut(place(&self.ids, from)) else { return Effect::None };
+        passes.sound = received.sound;
+        if received.begins {
+            passes.began = true;
         }
-        if !(1..=usize::from(self.next_id)).contains(&told.watermark.incarnations.len()) {
-            return News::None;
+        if !(1..=usize::from(self.next_id)).contains(&received.watermark.incarnations.len()) {
+            return Effect::None;
         }
         match &mut self.stage {
-            Stage::Sound { .. } if told.watermark.hlc > self.watermark.hlc => {
-                self.watermark = told.watermark;
-                News::Higher
+            Stage::Sound { .. } if received.watermark.hlc > self.watermark.hlc => {
+                self.watermark = received.watermark;
+                Effect::Higher
             }
-            Stage::Bare(None) if told.sound && told.begins => {
-                let Told { clock, watermark, .. } = told;
+            Stage::Bare(None) if received.sound && received.begins => {
+                let PeerWatermark { clock, watermark, .. } = received;
                 let donor = Donor { from, clock, watermark, shown: false, cleaned: false };
                 self.stage = Stage::Bare(Some(donor));
-                News::Donor
+                Effect::Donor
             }
-            Stage::Bare(_) | Stage::Sound { .. } => News::None,
+            Stage::Bare(_) | Stage::Sound { .. } => Effect::None,
         }
     }
 
     /// Called when a member's repair pass towards this node has ended.
-    pub(crate) fn on_shown(&mut self, from: NodeId) {
-        let Some(shows) = self.shows.get_mut(place(&self.ids, from)) else { return };
-        shows.complete = shows.began;
-        shows.done |= shows.complete;
-        let complete = shows.complete;
-        shows.began = false;
+    pub(crate) fn on_pass_complete(&mut self, from: NodeId) {
+        let Some(passes) = self.passes.get_mut(place(&self.ids, from)) else { return };
+        passes.complete = passes.began;
+        passes.done |= passes.complete;
+        let complete = passes.complete;
+        passes.began = false;
         if let Stage::Bare(Some(donor)) = &mut self.stage
             && donor.from == from
         {
@@ -345,7 +347,7 @@ impl Watermarks {
         }
     }
 
-    /// Called at the end of a repair pass from this node towards a member, if the pass started after [`News::Donor`].
+    /// Called at the end of a repair pass from this node towards a member, if the pass started after [`Effect::Donor`].
     pub(crate) fn on_cleaned(&mut self, by: NodeId) {
         if let Stage::Bare(Some(donor)) = &mut self.stage
             && donor.from == by
@@ -358,8 +360,8 @@ impl Watermarks {
     /// that was bare gets a watermark then, and the inner value is the clock reading above which it must assign
     /// versions.
     pub(crate) fn poll_whole(&mut self) -> Option<Option<u64>> {
-        let mut others = self.shows.iter().enumerate();
-        let done = others.all(|(index, shows)| shows.done || index == place(&self.ids, self.me));
+        let mut others = self.passes.iter().enumerate();
+        let done = others.all(|(index, passes)| passes.done || index == place(&self.ids, self.me));
         if !done || self.is_whole() || !self.is_clean() {
             return None;
         }
@@ -381,7 +383,7 @@ impl Watermarks {
     /// Records that this node has applied all versions of `origin` up to `mark`. If `wait` is set, the mark takes
     /// effect once that batch is durable.
     pub(crate) fn on_mark(&mut self, origin: NodeId, mark: Mark, wait: Option<Batch>) {
-        let shown = self.shows.get(place(&self.ids, origin)).is_some_and(|shows| shows.complete);
+        let shown = self.passes.get(place(&self.ids, origin)).is_some_and(|passes| passes.complete);
         if !shown && origin != self.me {
             return;
         }

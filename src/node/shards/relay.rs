@@ -353,7 +353,7 @@ impl Relay {
             self.hang_up_if_given_up(now);
         }
         if is_known || joins {
-            self.search.told.clone_from(&state.members);
+            self.search.reported.clone_from(&state.members);
             self.state = Some(state);
         }
     }

@@ -10,7 +10,7 @@ use base::{
 pub(super) struct Search {
     /// The shard's members according to the plan, and according to one of those members.
     pub(super) listed: Vec<MemberAddress>,
-    pub(super) told: Vec<MemberAddress>,
+    pub(super) reported: Vec<MemberAddress>,
     /// A member that has dialed this node. It is a candidate because all others may have been replaced while this node
     /// was away.
     pub(super) met: Option<MemberAddress>,
@@ -30,7 +30,7 @@ impl Search {
     }
 
     fn all(&self) -> Vec<&MemberAddress> {
-        let mut all = Vec::from_iter(self.listed.iter().chain(&self.told).chain(&self.met));
+        let mut all = Vec::from_iter(self.listed.iter().chain(&self.reported).chain(&self.met));
         all.sort_unstable();
         all.dedup();
         all
@@ -106,7 +106,7 @@ mod tests {
         let (timing, now) = (Timing::DEFAULT, Instant::ZERO);
         let mut search = Search {
             listed: vec![member(1), member(2)],
-            told: vec![member(2), member(3)],
+            reported: vec![member(2), member(3)],
             ..Search::default()
         };
         let pauses = [1, 2, 3, 1].map(|port| {

@@ -8,10 +8,10 @@ fn mark(hlc: u64) -> Mark {
     Mark { incarnation: 1, hlc }
 }
 
-fn told(begins: bool, watermark: Option<u64>) -> Told {
+fn received(begins: bool, watermark: Option<u64>) -> PeerWatermark {
     let incarnations = if watermark.is_some() { vec![1; MEMBERS] } else { Vec::new() };
     let hlc = watermark.unwrap_or(0);
-    Told {
+    PeerWatermark {
         begins,
         sound: watermark.is_some(),
         clock: hlc + 5,
@@ -24,9 +24,9 @@ fn whole() -> Watermarks {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
     watermarks.begin_incarnation(1);
     for other in [1, 2].map(NodeId) {
-        watermarks.on_told(other, told(true, None));
+        watermarks.on_received(other, received(true, None));
         assert_eq!(watermarks.poll_whole(), None);
-        watermarks.on_shown(other);
+        watermarks.on_pass_complete(other);
     }
     assert_eq!(watermarks.poll_whole(), Some(Some(0)));
     watermarks
@@ -87,14 +87,14 @@ fn a_row_of_an_earlier_incarnation_counts_no_more() {
 fn a_member_that_lost_its_data_takes_table_and_watermark_of_one_donor() {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
     assert!(watermarks.is_clean(), "nobody has a watermark");
-    assert_eq!(watermarks.on_told(NodeId(1), told(false, Some(80))), News::None);
+    assert_eq!(watermarks.on_received(NodeId(1), received(false, Some(80))), Effect::None);
     assert!(!watermarks.is_clean());
-    assert_eq!(watermarks.on_told(NodeId(1), told(true, Some(80))), News::Donor);
+    assert_eq!(watermarks.on_received(NodeId(1), received(true, Some(80))), Effect::Donor);
     assert!(watermarks.refuses(version(80, 1), NodeId(2)), "others may be behind");
     assert!(!watermarks.refuses(version(80, 1), NodeId(1)) && !watermarks.is_dead(version(80, 1)));
-    watermarks.on_told(NodeId(2), told(true, Some(90)));
-    watermarks.on_shown(NodeId(2));
-    watermarks.on_shown(NodeId(1));
+    watermarks.on_received(NodeId(2), received(true, Some(90)));
+    watermarks.on_pass_complete(NodeId(2));
+    watermarks.on_pass_complete(NodeId(1));
     assert!(watermarks.refuses(version(80, 1), NodeId(1)));
     assert!(!watermarks.is_clean() && watermarks.row().is_empty());
     watermarks.on_cleaned(NodeId(2));
@@ -108,20 +108,20 @@ fn a_member_that_lost_its_data_takes_table_and_watermark_of_one_donor() {
     );
     assert_eq!(watermarks.poll_whole(), Some(Some(85)));
     assert_eq!(watermarks.watermark().hlc, 80);
-    assert_eq!(watermarks.on_told(NodeId(2), told(false, Some(90))), News::Higher);
-    assert_eq!(watermarks.on_told(NodeId(2), told(false, Some(70))), News::None);
+    assert_eq!(watermarks.on_received(NodeId(2), received(false, Some(90))), Effect::Higher);
+    assert_eq!(watermarks.on_received(NodeId(2), received(false, Some(70))), Effect::None);
     assert_eq!(watermarks.watermark().hlc, 90);
 }
 
 #[test]
 fn with_its_donor_a_bare_node_loses_what_others_showed() {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
-    watermarks.on_told(NodeId(1), told(true, Some(80)));
-    watermarks.on_told(NodeId(2), told(true, Some(70)));
-    watermarks.on_shown(NodeId(2));
+    watermarks.on_received(NodeId(1), received(true, Some(80)));
+    watermarks.on_received(NodeId(2), received(true, Some(70)));
+    watermarks.on_pass_complete(NodeId(2));
     watermarks.on_link_lost(NodeId(1));
-    assert_eq!(watermarks.on_told(NodeId(2), told(true, Some(70))), News::Donor);
-    watermarks.on_shown(NodeId(2));
+    assert_eq!(watermarks.on_received(NodeId(2), received(true, Some(70))), Effect::Donor);
+    watermarks.on_pass_complete(NodeId(2));
     watermarks.on_cleaned(NodeId(2));
     assert!(watermarks.is_clean());
     assert_eq!(watermarks.poll_whole(), None, "member 1 has not shown all");
@@ -130,12 +130,12 @@ fn with_its_donor_a_bare_node_loses_what_others_showed() {
 #[test]
 fn a_donor_that_goes_before_it_has_heard_all_is_replaced() {
     let mut watermarks = Watermarks::new(NodeId(0), MEMBERS);
-    watermarks.on_told(NodeId(1), told(true, Some(80)));
-    watermarks.on_shown(NodeId(1));
+    watermarks.on_received(NodeId(1), received(true, Some(80)));
+    watermarks.on_pass_complete(NodeId(1));
     watermarks.on_link_lost(NodeId(1));
     watermarks.on_cleaned(NodeId(1));
-    assert_eq!(watermarks.on_told(NodeId(2), told(true, Some(70))), News::Donor);
-    watermarks.on_shown(NodeId(2));
+    assert_eq!(watermarks.on_received(NodeId(2), received(true, Some(70))), Effect::Donor);
+    watermarks.on_pass_complete(NodeId(2));
     watermarks.on_cleaned(NodeId(2));
     assert!(watermarks.is_clean());
     watermarks.on_link_lost(NodeId(2));
@@ -148,8 +148,8 @@ fn a_new_incarnation_promises_when_all_have_shown_what_they_hold() {
     watermarks.recover(Watermark { hlc: 30, incarnations: vec![1; MEMBERS] });
     assert!(watermarks.is_sound() && watermarks.is_dead(version(30, 1)) && !watermarks.is_whole());
     for other in [1, 2].map(NodeId) {
-        watermarks.on_told(other, told(true, Some(10)));
-        watermarks.on_shown(other);
+        watermarks.on_received(other, received(true, Some(10)));
+        watermarks.on_pass_complete(other);
     }
     assert_eq!(watermarks.poll_whole(), Some(None));
     assert_eq!(watermarks.watermark().hlc, 30, "it never goes down");
@@ -159,11 +159,11 @@ fn a_new_incarnation_promises_when_all_have_shown_what_they_hold() {
 
 #[test]
 fn a_watermark_that_was_passed_on_raises_others_but_makes_no_donor() {
-    let passed_on = |hlc| Told { sound: false, ..told(true, Some(hlc)) };
+    let passed_on = |hlc| PeerWatermark { sound: false, ..received(true, Some(hlc)) };
     let mut watermarks = whole();
-    assert_eq!(watermarks.on_told(NodeId(1), passed_on(80)), News::Higher);
+    assert_eq!(watermarks.on_received(NodeId(1), passed_on(80)), Effect::Higher);
     assert_eq!(watermarks.watermark().hlc, 80);
     let mut bare = Watermarks::new(NodeId(0), MEMBERS);
-    assert_eq!(bare.on_told(NodeId(1), passed_on(80)), News::None);
+    assert_eq!(bare.on_received(NodeId(1), passed_on(80)), Effect::None);
     assert!(bare.watermark().incarnations.is_empty() && bare.is_clean());
 }
