@@ -57,7 +57,7 @@
 //!    gives it to the client at the end of a turn.
 //!
 //! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
-//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/membership/` follow.
+//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/membership.rs` follow.
 //!
 //! # Crates
 //!

@@ -12,14 +12,11 @@
 //! |---|---|
 //! | `node` | the inputs and outputs of a driver |
 //! | `serving` | client input, which the folder `commands` executes |
-//! | `busy` | long turns, of this node and of others |
-//! | `postponing` | the deadlines that those turns delay |
+//! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `discovery` | queries on the sentinel port and the cluster port |
 //! | `leadership` | operator requests to transfer the leadership |
 //! | `dispatch` | frames from peers ([`wire`]) |
-//! | `handshake` | the hello and the welcome that open a link between members |
-//! | `heartbeats` | the heartbeats of peers, and the health that they report |
-//! | `events` | the opening and closing of links between members |
+//! | `events` | the handshake, the heartbeats and the closing of links between members |
 //! | `voting` | the outputs of the cluster, and starting and ceasing to vote |
 //! | `sharding` | the links to other shards |
 //! | `sharing` | the users and scripts that all shards have in common |
@@ -90,8 +87,6 @@ mod driver;
 mod durable;
 mod events;
 mod failover;
-mod handshake;
-mod heartbeats;
 mod inflight;
 mod leadership;
 mod links;
@@ -99,7 +94,6 @@ mod membership;
 mod node;
 mod numbering;
 mod peers;
-mod postponing;
 mod quorum;
 mod refusal;
 mod relays;

@@ -22,7 +22,6 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("src/node: Executor", 10),
     ("src/node: Node", 15),
     ("src/node: Peers", 5),
-    ("src/node: Recovery", 4),
     ("src/node: Shards", 6),
     ("src/node: View", 8),
     ("src/raft: Raft", 5),
