@@ -27,7 +27,7 @@ pub struct Busy {
     pub member: NodeId,
     pub incarnation: u64,
     /// The id with which the sender dials other shards, or 0 if it knows of no other shard.
-    pub guest: u64,
+    pub origin_id: u64,
     /// The request of another node that the sender has been running for at least a heartbeat.
     pub request: Option<RequestId>,
 }
@@ -40,7 +40,7 @@ impl Node {
             cluster: self.members.cluster_id(),
             member: self.members.me(),
             incarnation: self.incarnation(),
-            guest: self.strong.events().origin.map_or(0, |guest| guest.0),
+            origin_id: self.strong.events().origin.map_or(0, |origin| origin.0),
             request: None,
         }
     }
@@ -118,7 +118,7 @@ impl Node {
     pub(crate) fn postpone_for_own_turn(&mut self, now: Now) {
         let span = now.mono.since(self.admin.observer.turn_at());
         self.clients.table.postpone(span);
-        self.clients.accounts.strangers.postpone(span);
+        self.clients.accounts.unauthenticated.postpone(span);
         self.cluster.handle_pause(span);
         self.stopping.draining = self.stopping.draining.map(|until| until + span);
         self.postpone_for_member(now);

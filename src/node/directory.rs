@@ -20,14 +20,14 @@ pub(crate) enum Mode {
 
 /// The port and address that a member advertises to the clients of one mode.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Door {
+pub(crate) struct ClientPort {
     /// The advertised port. Behind NAT the member may listen on a different one.
     pub(crate) port: u16,
     /// The address to which these clients are sent. If `None`, it is derived from the member's own address.
     pub(crate) advertise: Option<MemberAddress>,
 }
 
-impl Door {
+impl ClientPort {
     /// Decodes the fields of a frame. Returns `None` if they are malformed.
     pub(crate) fn decode(port: u16, address: &[u8]) -> Option<Self> {
         let advertise =
@@ -39,16 +39,16 @@ impl Door {
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Directory {
     /// By mode: the port on which this node listens, and what it advertises.
-    own: BTreeMap<Mode, (u16, Door)>,
+    own: BTreeMap<Mode, (u16, ClientPort)>,
     /// Whether followers are presented as replicas to the clients of the main port and the sentinel port.
     pub(crate) followers_are_replicas: bool,
     /// By peer and mode: the incarnation that sent the advertisement, and the advertisement itself.
-    peers: BTreeMap<(NodeId, Mode), (u64, Door)>,
+    peers: BTreeMap<(NodeId, Mode), (u64, ClientPort)>,
 }
 
 impl Directory {
-    pub(crate) fn set_own(&mut self, mode: Mode, listens_on: u16, door: Door) {
-        self.own.insert(mode, (listens_on, door));
+    pub(crate) fn set_own(&mut self, mode: Mode, listens_on: u16, client_port: ClientPort) {
+        self.own.insert(mode, (listens_on, client_port));
     }
 
     /// Returns the port on which this node listens for the clients of a mode.
@@ -58,7 +58,7 @@ impl Directory {
 
     /// Calls `say` with a frame for each port that this node advertises.
     pub(crate) fn introduce(&self, incarnation: u64, mut say: impl FnMut(&Frame<'_>)) {
-        for (mode, (_, Door { port, advertise })) in &self.own {
+        for (mode, (_, ClientPort { port, advertise })) in &self.own {
             let address = advertise.as_ref().map(ToString::to_string).unwrap_or_default();
             let (port, address) = (*port, address.as_bytes());
             say(&match mode {
@@ -69,8 +69,13 @@ impl Directory {
     }
 
     /// Records what an incarnation of a peer advertises for a mode.
-    pub(crate) fn insert(&mut self, (from, incarnation): (NodeId, u64), mode: Mode, door: Door) {
-        self.peers.insert((from, mode), (incarnation, door));
+    pub(crate) fn insert(
+        &mut self,
+        (from, incarnation): (NodeId, u64),
+        mode: Mode,
+        client_port: ClientPort,
+    ) {
+        self.peers.insert((from, mode), (incarnation, client_port));
     }
 
     /// Called on a peer's welcome, which follows all its advertisements. Drops the advertisements of its other
@@ -82,20 +87,25 @@ impl Directory {
     }
 
     /// Returns what a member advertises for a mode, or `None` if it has no such port or has not announced it.
-    pub(crate) fn door(&self, member: NodeId, mode: Mode, members: &Members) -> Option<&Door> {
+    pub(crate) fn client_port(
+        &self,
+        member: NodeId,
+        mode: Mode,
+        members: &Members,
+    ) -> Option<&ClientPort> {
         if member == members.me() {
-            return self.own.get(&mode).map(|(_, door)| door);
+            return self.own.get(&mode).map(|(_, client_port)| client_port);
         }
-        self.peers.get(&(member, mode)).map(|(_, door)| door)
+        self.peers.get(&(member, mode)).map(|(_, client_port)| client_port)
     }
 
     /// Returns the address at which the clients of a mode reach a member. Without a port for that mode, this is the
     /// member's own address.
     pub(crate) fn contact(&self, member: NodeId, mode: Mode, members: &Members) -> Contact {
         let own = members.address(member);
-        let (address, is_advertised) = match (self.door(member, mode, members), mode) {
-            (Some(Door { advertise: Some(address), .. }), _) => (address.clone(), true),
-            (Some(door), Mode::Cluster) => (own.with_port(door.port), false),
+        let (address, is_advertised) = match (self.client_port(member, mode, members), mode) {
+            (Some(ClientPort { advertise: Some(address), .. }), _) => (address.clone(), true),
+            (Some(client_port), Mode::Cluster) => (own.with_port(client_port.port), false),
             (Some(_), Mode::Sentinel) | (None, _) => (own.clone(), false),
         };
         Contact { member, address, is_advertised }

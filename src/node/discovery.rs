@@ -8,7 +8,7 @@ use crate::{
     client::accounts::GUESS_PAUSE,
     cluster::{Asked, ClusterPort, Report, Topology},
     conn::Connection,
-    directory::{Door, Mode},
+    directory::{ClientPort, Mode},
     failover::Failure,
     peers::{Peer, Service},
     sentinel::{Outlook, Sentinel},
@@ -23,8 +23,8 @@ impl Node {
     /// Enables the sentinel port. Must be called before the first link opens.
     pub fn set_sentinel(&mut self, options: SentinelOptions) {
         let SentinelOptions { port, name, advertise, announced_port, lists_replicas } = options;
-        let door = Door { port: announced_port.unwrap_or(port), advertise };
-        self.directory.set_own(Mode::Sentinel, port, door);
+        let client_port = ClientPort { port: announced_port.unwrap_or(port), advertise };
+        self.directory.set_own(Mode::Sentinel, port, client_port);
         self.directory.followers_are_replicas = lists_replicas;
         let sentinel = Sentinel::new(name, self.members.me(), &self.setup.timing);
         self.sentinel = Some(Box::new(sentinel));
@@ -78,7 +78,7 @@ impl Node {
 impl Node {
     /// Enables the cluster port. Must be called before the first link opens.
     pub fn set_cluster_port(&mut self, ClusterOptions { port, advertise }: ClusterOptions) {
-        self.directory.set_own(Mode::Cluster, port, Door { port, advertise });
+        self.directory.set_own(Mode::Cluster, port, ClientPort { port, advertise });
         self.cluster_port = Some(Box::new(ClusterPort::new(self.members.me(), &self.setup.timing)));
     }
 

@@ -7,7 +7,7 @@
 use crate::{
     LinkId, Node,
     ctx::{ctx, exchange},
-    directory::{Door, Mode},
+    directory::{ClientPort, Mode},
     peers::{Peer, hangup::Hangup, inbound::prefetch},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
@@ -87,7 +87,7 @@ impl Node {
                 self.on_hello(now, link, hello)?;
             }
             (Side::Accepted { from: None, .. }, Frame::Shard { .. }) => {
-                self.accept_guest(now, link, frame)
+                self.accept_origin(now, link, frame)
             }
             (Side::Accepted { from: None, .. }, Frame::Keepalive) => self.pass_to_driver(link),
             (Side::Accepted { from: None, .. }, Frame::Join { add, address }) => {
@@ -170,15 +170,15 @@ impl Node {
                 self.peers.get_mut(to).ok_or(Hangup::Unexpected)?.is_undecided = true;
             }
             (Side::Dialed { to, live: false }, Frame::Sentinel { incarnation, port, address }) => {
-                let door = Door::decode(port, address).ok_or(Hangup::Unexpected)?;
-                self.directory.insert((to, incarnation), Mode::Sentinel, door);
+                let client_port = ClientPort::decode(port, address).ok_or(Hangup::Unexpected)?;
+                self.directory.insert((to, incarnation), Mode::Sentinel, client_port);
             }
             (
                 Side::Dialed { to, live: false },
                 Frame::ClusterPort { incarnation, port, address },
             ) => {
-                let door = Door::decode(port, address).ok_or(Hangup::Unexpected)?;
-                self.directory.insert((to, incarnation), Mode::Cluster, door);
+                let client_port = ClientPort::decode(port, address).ok_or(Hangup::Unexpected)?;
+                self.directory.insert((to, incarnation), Mode::Cluster, client_port);
             }
             (Side::Accepted { begun: true, .. }, Frame::Address { member, address }) => {
                 let address = MemberAddress::decode(address).ok_or(Hangup::Unexpected)?;
@@ -257,7 +257,7 @@ impl Node {
                 }
             }
             Notification::Nothing => {}
-            Notification::Used(keys) => self.capacity.usage.on_told(&self.replica.store, &keys),
+            Notification::Used(keys) => self.capacity.usage.on_reported(&self.replica.store, &keys),
         }
         Ok(())
     }

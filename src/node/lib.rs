@@ -19,7 +19,7 @@
 //! | `events` | the handshake, the heartbeats and the closing of links between members |
 //! | `voting` | the outputs of the cluster, and starting and ceasing to vote |
 //! | `sharding` | the links to other shards |
-//! | `sharing` | the users and scripts that all shards have in common |
+//! | `catalog` | the users and scripts that all shards have in common |
 //! | `sharded_levels` | databases 1 and 2 with several shards |
 //! | `renumbering` | changes to which databases the numbers 1 and 2 select |
 //! | `steps` | timers, and the end of a turn |
@@ -74,6 +74,7 @@ pub mod wire;
 mod admin;
 mod busy;
 mod capacity;
+mod catalog;
 mod chains;
 mod claims;
 mod client;
@@ -106,7 +107,6 @@ mod setup;
 mod sharded_levels;
 mod sharding;
 mod shards;
-mod sharing;
 mod steps;
 mod strong;
 mod voting;

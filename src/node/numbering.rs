@@ -11,7 +11,7 @@
 
 use base::{
     record::Db,
-    shards::Roster,
+    shards::Catalog,
     time::{Instant, Millis},
 };
 use data::store::Store;
@@ -90,10 +90,10 @@ impl Numbering {
         }
     }
 
-    /// Reads the value that the cluster has stored. Outside the first shard, the roster (the copy of the first shard's
+    /// Reads the value that the cluster has stored. Outside the first shard, the catalog (the copy of the first shard's
     /// users and settings) takes precedence.
-    pub(crate) fn read_stored(&mut self, roster: Option<&Roster>, store: &Store) {
-        let of_first_shard = KEYS.into_iter().find_map(|key| roster?.value(key));
+    pub(crate) fn read_stored(&mut self, catalog: Option<&Catalog>, store: &Store) {
+        let of_first_shard = KEYS.into_iter().find_map(|key| catalog?.value(key));
         let of_this_shard = || KEYS.into_iter().find_map(|key| store.get(Db::USERS, key)?.value);
         self.stored =
             of_first_shard.or_else(of_this_shard).map(|value| value == name(true).as_bytes());
@@ -108,7 +108,7 @@ impl Numbering {
     }
 
     /// Makes this node's value final. Called when the cluster is bootstrapped and this node has heard from all members.
-    pub(crate) const fn on_all_heard(&mut self) {
+    pub(crate) const fn on_all_reported(&mut self) {
         self.is_undecided = false;
     }
 
@@ -195,11 +195,11 @@ mod tests {
 
     #[test]
     fn a_switch_overrides_the_flag_and_a_later_initial_value() {
-        let mut roster = Roster::default();
-        roster.merge(SWITCHED_KEY, Version::from_bits(1), Some(b"default"));
-        roster.merge(INITIAL_KEY, Version::from_bits(2), Some(b"all"));
+        let mut catalog = Catalog::default();
+        catalog.merge(SWITCHED_KEY, Version::from_bits(1), Some(b"default"));
+        catalog.merge(INITIAL_KEY, Version::from_bits(2), Some(b"all"));
         let mut numbering = started(StrongDatabases::All, Contents::Empty);
-        numbering.read_stored(Some(&roster), &Store::new(16, 0, 0));
+        numbering.read_stored(Some(&catalog), &Store::new(16, 0, 0));
         assert!(!numbering.all_are_strong() && numbering.overrides_flag());
     }
 

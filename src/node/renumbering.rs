@@ -3,9 +3,9 @@
 
 use crate::{
     Found, Node, StrongDatabases,
-    client::{admission::Stage, keeper::Change, state::Caller},
+    catalog::catalog_writer,
+    client::{admission::Stage, catalog_writer::Change, state::Caller},
     numbering::{self, Contents, INITIAL_KEY, Proposal},
-    sharing::keeper,
 };
 use base::{record::Db, time::Now};
 use data::{command::op::Op, tx::NEEDS_UPGRADE};
@@ -37,10 +37,10 @@ impl Node {
         self.read_numbering();
     }
 
-    /// Rereads and applies the cluster's stored value. Called when its records or the roster may have changed.
+    /// Rereads and applies the cluster's stored value. Called when its records or the catalog may have changed.
     pub(crate) fn read_numbering(&mut self) {
-        let roster = self.clients.accounts.roster().map(|roster| &**roster);
-        self.numbering.read_stored(roster, &self.replica.store);
+        let catalog = self.clients.accounts.catalog().map(|catalog| &**catalog);
+        self.numbering.read_stored(catalog, &self.replica.store);
         self.apply_numbering();
     }
 
@@ -72,14 +72,15 @@ impl Node {
         if !is_open || !self.votes() || self.peers.iter().any(|peer| !peer.links.is_live()) {
             return;
         }
-        self.numbering.on_all_heard();
+        self.numbering.on_all_reported();
         if self.numbering.wants_to_store()
             && self.shards.is_none()
             && self.peers.all_have_keepalive
             && self.peers.iter().all(|peer| peer.all_are_strong)
             && self.clients.accounts.admission.stage() == Stage::Current
         {
-            keeper!(self, now).write(&Op::set(INITIAL_KEY, numbering::name(true).as_bytes()));
+            catalog_writer!(self, now)
+                .write(&Op::set(INITIAL_KEY, numbering::name(true).as_bytes()));
             self.read_changed_users(now);
         }
     }
@@ -90,11 +91,12 @@ impl Node {
         if !self.peers.all_have_keepalive {
             return self.reply(caller.0, caller.1, |reply| reply.error(NEEDS_UPGRADE));
         }
-        if self.clients.accounts.roster().is_some() || self.replica.store.strong.sharded().is_some()
+        if self.clients.accounts.catalog().is_some()
+            || self.replica.store.strong.sharded().is_some()
         {
             return self.send_change(now, caller, change);
         }
-        let answer = keeper!(self, now).carry_out(&change, usize::MAX);
+        let answer = catalog_writer!(self, now).carry_out(&change, usize::MAX);
         let (clients, _, copies) = &mut self.copies(now);
         clients.waits.answer_when_replicated(caller, answer, copies);
     }
@@ -110,7 +112,7 @@ impl Node {
             && self.numbering.all_are_strong() != proposal.all_are_strong
         {
             let change = Change::StrongDatabases(proposal.all_are_strong);
-            keeper!(self, now).carry_out(&change, usize::MAX);
+            catalog_writer!(self, now).carry_out(&change, usize::MAX);
             self.read_changed_users(now);
         }
     }

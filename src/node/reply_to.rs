@@ -22,7 +22,7 @@ pub(crate) enum ReplyTo {
     Eviction { size: u32, volatile: bool },
     /// A task that this node [hosts](crate::shards::levels). Its write must not be assigned a version at or after
     /// `until`.
-    Hosted { part: u32, index: u16, until: Instant },
+    ServedPart { part: u32, index: u16, until: Instant },
     /// One part of a request on several keys.
     Part { fan_out: u64, index: u32 },
 }

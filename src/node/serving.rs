@@ -4,7 +4,7 @@
 
 use crate::{
     Action, Addresses, Claims, Connected, LinkId, Measured, Node, Proof,
-    admin::{monitor::Feed, view::View},
+    admin::{monitor::Monitors, view::View},
     capacity,
     client::{
         self, Clients, Copies, Holding, Input,
@@ -140,7 +140,7 @@ impl Node {
 
     /// Whether a command has changed the default user, so that the password file is ignored.
     pub fn has_stored_default_user(&self) -> bool {
-        self.clients.accounts.roster().is_some() || default_user::is_stored(&self.replica.store)
+        self.clients.accounts.catalog().is_some() || default_user::is_stored(&self.replica.store)
     }
 
     /// The rules of all users, as ACL LIST shows them.
@@ -192,7 +192,7 @@ impl Node {
         if is_full || self.stopping.draining.is_some() {
             clients.table.turn_away(link, stats);
         } else {
-            clients.accounts.strangers.expect_login(now, link, &mut clients.table);
+            clients.accounts.unauthenticated.expect_login(now, link, &mut clients.table);
         }
         self.forget_closed();
     }
@@ -262,9 +262,9 @@ impl Node {
                 let table = &mut self.clients.table;
                 table.answer(now, (link, ticket), answers, stats, |to| answer.write(to));
             }
-            ReplyTo::Hosted { part, index, .. } => {
+            ReplyTo::ServedPart { part, index, .. } => {
                 if let Some(levels) = &mut self.levels {
-                    levels.on_hosted(part, index, answer);
+                    levels.on_served(part, index, answer);
                 }
             }
             ReplyTo::Part { fan_out, index } => {
@@ -357,7 +357,7 @@ impl Node {
 
     pub(crate) fn on_list_clients(&mut self, now: Now, from: NodeId, id: u64) {
         let (clients, feed, copies) = &mut self.copies(now);
-        clients.tell_named((from, id), feed, copies);
+        clients.send_client_list((from, id), feed, copies);
     }
 
     pub(crate) fn on_users(&mut self, from: NodeId, trust: u8, digest: u128) -> Result<(), Hangup> {
@@ -365,7 +365,7 @@ impl Node {
             self.expect_shards();
         }
         let trust = Trust::of(trust & !HAS_SHARDS).ok_or(Hangup::Unexpected)?;
-        self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.users.heard = Some((trust, digest));
+        self.peers.get_mut(from).ok_or(Hangup::Unexpected)?.users.received = Some((trust, digest));
         Ok(())
     }
 
@@ -395,7 +395,7 @@ impl Node {
     /// Borrows the clients, the MONITOR feed, and the replication state that requests consult while they wait for other
     /// members.
     #[inline]
-    pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Feed, Copies<'_>) {
+    pub(crate) const fn copies(&mut self, now: Now) -> (&mut Clients, &mut Monitors, Copies<'_>) {
         let (votes, synced) = (self.votes(), self.settings().synced);
         let (timing, stops) = (&self.setup.timing, self.stopping.draining.is_some());
         let Self { clients, admin, members, replica, peers, strong, .. } = self;

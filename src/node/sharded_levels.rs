@@ -4,7 +4,7 @@ use crate::{
     Node,
     ctx::ctx,
     peers::Service,
-    shards::levels::{Bench, Levels},
+    shards::levels::{Levels, LevelsContext},
 };
 use base::{shards::Layout, time::Now};
 
@@ -43,8 +43,8 @@ impl Node {
         self.with_levels(now, Levels::end_turn);
         let has_shards = self.levels.as_ref().is_some_and(|levels| levels.has_shards());
         if std::mem::replace(&mut self.peers.has_shards, has_shards) != has_shards {
-            self.peers.iter_mut().for_each(|peer| peer.users.said = None);
-            self.clients.accounts.tell(&mut self.peers);
+            self.peers.iter_mut().for_each(|peer| peer.users.sent = None);
+            self.clients.accounts.send_users_report(&mut self.peers);
         }
         while let Some((origin, answer)) =
             self.levels.as_mut().and_then(|levels| levels.poll_answer())
@@ -56,7 +56,7 @@ impl Node {
     fn with_levels<T>(
         &mut self,
         now: Now,
-        work: impl FnOnce(&mut Levels, &mut Bench<'_>) -> T,
+        work: impl FnOnce(&mut Levels, &mut LevelsContext<'_>) -> T,
     ) -> Option<T> {
         let is_fit =
             self.votes() && self.strong.has_all_keys() && self.peers.service == Service::Full;
@@ -65,7 +65,7 @@ impl Node {
             self.is_log_full() || count > limits.requests_max || size > limits.requests_size_max;
         let levels = self.levels.as_deref_mut()?;
         levels.follow(self.strong.committed_layout(), is_fit, self.strong.is_held());
-        let bench = &mut Bench {
+        let context = &mut LevelsContext {
             ctx: ctx!(self, now),
             shards: self.shards.as_deref_mut()?,
             quorum: &mut self.quorum,
@@ -78,6 +78,6 @@ impl Node {
             is_busy,
             stops: self.stopping.draining.is_some(),
         };
-        Some(work(levels, bench))
+        Some(work(levels, context))
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     driver::target_of,
     numbering::Proposal,
     shards::{Outlook, Shards},
-    strong::{Engine, Guest},
+    strong::{Engine, OriginId},
     wire::Frame,
 };
 use base::{
@@ -34,7 +34,7 @@ macro_rules! outlook {
                 + store.live(Db::EVENTUAL),
             bytes: memory::counted(store),
             memory_max: $node.admin.observer.settings.memory_max,
-            all_have_users: $node.clients.accounts.all_have_roster(&$node.peers),
+            all_have_users: $node.clients.accounts.all_have_catalog(&$node.peers),
             all_are_here: $node
                 .peers
                 .iter()
@@ -89,12 +89,12 @@ impl Node {
         Some((shards, (&mut self.strong, &self.replica.store.strong)))
     }
 
-    /// Passes a link to the shard component. The link started like a member's, but its hello is that of a guest.
-    pub(crate) fn accept_guest(&mut self, now: Now, link: LinkId, hello: Frame<'_>) {
+    /// Passes a link to the shard component. The link started like a member's, but its hello is that of an origin.
+    pub(crate) fn accept_origin(&mut self, now: Now, link: LinkId, hello: Frame<'_>) {
         self.links.remove(link);
         self.ensure_shards();
         if let Some(shards) = &mut self.shards {
-            shards.on_guest(
+            shards.on_origin(
                 now.mono,
                 (link, hello),
                 (&mut self.strong, &self.replica.store.strong),
@@ -109,7 +109,7 @@ impl Node {
         if self.shards.is_none() {
             self.levels = Some(Box::default());
             let name = self.rng.bits() ^ self.incarnation();
-            self.strong.events_mut().origin = Some(Guest(name));
+            self.strong.events_mut().origin = Some(OriginId(name));
             self.shards = Some(Box::new(Shards::new(
                 name,
                 self.setup.slots,
@@ -141,7 +141,7 @@ impl Node {
             self.share_users(now);
             let is_wanted = tracks_usage(&self.admin.observer.settings);
             if let Some(used) = self.strong.poll_keys_used_by_origins(is_wanted) {
-                self.capacity.usage.on_told(&self.replica.store, &used);
+                self.capacity.usage.on_reported(&self.replica.store, &used);
             }
         }
     }
@@ -150,7 +150,7 @@ impl Node {
         let shortage = self.capacity.shortage(&self.replica.store, &self.admin.observer.settings);
         self.strong.set_shortage(shortage);
         let Some(mut shards) = self.shards.take() else { return };
-        shards.tell_crossings(self.members.me(), || self.crossings());
+        shards.send_crossings(self.members.me(), || self.crossings());
         let (address, layout) =
             (self.members.address(self.members.me()), self.replica.store.strong.layout());
         self.strong.set_forgotten(shards.is_reminded(now.mono, address, layout.is_some()));
@@ -164,7 +164,9 @@ impl Node {
                 all_are_strong: self.numbering.all_are_strong(),
                 is_stored: self.numbering.is_stored(),
             };
-            self.with_strong(now, |strong, turn| shards.follow_news(&own, numbering, strong, turn));
+            self.with_strong(now, |strong, turn| {
+                shards.update_layout(&own, numbering, strong, turn)
+            });
         }
         let proposed = shards.proposed_numbering.take();
         self.shards = Some(shards);

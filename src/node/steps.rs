@@ -5,7 +5,7 @@
 use crate::{
     Action, Node,
     capacity::{Cache, Candidate, disk::Fullness},
-    client::{self, Bench, Clients, Input, keeper::ROSTER, local},
+    client::{self, Bench, Clients, Input, catalog_writer::CATALOG, local},
     ctx::{ctx, exchange},
     peers::{OldTableMerged, Service, timers::Due},
     refusal::Refusal,
@@ -248,7 +248,7 @@ impl Node {
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
     pub(crate) fn evict(&mut self, now: Now) {
         let (store, own) = (&self.replica.store, &self.admin.observer.settings);
-        if let Some(limit) = self.capacity.lowest.poll_untold(now.mono, store, own) {
+        if let Some(limit) = self.capacity.lowest.poll_unsent(now.mono, store, own) {
             self.strong.send_memory_limit(limit, own.policy);
         }
         let settings = &self.capacity.lowest.applied_to(now.mono, own);
@@ -288,11 +288,11 @@ impl Node {
 
     pub(crate) fn read_changed_users(&mut self, now: Now) {
         if !self.replica.changed_users.is_empty() {
-            let has_roster = self.replica.changed_users.iter().any(|key| **key == *ROSTER);
+            let has_catalog = self.replica.changed_users.iter().any(|key| **key == *CATALOG);
             let settings = &mut self.admin.observer.settings;
             self.clients.read_changed(now, &mut self.replica, &self.peers, settings);
-            if has_roster {
-                self.read_roster(now);
+            if has_catalog {
+                self.read_catalog(now);
             }
             self.read_numbering();
             self.clients.enforce_rules(now, &mut self.strong, &self.admin.observer.feed);
@@ -307,7 +307,7 @@ impl Node {
         if accounts.admit(now, data, &mut self.replica, &mut self.peers, table) {
             self.read_changed_users(now);
         }
-        self.clients.accounts.tell(&mut self.peers);
+        self.clients.accounts.send_users_report(&mut self.peers);
     }
 }
 
@@ -340,7 +340,7 @@ impl Node {
         if self.strong.imports() && self.votes() {
             self.run_founding();
         }
-        self.capacity.usage.take_untold(|keys| self.strong.send_used_keys(keys));
+        self.capacity.usage.take_unsent(|keys| self.strong.send_used_keys(keys));
         self.run_strong(now);
         if flawed(Flaw::InvalidatesEarly) {
             self.run_listeners(now);
@@ -438,7 +438,7 @@ impl Node {
             || (self.strong.raft().leads().is_some() && !self.is_dialed_by_quorum());
 
         let is_mixed = !self.peers.all_have_keepalive
-            || self.shards.as_ref().is_some_and(|shards| shards.has_old_guests());
+            || self.shards.as_ref().is_some_and(|shards| shards.has_old_origins());
         let limits = self.admin.observer.settings.requests;
         let turn = &mut Turn {
             now,

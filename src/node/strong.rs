@@ -1,4 +1,4 @@
 //! The crate `strong`, with the earlier names of the types that parts of the node still use.
 
-pub(crate) use ::strong::OriginId as Guest;
+pub(crate) use ::strong::OriginId;
 pub use ::strong::*;

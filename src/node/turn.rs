@@ -35,7 +35,7 @@ pub trait Transport {
     /// Sets the members to dial from now on.
     fn set_members(&mut self, _: &Members) {}
 
-    /// Sets the addresses of the members of all shards, which may connect as guests.
+    /// Sets the addresses of the members of all shards, which may connect as origins.
     fn set_shards(&mut self, _: Vec<MemberAddress>) {}
 
     /// Sets the address for the next dial of `route`. A route is an id that stands for a node of some shard, not for a

@@ -7,20 +7,20 @@
 //! | `slots` | sets of slots |
 //! | `owners` | the owner and the epoch of each slot |
 //! | `plan` | the list of shards, and the target assignment of slots to shards |
-//! | `roster` | the users of the whole cluster |
+//! | `catalog` | the users of the whole cluster |
 //! | `levels` | which shard owns the keys of databases 1 and 2 |
 //! | `layout` | the shard state: everything that the log of one shard records about sharding |
 
+mod catalog;
 mod layout;
 mod levels;
 mod owners;
 mod plan;
-mod roster;
 mod slots;
 
+pub use catalog::{CATALOG_SIZE_MAX, Catalog, CatalogEntry};
 pub use layout::{Holding, Layout, Release};
 pub use levels::{Levels, Move};
 pub use owners::{Owner, Owners, ShardId};
 pub use plan::{IDS_MAX, Phase, Plan, SHARDS_MAX, Shard, decode_addresses, encode_addresses};
-pub use roster::{ROSTER_SIZE_MAX, Roster, RosterEntry};
 pub use slots::{SlotSet, Slots, decode_slots, encode_slots};

@@ -5,8 +5,8 @@
 //! begins a move only under the newest plan in its own log, so the first shard knows when no more moves can begin.
 
 use super::{
+    catalog::Catalog,
     owners::{Owner, Owners, ShardId},
-    roster::Roster,
     slots::Slots,
 };
 use crate::{
@@ -39,7 +39,7 @@ pub struct Plan {
     pub targets: Owners,
     /// Why the last cluster that was to be added did not become a shard. Empty if it did.
     pub refusal: String,
-    pub roster: Arc<Roster>,
+    pub catalog: Arc<Catalog>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -94,7 +94,7 @@ impl Plan {
             shards: vec![first],
             targets: Owners::first(slots),
             refusal: String::new(),
-            roster: Arc::default(),
+            catalog: Arc::default(),
         }
     }
 
@@ -225,7 +225,7 @@ impl Plan {
             encode_addresses(members, out.u16(id.0).u8(*phase as u8).u64(*token))
         };
         let out = self.shards.iter().fold(out.u16(self.shards.len() as u16), add);
-        self.roster.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
+        self.catalog.encode(self.targets.encode(out).long(self.refusal.as_bytes()))
     }
 
     /// Returns the refusal for a cluster that is already one of the shards. A plan stores only the text of a refusal,
@@ -275,7 +275,7 @@ impl Plan {
             shards,
             targets,
             refusal,
-            roster: Arc::new(Roster::decode(fields)?),
+            catalog: Arc::new(Catalog::decode(fields)?),
         })
     }
 }

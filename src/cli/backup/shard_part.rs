@@ -32,7 +32,7 @@ impl ShardPart<'_> {
     /// Encodes the shard state for the header of a backup. The users are left out, because a backup has none.
     pub(crate) fn encode(self) -> Vec<u8> {
         let mut layout = self.0.clone();
-        layout.plan.roster = Arc::default();
+        layout.plan.catalog = Arc::default();
         layout.encode()
     }
 

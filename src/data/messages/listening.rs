@@ -5,9 +5,9 @@
 //!   kind 9, reader u64, key
 //!   kind 10, the name of a transaction
 //!   kind 11, 1 before the changes of a flush and 0 after them
-//!   kind 21, guest u64, reader u64 before what a relayed request leaves in the log, and no fields after it
+//!   kind 21, origin u64, reader u64 before what a relayed request leaves in the log, and no fields after it
 //! ```
-//! A reader identifies a client with CLIENT TRACKING, and a guest is a node that relays its clients' requests to a
+//! A reader identifies a client with CLIENT TRACKING, and an origin is a node that relays its clients' requests to a
 //! shard's leader. The client's node chooses the reader and the name, and only that node can interpret them.
 
 use super::MESSAGE_NOTE;
@@ -18,9 +18,9 @@ const READS: u8 = MESSAGE_NOTE + 2;
 const SUBSCRIBES: u8 = MESSAGE_NOTE + 3;
 const FLUSHES: u8 = MESSAGE_NOTE + 4;
 const RELAYED: u8 = 21;
-/// The bit that marks a reader, or the first field of a transaction's name, as coming from a guest. A member of the
+/// The bit that marks a reader, or the first field of a transaction's name, as coming from an origin. A member of the
 /// shard puts its node number in the high half instead, and no node number has this bit.
-const OF_GUEST: u64 = 1 << 63;
+const OF_ORIGIN: u64 = 1 << 63;
 const ONLY_WRITES: u64 = 1 << 62;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub enum Listening<'a> {
     Flushes(bool),
     /// The script of a client with CLIENT TRACKING has read a key.
     Reads { reader: u64, key: &'a [u8] },
-    /// The guest and its client whose requests made the changes and notes that follow. `None` marks the end of those.
+    /// The origin and its client whose requests made the changes and notes that follow. `None` marks the end of those.
     Relayed(Option<(u64, Reader)>),
     /// The transaction with this name has reached its next SUBSCRIBE, UNSUBSCRIBE or a variant of them.
     Subscribes(&'a [u8]),
@@ -44,7 +44,7 @@ pub struct Reader(pub u64);
 /// every shard's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    pub guest: u64,
+    pub origin: u64,
     pub link: u32,
     pub number: u64,
 }
@@ -54,7 +54,7 @@ impl Reader {
     /// `has_scripts` is whether the client caches the keys that its scripts read.
     #[must_use]
     pub const fn new((link, number): (u32, u64), has_scripts: bool) -> Self {
-        let bits = OF_GUEST | ((number << 32) % ONLY_WRITES) | link as u64;
+        let bits = OF_ORIGIN | ((number << 32) % ONLY_WRITES) | link as u64;
         Self(if has_scripts { bits } else { bits | ONLY_WRITES })
     }
 
@@ -70,7 +70,7 @@ impl Reader {
 
     #[must_use]
     pub const fn is_relayed(self) -> bool {
-        self.0 & OF_GUEST > 0
+        self.0 & OF_ORIGIN > 0
     }
 
     pub(crate) const fn has_scripts(self) -> bool {
@@ -82,7 +82,7 @@ impl Place {
     #[must_use]
     pub fn encode(self) -> Vec<u8> {
         let mut name = Vec::new();
-        Body::of(&mut name).u64(OF_GUEST | u64::from(self.link)).u64(self.guest).u64(self.number);
+        Body::of(&mut name).u64(OF_ORIGIN | u64::from(self.link)).u64(self.origin).u64(self.number);
         name
     }
 
@@ -90,8 +90,8 @@ impl Place {
     #[must_use]
     pub fn decode(name: &[u8]) -> Option<Self> {
         let mut fields = Fields::of(name);
-        let link = fields.u64().filter(|bits| bits & OF_GUEST > 0)? as u32;
-        Some(Self { link, guest: fields.u64()?, number: fields.u64()? })
+        let link = fields.u64().filter(|bits| bits & OF_ORIGIN > 0)? as u32;
+        Some(Self { link, origin: fields.u64()?, number: fields.u64()? })
     }
 
     /// Decodes the name in a [`Listening::Subscribes`] note.
@@ -108,10 +108,10 @@ impl<'a> Listening<'a> {
             Self::Reads { reader, key } => {
                 Change::encode_note(READS, &[&reader.to_le_bytes(), key], changes);
             }
-            Self::Relayed(Some((guest, Reader(reader)))) => {
+            Self::Relayed(Some((origin, Reader(reader)))) => {
                 Change::encode_note(
                     RELAYED,
-                    &[&guest.to_le_bytes(), &reader.to_le_bytes()],
+                    &[&origin.to_le_bytes(), &reader.to_le_bytes()],
                     changes,
                 );
             }

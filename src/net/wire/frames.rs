@@ -45,16 +45,16 @@ frames! {
         2 Begin { generation: u64, pos: u64 },
         /// Instead of a hello: a starting node asks for the configuration and, if `add` is set, to be added to it.
         58 Join { add: bool, address: &'a [u8] as Rest },
-        /// Instead of a hello: a node wants to talk to the receiver's shard. `guest` is the sender's random id, and
+        /// Instead of a hello: a node wants to talk to the receiver's shard. `origin_id` is the sender's random id, and
         /// `plan` the number of its plan (the target assignment of slots). Everything that follows on the link is a
         /// message between shards.
-        90 Shard { guest: u64, cluster: u64, shard: u16, plan: u64, address: &'a [u8] as Rest },
+        90 Shard { origin_id: u64, cluster: u64, shard: u16, plan: u64, address: &'a [u8] as Rest },
         /// Instead of a hello, and also as the answer: the connection carries only `Busy` frames from now on.
         91 Keepalive,
         /// Only after a `Keepalive`: the sender is alive, but in a long turn. The last three fields identify the
         /// request that it runs, unless `number` is 0.
         92 Busy {
-            cluster: u64, member: NodeId, incarnation: u64, guest: u64, forwarder: NodeId, origin: u64, number: u64
+            cluster: u64, member: NodeId, incarnation: u64, origin_id: u64, forwarder: NodeId, origin: u64, number: u64
         },
         /// Answers a `Join`, unless that is refused. `delay` is why the node can't be added yet, in plain text.
         59 Joined { from: NodeId, address: &'a [u8] as Short, delay: &'a [u8] as Short, map: &'a [u8] as Rest },

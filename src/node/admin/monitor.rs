@@ -17,13 +17,13 @@ const MONITORS_MAX: usize = 16;
 const LINES_SIZE_MAX: usize = 4 * 1024 * 1024;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Feed {
+pub(crate) struct Monitors {
     monitors: Vec<(LinkId, Style)>,
     /// The lines of this turn.
     lines: Vec<u8>,
 }
 
-impl Feed {
+impl Monitors {
     pub(crate) const fn is_on(&self) -> bool {
         !self.monitors.is_empty()
     }

@@ -17,8 +17,8 @@ use std::{
 use crate::{
     admin::{
         latency::Latency,
-        monitor::Feed,
-        slow_log::{Asker, SlowLog},
+        monitor::Monitors,
+        slow_log::{SlowLog, SlowLogClient},
     },
     conn::Note,
     peers::reach::ReachLog,
@@ -40,7 +40,7 @@ pub(crate) struct Observer {
     pub(crate) slow_log: SlowLog,
     pub(crate) acl_log: AclLog,
     pub(crate) latency: Latency,
-    pub(crate) feed: Feed,
+    pub(crate) feed: Monitors,
     pub(crate) reach: ReachLog,
     /// Whether this node has been away, and its replica may still lack what was written meanwhile.
     pub(crate) is_catching_up: bool,
@@ -73,7 +73,7 @@ impl Observer {
             slow_log: SlowLog::default(),
             acl_log: AclLog::default(),
             latency: Latency::default(),
-            feed: Feed::default(),
+            feed: Monitors::default(),
             reach: ReachLog::default(),
             is_catching_up: false,
             calls: vec![Calls::default(); Spec::COUNT],
@@ -152,7 +152,7 @@ impl Observer {
         now: Now,
         note: &Note,
         words: &[u8],
-        asker: impl FnOnce() -> Asker,
+        asker: impl FnOnce() -> SlowLogClient,
     ) {
         let micros = now.mono.as_micros().saturating_sub(note.since.as_micros());
         self.count_many(note.called, note.failed, note.times);

@@ -35,12 +35,12 @@ struct Entry {
     at: u64,
     micros: u64,
     words: Box<[u8]>,
-    asker: Asker,
+    asker: SlowLogClient,
 }
 
 /// The client that sent a request.
 #[derive(Clone, Debug)]
-pub(crate) struct Asker {
+pub(crate) struct SlowLogClient {
     pub(crate) address: SocketAddr,
     pub(crate) name: Box<[u8]>,
 }
@@ -53,7 +53,7 @@ impl SlowLog {
         micros: u64,
         settings: &Settings,
         words: &[u8],
-        asker: impl FnOnce() -> Asker,
+        asker: impl FnOnce() -> SlowLogClient,
     ) {
         let slow = u64::try_from(settings.slower_than_us).is_ok_and(|least| micros >= least);
         if slow && settings.slow_log_len > 0 && !words.is_empty() {

@@ -23,12 +23,12 @@ pub(crate) struct Traffic {
     peers_sent: u64,
     pub(super) hits: u64,
     pub(super) misses: u64,
-    looks: VecDeque<Look>,
+    samples: VecDeque<Sample>,
 }
 
 /// A sample of the counters.
 #[derive(Clone, Copy, Debug)]
-struct Look {
+struct Sample {
     at: Instant,
     requests: u64,
     received: u64,
@@ -80,13 +80,13 @@ impl Traffic {
     /// Takes a sample.
     pub(crate) fn look(&mut self, now: Instant, requests: u64) {
         // Keep one sample from before the window.
-        while self.looks.len() >= LOOKS_MAX
-            || self.looks.get(1).is_some_and(|look| look.at + WINDOW <= now)
+        while self.samples.len() >= LOOKS_MAX
+            || self.samples.get(1).is_some_and(|look| look.at + WINDOW <= now)
         {
-            self.looks.pop_front();
+            self.samples.pop_front();
         }
         let Self { received, sent, .. } = *self;
-        self.looks.push_back(Look { at: now, requests, received, sent });
+        self.samples.push_back(Sample { at: now, requests, received, sent });
     }
 
     pub(crate) fn write(&self, text: &mut String) {
@@ -105,12 +105,13 @@ impl Traffic {
 
     /// Returns the rates per second of requests, bytes received and bytes sent.
     pub(super) fn rates(&self) -> [f64; 3] {
-        let (Some(first), Some(last)) = (self.looks.front(), self.looks.back()) else {
+        let (Some(first), Some(last)) = (self.samples.front(), self.samples.back()) else {
             return [0.0; 3];
         };
         let micros = last.at.as_micros().saturating_sub(first.at.as_micros()).max(1);
-        let rate =
-            |of: fn(&Look) -> u64| of(last).saturating_sub(of(first)) as f64 * 1e6 / micros as f64;
+        let rate = |of: fn(&Sample) -> u64| {
+            of(last).saturating_sub(of(first)) as f64 * 1e6 / micros as f64
+        };
         [rate(|look| look.requests), rate(|look| look.received), rate(|look| look.sent)]
     }
 }

@@ -34,7 +34,7 @@ pub(crate) struct View<'a> {
     pub(crate) observer: &'a Observer,
     pub(crate) admission: &'a Admission,
     pub(crate) numbering: &'a Numbering,
-    pub(crate) clients: Census,
+    pub(crate) clients: ClientCounts,
     pub(crate) listeners: &'a Listeners,
     pub(crate) scripts: usize,
     /// For INFO: the role that this node shows on the port of the requesting client. `speaks_cluster` is whether that
@@ -49,7 +49,7 @@ pub(crate) struct View<'a> {
 
 /// Figures about the connections of clients.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Census {
+pub(crate) struct ClientCounts {
     pub(crate) open: usize,
     /// Number of clients that are blocked on a key or in WAIT.
     pub(crate) blocked: usize,

@@ -17,14 +17,14 @@ const VALID: Millis = Millis(250);
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Lowest {
-    told_at: Option<Instant>,
+    sent_at: Option<Instant>,
     /// The last limit received from a follower, the policy to evict by, and when both stop applying.
-    heard: Option<(u64, Policy, Instant)>,
+    received: Option<(u64, Policy, Instant)>,
 }
 
 impl Lowest {
     /// Returns the limit that a follower should send now, if any. It sends 0 once it is back within its limit.
-    pub(crate) fn poll_untold(
+    pub(crate) fn poll_unsent(
         &mut self,
         now: Instant,
         store: &Store,
@@ -32,11 +32,11 @@ impl Lowest {
     ) -> Option<u64> {
         let is_above = settings.caches.has(Db::STRONG) && excess(store, settings) > 0;
         if !is_above || !has_candidates(store, settings) {
-            return self.told_at.take().map(|_| 0);
+            return self.sent_at.take().map(|_| 0);
         }
-        self.told_at.take_if(|at| *at + REPEAT <= now);
-        let is_due = self.told_at.is_none();
-        self.told_at.get_or_insert(now);
+        self.sent_at.take_if(|at| *at + REPEAT <= now);
+        let is_due = self.sent_at.is_none();
+        self.sent_at.get_or_insert(now);
         is_due.then_some(settings.memory_max)
     }
 
@@ -50,13 +50,13 @@ impl Lowest {
     ) -> bool {
         let evicts_as_much = own.policy.order.is_some() && (1..=limit).contains(&own.memory_max);
         let counts = limit > 0 && own.caches.has(Db::STRONG) && !evicts_as_much;
-        self.heard = counts.then_some((limit, policy, now + VALID));
+        self.received = counts.then_some((limit, policy, now + VALID));
         counts
     }
 
     /// Returns the settings by which this node evicts: its own, with a follower's limit and policy while those apply.
     pub(crate) fn applied_to(&self, now: Instant, own: &Settings) -> Settings {
-        match self.heard {
+        match self.received {
             Some((memory_max, policy, until)) if now < until => {
                 Settings { memory_max, policy, ..*own }
             }

@@ -87,8 +87,11 @@ impl Capacity {
             return Err(error);
         }
         if tracks_usage(settings) {
-            let touch =
-                if settings.caches.has(Db::STRONG) { Usage::touch_and_tell } else { Usage::touch };
+            let touch = if settings.caches.has(Db::STRONG) {
+                Usage::touch_and_report
+            } else {
+                Usage::touch
+            };
             match (called.key_range(), args.get(1)) {
                 ([1, 1, _], Some(key)) => touch(&mut self.usage, store, key),
                 _ => called

@@ -34,7 +34,7 @@ pub(crate) struct Usage {
     /// Number of uses since the last tick.
     uses: usize,
     /// Hashes of the keys that clients have used in this turn, not yet sent to the leader.
-    untold: Vec<u8>,
+    unsent: Vec<u8>,
 }
 
 /// The estimated usage of a key.
@@ -51,11 +51,11 @@ impl Usage {
     }
 
     /// Records a use of a key that the leader may evict, and queues its hash to be sent to the leader.
-    pub(crate) fn touch_and_tell(&mut self, store: &Store, key: &[u8]) {
+    pub(crate) fn touch_and_report(&mut self, store: &Store, key: &[u8]) {
         let hash = xxh3_64(key);
         self.touch_hashed(store, hash);
-        if self.untold.len() < UNTOLD_SIZE_MAX {
-            self.untold.extend_from_slice(&hash.to_le_bytes());
+        if self.unsent.len() < UNTOLD_SIZE_MAX {
+            self.unsent.extend_from_slice(&hash.to_le_bytes());
         }
     }
 
@@ -72,15 +72,15 @@ impl Usage {
         }
     }
 
-    pub(crate) fn take_untold(&mut self, tell: impl FnOnce(&[u8])) {
-        if !self.untold.is_empty() {
-            tell(&self.untold);
-            self.untold.clear();
+    pub(crate) fn take_unsent(&mut self, tell: impl FnOnce(&[u8])) {
+        if !self.unsent.is_empty() {
+            tell(&self.unsent);
+            self.unsent.clear();
         }
     }
 
-    /// Records the uses that a follower has sent. `hashes` comes from its [`Usage::take_untold`].
-    pub(crate) fn on_told(&mut self, store: &Store, hashes: &[u8]) {
+    /// Records the uses that a follower has sent. `hashes` comes from its [`Usage::take_unsent`].
+    pub(crate) fn on_reported(&mut self, store: &Store, hashes: &[u8]) {
         hashes
             .as_chunks()
             .0

@@ -3,7 +3,7 @@
 //! Each user is a record in the users database, and its value is the user's rules. So a change reaches all nodes as a
 //! write in database 2 does, and of two changes to one user the later one wins.
 //!
-//! Outside the first shard the users come from a [`Roster`] instead: the list of users that the first shard publishes.
+//! Outside the first shard the users come from a [`Catalog`] instead: the list of users that the first shard publishes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,22 +13,21 @@ use std::{
 
 use xxhash_rust::xxh3::xxh3_128;
 
+use super::{
+    admission::{Admission, Stage},
+    connections::Connections,
+    default_user::{self, Pending},
+    state::{Client, LoginFacts},
+    unauthenticated::Unauthenticated,
+};
 use crate::{
-    Access, Found, LinkId, Proof,
-    client::{
-        admission::{Admission, Stage},
-        connections::Connections,
-        default_user::{self, Pending},
-        state::{Client, LoginFacts},
-        strangers::Strangers,
-    },
-    hlc_ms,
+    Access, Found, LinkId, Proof, hlc_ms,
     peers::{NO_PEER_MET, Peers},
 };
 use base::{
     probe::{Flaw, flawed},
     record::{Db, Record, Version},
-    shards::Roster,
+    shards::Catalog,
     time::{Instant, Millis, Now},
 };
 use data::{
@@ -53,20 +52,20 @@ pub(crate) struct Accounts {
     pub(crate) users: Users,
     pub(crate) passwords: Passwords,
     pub(crate) admission: Admission,
-    pub(crate) strangers: Strangers,
+    pub(crate) unauthenticated: Unauthenticated,
     pub(super) access: Access,
     pub(super) pending: Pending,
     /// Whether recovery at startup found that any part of the data on disk may be lost.
     pub(super) is_damaged: bool,
     /// The dirty flag: whether users have changed since the leader of the first shard last checked them, or since the
-    /// roster was last stored.
-    pub(crate) is_stirred: bool,
+    /// catalog was last stored.
+    pub(crate) is_dirty: bool,
     /// Connections that wait for a change that they requested. Their logins predate that change, whatever the clocks
     /// say.
     pub(crate) changing: BTreeSet<LinkId>,
     /// Connections whose user was changed or deleted, and whose open requests have yet to be checked again.
     pub(super) changed_logins: Vec<LinkId>,
-    roster: Option<Arc<Roster>>,
+    catalog: Option<Arc<Catalog>>,
     /// A hash of the name and version of each stored user, by name.
     hashes: BTreeMap<Box<[u8]>, u128>,
     /// The XOR of all `hashes`.
@@ -82,12 +81,12 @@ impl Accounts {
             admission,
             access,
             pending: Pending::default(),
-            strangers: Strangers::default(),
+            unauthenticated: Unauthenticated::default(),
             is_damaged: false,
-            is_stirred: false,
+            is_dirty: false,
             changing: BTreeSet::new(),
             changed_logins: Vec::new(),
-            roster: None,
+            catalog: None,
             hashes: BTreeMap::new(),
             digest: 0,
             quiet_until: Instant::ZERO,
@@ -96,18 +95,18 @@ impl Accounts {
 
     /// Returns a digest that is equal on members with the same stored users, and 0 if there are none.
     pub(super) fn digest(&self) -> u128 {
-        self.roster.as_ref().map_or(self.digest, |roster| roster.number.into())
+        self.catalog.as_ref().map_or(self.digest, |catalog| catalog.number.into())
     }
 
-    /// Returns the roster that this node takes its users from, or `None` in the first shard.
-    pub(crate) const fn roster(&self) -> Option<&Arc<Roster>> {
-        self.roster.as_ref()
+    /// Returns the catalog that this node takes its users from, or `None` in the first shard.
+    pub(crate) const fn catalog(&self) -> Option<&Arc<Catalog>> {
+        self.catalog.as_ref()
     }
 
-    /// Whether all members use the same roster.
-    pub(crate) fn all_have_roster(&self, peers: &Peers) -> bool {
+    /// Whether all members use the same catalog.
+    pub(crate) fn all_have_catalog(&self, peers: &Peers) -> bool {
         let has_it = |(_, digest)| digest == self.digest();
-        self.roster.is_some() && peers.iter().all(|peer| peer.users.heard.is_some_and(has_it))
+        self.catalog.is_some() && peers.iter().all(|peer| peer.users.received.is_some_and(has_it))
     }
 
     /// Returns the error to reply with if this node currently refuses user changes and flushes.
@@ -148,8 +147,8 @@ impl Accounts {
     pub(crate) fn set_password(&mut self, password: &[u8], store: &Store, settings: &mut Settings) {
         self.users.set_initial(Some(password));
         self.pending.password = Some(PasswordHash::of(password));
-        self.is_stirred = true;
-        if self.roster.is_none() && !default_user::is_stored(store) {
+        self.is_dirty = true;
+        if self.catalog.is_none() && !default_user::is_stored(store) {
             self.users.remove(DEFAULT_USER);
             settings.has_password = true;
         }
@@ -204,18 +203,18 @@ impl Accounts {
         self.renew_logins(table);
     }
 
-    /// Replaces all users of this node with those of `roster`, and applies them to open connections.
-    pub(super) fn follow(&mut self, now: Now, roster: &Arc<Roster>, table: &mut Connections) {
+    /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
+    pub(super) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
         let joins =
-            self.roster.replace(Arc::clone(roster)).is_none() && !flawed(Flaw::KeepsOldLogins);
-        let listed = roster.entries.keys().map(|name| &**name).filter(|name| is_user(name));
+            self.catalog.replace(Arc::clone(catalog)).is_none() && !flawed(Flaw::KeepsOldLogins);
+        let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
         let names = self.users.iter().map(|user| user.name()).chain(listed);
         let mut times = BTreeMap::new();
         for name in BTreeSet::from_iter(names.map(Box::<[u8]>::from)) {
-            let initial = (*name == *DEFAULT_USER).then_some(&*roster.initial);
-            let has_changed = self.set_rules(&name, roster.value(&name).or(initial));
+            let initial = (*name == *DEFAULT_USER).then_some(&*catalog.initial);
+            let has_changed = self.set_rules(&name, catalog.value(&name).or(initial));
             // The time at which a password file changed is not recorded.
-            let changed_ms = roster.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
+            let changed_ms = catalog.entries.get(&name).map(|entry| hlc_ms(entry.version.hlc()));
             if let Some(ms) = if joins { Some(0) } else { changed_ms.filter(|_| has_changed) } {
                 times.insert(name, ms);
             }
@@ -225,10 +224,10 @@ impl Accounts {
             self.close_privileged(table);
         }
         self.renew_logins(table);
-        self.is_stirred = true;
+        self.is_dirty = true;
     }
 
-    /// Closes the connections whose permissions change when this node gets its first roster. Their blocked requests,
+    /// Closes the connections whose permissions change when this node gets its first catalog. Their blocked requests,
     /// subscriptions and monitors were permitted under the rules of the empty cluster, before it became a shard.
     fn close_privileged(&self, table: &mut Connections) {
         let mut outdated = Vec::new();
@@ -292,7 +291,7 @@ impl Accounts {
                 outdated.push(link);
             }
         });
-        logged_out.into_iter().for_each(|link| self.strangers.expect_login(now, link, table));
+        logged_out.into_iter().for_each(|link| self.unauthenticated.expect_login(now, link, table));
         if !outdated.is_empty() {
             let clients = outdated.len();
             tracing::warn!(clients, "clients closed: they logged in by rules that were outdated");

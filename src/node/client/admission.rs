@@ -29,12 +29,12 @@ impl Trust {
     }
 }
 
-/// The trust level and digest of the users, as last received from a peer (`heard`) and sent to it (`said`) on the
+/// The trust level and digest of the users, as last received from a peer (`received`) and sent to it (`sent`) on the
 /// current links.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(crate) struct UsersTold {
-    pub(crate) heard: Option<(Trust, u128)>,
-    pub(crate) said: Option<(Trust, u128)>,
+pub(crate) struct UsersReports {
+    pub(crate) received: Option<(Trust, u128)>,
+    pub(crate) sent: Option<(Trust, u128)>,
 }
 
 /// What this node knows of the users of one peer.
@@ -88,18 +88,18 @@ pub(crate) struct Admission {
     /// Whether this node is outside the first shard, and has yet to try to get the users from that shard.
     awaits_first_shard: bool,
     /// The longest time that clients are made to wait.
-    patience: Millis,
+    timeout: Millis,
 }
 
 impl Admission {
-    pub(crate) const fn new(has_peers: bool, patience: Millis) -> Self {
+    pub(crate) const fn new(has_peers: bool, timeout: Millis) -> Self {
         let stage = if has_peers { Stage::Waiting { until: None } } else { Stage::Current };
         Self {
             stage,
             has_users: !has_peers,
             has_met_silence: false,
             awaits_first_shard: false,
-            patience,
+            timeout,
         }
     }
 
@@ -181,7 +181,7 @@ impl Admission {
     /// Restarts the timeout of waiting clients, because a member has been busy until now.
     pub(crate) fn postpone(&mut self, now: Instant) {
         if let Stage::Waiting { until: Some(until) } = &mut self.stage {
-            *until = now + self.patience;
+            *until = now + self.timeout;
         }
     }
 
@@ -199,7 +199,7 @@ impl Admission {
         // One peer with current users is enough, so that another peer that hangs delays no client.
         let is_settled =
             !differs && (any(PeerUsers::Same(Trust::Current)) || !any(PeerUsers::Awaited));
-        let waiting = Stage::Waiting { until: Some(now + self.patience) };
+        let waiting = Stage::Waiting { until: Some(now + self.timeout) };
         self.stage = match self.stage {
             Stage::Current => serving,
             Stage::Alone | Stage::Unformed { .. } if differs => waiting,

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 
 use crate::{
     Action, LinkId,
-    admin::{Admin, slow_log::Asker, stats::Stats},
+    admin::{Admin, slow_log::SlowLogClient, stats::Stats},
     client::state::{Caller, Client},
     conn::{Connection, Wait},
     links::Table,
@@ -56,17 +56,17 @@ pub(crate) struct Connections {
     /// Excerpts (the collection data behind long replies) that were completely written in this turn, or whose client is
     /// gone.
     dropped: Vec<Excerpt>,
-    slow_readers: Vec<Watch>,
+    slow_readers: Vec<SlowReader>,
     overfull: Vec<Overfull>,
     unread: unread::Unread,
     closed: VecDeque<LinkId>,
     /// The client whose requests are being executed, if any.
-    current: Option<Current>,
+    current: Option<ExecutingClient>,
 }
 
 /// The client whose requests are being executed.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Current {
+struct ExecutingClient {
     link: LinkId,
     /// The size of all buffers before its first request.
     buffered_before: usize,
@@ -76,12 +76,12 @@ struct Current {
 
 /// A client whose requests wait because it does not read its replies.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Watch {
+struct SlowReader {
     link: LinkId,
     /// The result of [`passed`] at the last check. `since` is when it last changed.
     passed: u64,
     since: Instant,
-    look_at: Instant,
+    check_at: Instant,
 }
 
 /// A client whose buffers have grown too large in this turn.
@@ -250,7 +250,8 @@ impl Connections {
     /// Makes a client the current one, so that its requests can be executed. The client must be in the table.
     #[inline]
     pub(crate) fn begin_run(&mut self, link: LinkId) {
-        self.current = Some(Current { link, buffered_before: self.buffered, is_closed: false });
+        self.current =
+            Some(ExecutingClient { link, buffered_before: self.buffered, is_closed: false });
     }
 
     /// Returns the current client.
@@ -264,8 +265,10 @@ impl Connections {
     #[inline]
     pub(crate) fn end_run(&mut self, now: Now) {
         match self.current.take() {
-            Some(Current { link, is_closed: true, .. }) => self.close(link),
-            Some(Current { link, buffered_before, .. }) => self.settle(now, link, buffered_before),
+            Some(ExecutingClient { link, is_closed: true, .. }) => self.close(link),
+            Some(ExecutingClient { link, buffered_before, .. }) => {
+                self.settle(now, link, buffered_before)
+            }
             None => {}
         }
     }
@@ -436,7 +439,8 @@ impl Connections {
         while let Some(link) = self.answered.pop() {
             self.change(link, |Client { connection, client_info, .. }| {
                 connection.take_ended(|note, words, name| {
-                    let asker = || Asker { address: client_info.addresses.from, name: name.into() };
+                    let asker =
+                        || SlowLogClient { address: client_info.addresses.from, name: name.into() };
                     if let Some(db) = note.timed {
                         stats.load.on_ended(now.mono, (note.since, db), note.times);
                     }
@@ -448,16 +452,16 @@ impl Connections {
 
     /// Closes clients that have read nothing for too long.
     pub(super) fn close_stalled(&mut self, now: Now, stats: &mut Stats) {
-        let (mut stalled, patience) = (Vec::new(), self.limits.output_stall);
+        let (mut stalled, timeout) = (Vec::new(), self.limits.output_stall);
         self.slow_readers.retain_mut(|watch| {
             let Some(Client { connection, .. }) = self.table.get(watch.link) else { return false };
-            if watch.look_at > now.mono {
+            if watch.check_at > now.mono {
                 return true;
             }
-            watch.look_at = now.mono + WATCH.min(patience);
+            watch.check_at = now.mono + WATCH.min(timeout);
             if passed(connection) != watch.passed || connection.output().is_empty() {
                 (watch.passed, watch.since) = (passed(connection), now.mono);
-            } else if watch.since + patience <= now.mono {
+            } else if watch.since + timeout <= now.mono {
                 stalled.push(watch.link);
             }
             connection.may_stall()
@@ -474,7 +478,7 @@ impl Connections {
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.slow_readers.iter().map(|watched| watched.look_at).min()
+        self.slow_readers.iter().map(|watched| watched.check_at).min()
     }
 
     pub(crate) fn mark_dirty(&mut self, link: LinkId) {
@@ -508,8 +512,8 @@ impl Connections {
             && self.slow_readers.iter().all(|watched| watched.link != link)
         {
             reached(Hook::ClientPaused);
-            let (passed, look_at) = (passed(connection), now.mono + WATCH);
-            self.slow_readers.push(Watch { link, passed, since: now.mono, look_at });
+            let (passed, check_at) = (passed(connection), now.mono + WATCH);
+            self.slow_readers.push(SlowReader { link, passed, since: now.mono, check_at });
         }
     }
 }

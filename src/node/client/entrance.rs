@@ -89,8 +89,8 @@ impl Accounts {
 
     /// Sends peers the digest of this node's users if it has changed, and warns the operator if the password file has
     /// no effect.
-    pub(crate) fn tell(&mut self, peers: &mut Peers) {
-        if self.roster().is_some() {
+    pub(crate) fn send_users_report(&mut self, peers: &mut Peers) {
+        if self.catalog().is_some() {
             self.pending.give_up(&self.users);
         }
         self.pending.maybe_check_password(&self.admission, &self.users);
@@ -98,9 +98,9 @@ impl Accounts {
         let shards = if peers.has_shards { HAS_SHARDS } else { 0 };
         for peer in peers
             .iter_mut()
-            .filter(|peer| peer.links.accepted().is_some() && peer.users.said != Some(own))
+            .filter(|peer| peer.links.accepted().is_some() && peer.users.sent != Some(own))
         {
-            peer.users.said = Some(own);
+            peer.users.sent = Some(own);
             peer.say(&Frame::Users { trust: trust as u8 | shards, digest });
         }
     }
@@ -112,7 +112,7 @@ impl Accounts {
             let is_needed = !self.admission.has_users();
             is_needed && peer.stream.has_full_pass && peer.voted && replica.watermarks.is_clean()
         };
-        match peer.users.heard {
+        match peer.users.received {
             _ if !peer.links.is_live() && peer.logs.heard => PeerUsers::Unreachable,
             Some((trust, digest)) if digest == self.digest() => PeerUsers::Same(trust),
             None => PeerUsers::Awaited,

@@ -52,6 +52,6 @@ pub(crate) fn all_shards(
             ReplyTo::Part { fan_out, index: db.index() as u32 },
             Whole::flush(levels.extent(is_direct, slots), is_direct),
         );
-        levels.submit_whole(now, (caller.0, part), db, whole);
+        levels.submit_keyspace_request(now, (caller.0, part), db, whole);
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::{
     Access, Addresses, LinkId, Proof,
-    admin::{Admin, load::Asked, monitor::Feed, stats::Stats, view::Census},
+    admin::{Admin, load::Asked, monitor::Monitors, stats::Stats, view::ClientCounts},
     client::{
         accounts::Accounts,
         admission::Admission,
@@ -32,26 +32,26 @@ use data::command::{op::Answer, parameters::Settings};
 pub(crate) mod accounts;
 pub(crate) mod admission;
 pub(crate) mod background;
+pub(crate) mod catalog_writer;
+mod client_lists;
 pub(crate) mod connections;
 mod copies;
 pub(crate) mod default_user;
 pub(crate) mod entrance;
 pub(crate) mod fan_out;
 pub(crate) mod flush;
-pub(crate) mod keeper;
-pub(crate) mod library;
 pub(crate) mod list;
 pub(crate) mod listeners;
 pub(crate) mod local;
 mod locate;
-mod named;
 mod pause;
 mod revocation;
+pub(crate) mod script_records;
 pub(crate) mod scripts;
 pub(crate) mod sleep;
 pub(crate) mod state;
-mod strangers;
 pub(crate) mod strong;
+mod unauthenticated;
 mod unblock;
 pub(crate) mod wait;
 
@@ -68,7 +68,7 @@ pub(crate) struct Clients {
 
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
-    pub(crate) named: named::Named,
+    pub(crate) named: client_lists::ClientLists,
     pub(crate) listeners: listeners::Listeners,
     pub(crate) background: background::Background,
     pub(crate) sleeps: sleep::Sleeps,
@@ -164,9 +164,14 @@ impl Clients {
     }
 
     /// Answers a member that asks for this node's named clients.
-    pub(crate) fn tell_named(&self, asker: (NodeId, u64), feed: &Feed, copies: &mut Copies<'_>) {
+    pub(crate) fn send_client_list(
+        &self,
+        asker: (NodeId, u64),
+        feed: &Monitors,
+        copies: &mut Copies<'_>,
+    ) {
         let lines = self.lines(None, (feed, copies), |_, client| !client.name().is_empty());
-        named::answer(asker, &lines, copies);
+        client_lists::answer(asker, &lines, copies);
     }
 
     /// Returns the CLIENT LIST lines of the wanted connections. `asker` is the requesting client, if it is on this
@@ -174,7 +179,7 @@ impl Clients {
     pub(crate) fn lines(
         &self,
         asker: Option<LinkId>,
-        (feed, copies): (&Feed, &Copies<'_>),
+        (feed, copies): (&Monitors, &Copies<'_>),
         wanted: impl Fn(LinkId, &Connection) -> bool,
     ) -> String {
         let state = |at| match at {
@@ -235,12 +240,12 @@ impl Clients {
         let mut changed = std::mem::take(&mut replica.changed_users);
         settings.events = listeners::events::current(&self.accounts, &replica.store);
         changed.retain(|key| !self.scripts.on_changed(&replica.store, key));
-        self.accounts.is_stirred |= !changed.is_empty();
+        self.accounts.is_dirty |= !changed.is_empty();
         for key in changed.iter().filter(|key| numbering::KEYS.contains(&&***key)) {
             self.accounts.update_digest(key, replica.store.get(base::record::Db::USERS, key));
         }
-        // With a roster, the users that this shard had before it joined don't count.
-        changed.retain(|key| accounts::is_user(key) && self.accounts.roster().is_none());
+        // With a catalog, the users that this shard had before it joined don't count.
+        changed.retain(|key| accounts::is_user(key) && self.accounts.catalog().is_none());
         if !changed.is_empty() {
             self.accounts.read_changed(now, changed, &replica.store, peers, &mut self.table);
             settings.has_password = self.accounts.has_password();
@@ -260,9 +265,9 @@ impl Clients {
         }
     }
 
-    pub(crate) fn census(&self, strong: &crate::strong::Engine) -> Census {
+    pub(crate) fn census(&self, strong: &crate::strong::Engine) -> ClientCounts {
         let Self { table, waits, .. } = self;
-        Census {
+        ClientCounts {
             open: table.count(),
             blocked: waits.len() + strong.blocked_clients(),
             buffered: table.buffered(),
@@ -272,7 +277,7 @@ impl Clients {
     /// Closes clients that take too long to read or to log in.
     pub(crate) fn close_overdue(&mut self, now: Now, stats: &mut Stats) {
         self.table.close_stalled(now, stats);
-        self.accounts.strangers.close_late(now, &mut self.table);
+        self.accounts.unauthenticated.close_late(now, &mut self.table);
     }
 
     /// Closes the clients selected by `among` to which this node is of no use without a leader.
@@ -294,7 +299,7 @@ impl Clients {
         due.maybe(self.named.next_timer());
         self.listeners.note_timers(due);
         due.maybe(self.sleeps.next_timer());
-        due.maybe(self.accounts.strangers.next_timer());
+        due.maybe(self.accounts.unauthenticated.next_timer());
         due.maybe(self.accounts.admission.next_timer());
     }
 }

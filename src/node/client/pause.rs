@@ -23,12 +23,12 @@ const STEP: Millis = PAUSE_AFTER_LINE;
 /// Clients that may be a person or a program, in the order in which to check them.
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Pauses {
-    looks: VecDeque<Look>,
+    checks: VecDeque<PauseCheck>,
 }
 
 /// When to check an undecided client.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Look {
+struct PauseCheck {
     link: LinkId,
     at: Instant,
     /// Silence counts only from this time on, because the node was not reading from the client before.
@@ -41,19 +41,19 @@ impl Pauses {
         if let Some(Client { connection, .. }) = table.get(link)
             && connection.is_undecided()
         {
-            let look = Look { link, at: now.mono + STEP, read_since: now.mono };
-            self.looks.push_back(look);
+            let look = PauseCheck { link, at: now.mono + STEP, read_since: now.mono };
+            self.checks.push_back(look);
         }
     }
 
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.looks.front().map(|look| look.at)
+        self.checks.front().map(|look| look.at)
     }
 
     /// Checks whether clients have paused, if their check is due. While `is_full` is true the node reads from no
     /// client, so their silence means nothing.
     pub(crate) fn look(&mut self, now: Now, is_full: bool, table: &mut Connections) {
-        while let Some(look) = self.looks.pop_front_if(|look| look.at <= now.mono) {
+        while let Some(look) = self.checks.pop_front_if(|look| look.at <= now.mono) {
             let Some(Client { connection, client_info, .. }) = table.get(look.link) else {
                 continue;
             };
@@ -69,7 +69,7 @@ impl Pauses {
             let read_since = if unread { now.mono } else { look.read_since };
             if read_since.max(client_info.heard) + pause > now.mono {
                 let at = now.mono + STEP;
-                self.looks.push_back(Look { at, read_since, ..look });
+                self.checks.push_back(PauseCheck { at, read_since, ..look });
                 continue;
             }
             table.write(look.link, |client| client.connection.on_pause());

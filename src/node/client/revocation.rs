@@ -6,7 +6,7 @@
 //! command.
 
 use super::{Clients, connections::Connections};
-use crate::{LinkId, admin::monitor::Feed, strong::Engine};
+use crate::{LinkId, admin::monitor::Monitors, strong::Engine};
 use base::{
     probe::{Flaw, flawed},
     time::Now,
@@ -14,7 +14,7 @@ use base::{
 
 impl Clients {
     /// Applies changed ACL rules to what clients started earlier: requests, subscriptions and MONITOR.
-    pub(crate) fn enforce_rules(&mut self, now: Now, strong: &mut Engine, feed: &Feed) {
+    pub(crate) fn enforce_rules(&mut self, now: Now, strong: &mut Engine, feed: &Monitors) {
         self.listeners.close_forbidden(now, strong, &mut self.table);
         for link in std::mem::take(&mut self.accounts.changed_logins) {
             let Some(client) = self.table.get(link) else { continue };

@@ -41,7 +41,7 @@ pub(crate) struct Scripts {
     /// Outside the first shard: the scripts that clients of this node have sent, and that the first shard may lack.
     pub(crate) unshared: BTreeSet<Hash>,
     /// The dirty flag: whether a script's record has changed since the leader of the first shard last checked.
-    pub(crate) is_stirred: bool,
+    pub(crate) is_dirty: bool,
     most: usize,
     /// Total bytes of all texts. `size_max` is the limit.
     size: usize,
@@ -137,7 +137,7 @@ impl Scripts {
                 None => self.remove(&hash),
             },
         }
-        self.is_stirred = true;
+        self.is_dirty = true;
         true
     }
 

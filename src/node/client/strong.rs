@@ -8,7 +8,7 @@ use crate::{
     admin::{
         Admin,
         observer::Observer,
-        slow_log::{self, Asker},
+        slow_log::{self, SlowLogClient},
         stats::Stats,
     },
     client::{
@@ -130,7 +130,7 @@ fn count(
             }
             let mut note = Note::new(called, times as u32, place.since, Some(Db::STRONG));
             note.failed = failed;
-            observer.end(now, &note, &words, || Asker {
+            observer.end(now, &note, &words, || SlowLogClient {
                 address: client_info.addresses.from,
                 name: connection.name().into(),
             });

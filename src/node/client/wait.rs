@@ -57,7 +57,7 @@ pub(crate) struct Wanted {
 #[derive(Clone, Debug, Hash)]
 struct Waiting {
     caller: Caller,
-    local: Option<Local>,
+    local: Option<LocalWait>,
     replicas: u64,
     until: Option<Instant>,
     wrote: Wrote,
@@ -65,7 +65,7 @@ struct Waiting {
     entry: Option<Index>,
     /// How many members are certain to hold the writes that went to other shards.
     abroad: Option<Replication>,
-    marks: Vec<Mark>,
+    stream_ends: Vec<StreamEnd>,
 }
 
 /// An answer that waits for this node's log, and for a limited time for the connected peers.
@@ -76,20 +76,20 @@ struct Replicating {
     batch: Option<Batch>,
     /// The deadline for the peers. `None` once they have the writes or the deadline has passed.
     until: Option<Instant>,
-    marks: Vec<Mark>,
+    stream_ends: Vec<StreamEnd>,
 }
 
 /// The part of a WAITAOF that concerns this node's own disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Local {
+struct LocalWait {
     /// Whether the request waits for this node.
     needed: bool,
-    holds: Holds,
+    holds: LocalCondition,
 }
 
 /// What must happen before this node has all the client's writes on its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-enum Holds {
+enum LocalCondition {
     /// The node can't tell whether it has the writes.
     Perhaps,
     /// The node has asked the leader what is committed, and waits for the answer.
@@ -100,18 +100,19 @@ enum Holds {
     Batch(Option<Batch>),
 }
 
-impl Local {
+impl LocalWait {
     fn new(needed: bool, wrote: Wrote, Copies { members, strong, .. }: &mut Copies<'_>) -> Self {
         let holds = if wrote.is_relayed {
-            Holds::Perhaps
+            LocalCondition::Perhaps
         } else if members.quorum() == members.len() || !(wrote.majority || wrote.strong) {
-            Holds::Entry(Index(0))
+            LocalCondition::Entry(Index(0))
         } else if wrote.majority {
-            Holds::Perhaps
+            LocalCondition::Perhaps
         } else {
-            strong
-                .acknowledged()
-                .map_or_else(|| Holds::Asked(strong.ask_read_index()), Holds::Entry)
+            strong.acknowledged().map_or_else(
+                || LocalCondition::Asked(strong.ask_read_index()),
+                LocalCondition::Entry,
+            )
         };
         Self { needed, holds }
     }
@@ -119,35 +120,35 @@ impl Local {
     /// Advances `holds` as far as is possible now. `syncs` is true if batches are synced only on demand, so that a sync
     /// must be forced.
     fn advance(&mut self, strong: &Engine, group_commit: &mut GroupCommit, syncs: bool) {
-        if let Holds::Asked(question) = self.holds {
+        if let LocalCondition::Asked(question) = self.holds {
             let answered = (strong.raft().readable() >= question).then(|| strong.raft().commit());
             match answered.or_else(|| strong.acknowledged()) {
-                Some(entry) => self.holds = Holds::Entry(entry),
-                None if !strong.is_serving() => self.holds = Holds::Perhaps,
+                Some(entry) => self.holds = LocalCondition::Entry(entry),
+                None if !strong.is_serving() => self.holds = LocalCondition::Perhaps,
                 None => {}
             }
         }
-        if matches!(self.holds, Holds::Entry(entry) if strong.raft().durable() >= entry) {
+        if matches!(self.holds, LocalCondition::Entry(entry) if strong.raft().durable() >= entry) {
             if self.needed && syncs {
                 group_commit.force_sync();
             }
-            self.holds = Holds::Batch(group_commit.wait_for_all());
+            self.holds = LocalCondition::Batch(group_commit.wait_for_all());
         }
     }
 }
 
 /// The end position of the stream to a peer when the request arrived.
 #[derive(Clone, Copy, Debug, Hash)]
-struct Mark {
+struct StreamEnd {
     peer: NodeId,
     generation: u64,
     end: u64,
 }
 
-fn marks(peers: &Peers) -> Vec<Mark> {
+fn stream_ends(peers: &Peers) -> Vec<StreamEnd> {
     peers
         .iter()
-        .map(|peer| Mark {
+        .map(|peer| StreamEnd {
             peer: peer.id,
             generation: peer.stream.generation,
             end: peer.stream.outbox.end(),
@@ -164,11 +165,10 @@ impl Waiting {
         let (count, can_grow) = self.count(copies.peers, copies.strong, copies.members.quorum());
         let late = self.until.is_some_and(|until| until <= copies.now.mono);
         let enough = count >= self.replicas || !can_grow;
-        let is_here =
-            |local: Local| matches!(local.holds, Holds::Batch(batch) if copies.is_durable(batch));
-        let waits = self
-            .local
-            .is_some_and(|local| local.needed && local.holds != Holds::Perhaps && !is_here(local));
+        let is_here = |local: LocalWait| matches!(local.holds, LocalCondition::Batch(batch) if copies.is_durable(batch));
+        let waits = self.local.is_some_and(|local| {
+            local.needed && local.holds != LocalCondition::Perhaps && !is_here(local)
+        });
         let ends = (enough && !waits) || late || copies.stops;
         if ends {
             table.reply(self.caller, |writer| {
@@ -183,7 +183,7 @@ impl Waiting {
 
     /// Returns how many other members hold each write, and whether that number can still rise.
     fn count(&self, peers: &Peers, strong: &Engine, quorum: usize) -> (u64, bool) {
-        let has = |mark: &&Mark| {
+        let has = |mark: &&StreamEnd| {
             let peer = peers.iter().find(|peer| peer.id == mark.peer);
             peer.is_some_and(|peer| {
                 let later = peer.stream.generation > mark.generation;
@@ -192,7 +192,8 @@ impl Waiting {
                 peer.stream.is_whole() && (later || acked || !self.wrote.alone)
             })
         };
-        let streams = if self.wrote.is_doubted { 0 } else { self.marks.iter().filter(has).count() };
+        let streams =
+            if self.wrote.is_doubted { 0 } else { self.stream_ends.iter().filter(has).count() };
         let (sure, wrote) = (quorum - 1, self.wrote);
         // For each consistency level: how many members hold its writes, and how many can at most.
         let followers =
@@ -236,13 +237,22 @@ impl Waits {
             .routed_replication(caller.0)
             .filter(|_| !flawed(Flaw::WaitIgnoresRelayed));
         let local = local.map(|needed| match abroad {
-            Some(_) => Local { needed, holds: Holds::Perhaps },
-            None => Local::new(needed, wrote, copies),
+            Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
+            None => LocalWait::new(needed, wrote, copies),
         });
         table.change(caller.0, |client| client.wrote.is_doubted = false);
         let until = timeout.map(|timeout| copies.now.mono + timeout);
-        let (entry, marks) = (copies.strong.acknowledged(), marks(copies.peers));
-        self.open.push(Waiting { caller, local, replicas, until, wrote, entry, abroad, marks });
+        let (entry, stream_ends) = (copies.strong.acknowledged(), stream_ends(copies.peers));
+        self.open.push(Waiting {
+            caller,
+            local,
+            replicas,
+            until,
+            wrote,
+            entry,
+            abroad,
+            stream_ends,
+        });
         self.run(copies, table);
     }
 
@@ -254,9 +264,10 @@ impl Waits {
         answer: Answer<'static>,
         copies: &Copies<'_>,
     ) {
-        let (batch, marks) = (copies.replica.group_commit.wait_for_all(), marks(copies.peers));
+        let (batch, stream_ends) =
+            (copies.replica.group_commit.wait_for_all(), stream_ends(copies.peers));
         let until = Some(copies.now.mono + copies.timing.heartbeat);
-        self.replicating.push(Replicating { caller, answer, batch, until, marks });
+        self.replicating.push(Replicating { caller, answer, batch, until, stream_ends });
     }
 
     /// Replies to requests that are complete or have timed out.
@@ -299,7 +310,7 @@ impl Waits {
     }
 
     fn answer_replicated(&mut self, copies: &Copies<'_>, table: &mut Connections) {
-        let lacks = |mark: &Mark| {
+        let lacks = |mark: &StreamEnd| {
             let mut live =
                 copies.peers.iter().filter(|peer| peer.links.is_live() && peer.id == mark.peer);
             live.any(|peer| {
@@ -307,8 +318,8 @@ impl Waits {
             })
         };
         let over =
-            self.replicating.extract_if(.., |Replicating { batch, until, marks, .. }| {
-                until.take_if(|until| *until <= copies.now.mono || !marks.iter().any(lacks));
+            self.replicating.extract_if(.., |Replicating { batch, until, stream_ends, .. }| {
+                until.take_if(|until| *until <= copies.now.mono || !stream_ends.iter().any(lacks));
                 until.is_none() && copies.is_durable(*batch)
             });
         for Replicating { caller, answer, .. } in over {

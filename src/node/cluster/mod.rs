@@ -76,7 +76,7 @@ impl ClusterPort {
         let was_replica = self.is_replica;
         self.is_replica = !is_elected
             && match self.watch.outlook.leader {
-                Some(leader) => directory.door(leader, Mode::Cluster, members).is_some(),
+                Some(leader) => directory.client_port(leader, Mode::Cluster, members).is_some(),
                 None => was_replica && self.watch.named().is_some(),
             };
         was_replica && !self.is_replica
@@ -114,7 +114,8 @@ impl ClusterPort {
     /// Returns this node's shard, without its slots. Members without a cluster port are left out.
     pub(crate) fn own_shard(&self, members: &Members, directory: &Directory) -> Shard {
         let Outlook { leader, in_reach, term, .. } = self.watch.outlook;
-        let has_port = |member: &NodeId| directory.door(*member, Mode::Cluster, members).is_some();
+        let has_port =
+            |member: &NodeId| directory.client_port(*member, Mode::Cluster, members).is_some();
         let peer = |member| Peer {
             contact: directory.contact(member, Mode::Cluster, members),
             is_reachable: member == members.me() || in_reach.contains(member),

@@ -4,7 +4,7 @@ use super::{
     access,
     call::{Call, Outcome, Reply, fail, ok},
 };
-use crate::{client::keeper::Change, conn::Connection};
+use crate::{client::catalog_writer::Change, conn::Connection};
 use base::{proto::Args, record::KEY_SIZE_MAX};
 use data::command::{
     CommandError::{self, Fixed},
@@ -167,7 +167,7 @@ pub(super) fn change_users<'a>(
         call.node.send_change(call.now, caller, change);
         return Ok(());
     }
-    let answer = call.node.keeper(call.now).carry_out(&change, usize::MAX);
+    let answer = call.node.catalog_writer(call.now).carry_out(&change, usize::MAX);
     answer.write(reply);
     if !matches!(answer, Answer::Error(_)) {
         call.wait_for_log();

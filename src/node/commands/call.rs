@@ -4,7 +4,7 @@ use std::fmt::Display;
 
 use crate::{
     LinkId, Node,
-    admin::slow_log::{self, Asker},
+    admin::slow_log::{self, SlowLogClient},
     client::state::{Caller, Client},
     conn::{Connection, Done, Note, Wait},
 };
@@ -210,7 +210,7 @@ impl Call<'_> {
             let mut words = Vec::new();
             slow_log::pack(called, args, &mut words);
             let (address, name) = (client.client_info.addresses.from, client.connection.name());
-            let asker = || Asker { address, name: name.into() };
+            let asker = || SlowLogClient { address, name: name.into() };
             observer.slow_log.note(self.now, 0, &observer.settings, &words, asker);
         }
     }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     admin::{cross_slot::CrossSlot, observer::Observer},
-    client::{keeper::Change, sleep::Delayed},
+    client::{catalog_writer::Change, sleep::Delayed},
 };
 use base::{proto::Args, record::Db};
 use data::{
@@ -58,7 +58,7 @@ pub(super) fn set<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>)
         };
     }
     if let Some(Answer::Error(error)) =
-        events.map(|events| call.node.keeper(call.now).set_events(events))
+        events.map(|events| call.node.catalog_writer(call.now).set_events(events))
     {
         undo(&mut call.node.admin.observer);
         return fail(error, reply);

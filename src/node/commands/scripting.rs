@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
-    client::{keeper::Change, scripts::KEPT_SIZE_MAX},
+    client::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     conn::Connection,
     strong::protocol18,
 };
@@ -38,7 +38,7 @@ pub(super) fn flush<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_
     if call.node.has_several_shards() {
         send_to_first_shard(call, args, Change::FlushScripts);
     } else {
-        let answer = call.node.keeper(call.now).flush_scripts();
+        let answer = call.node.catalog_writer(call.now).flush_scripts();
         answer_when_replicated(call, args, answer, reply);
     }
     Ok(())
@@ -60,7 +60,7 @@ pub(super) fn load<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>
             send_to_first_shard(call, args, Change::LoadScript(text.into()));
         }
         Ok(hash) => {
-            let answer = call.node.keeper(call.now).load_script(hash, text);
+            let answer = call.node.catalog_writer(call.now).load_script(hash, text);
             answer_when_replicated(call, args, answer, reply);
         }
         Err(error) => reply.error(error),
@@ -162,9 +162,9 @@ pub(super) fn script_of(
     let cached = call.node.clients.scripts.get(&hash);
     let cached = cached.map(|cached| (Arc::clone(&cached.text), cached.is_stored));
     if matches!(cached, Some((_, false))) {
-        call.node.keeper(call.now).store_script(&hash);
+        call.node.catalog_writer(call.now).store_script(&hash);
         let clients = &mut call.node.clients;
-        clients.scripts.unshared.extend(clients.accounts.roster().map(|_| hash));
+        clients.scripts.unshared.extend(clients.accounts.catalog().map(|_| hash));
     }
     match script {
         Script::Hash(_) => Ok(Some((hash, cached.ok_or(script::NO_SCRIPT)?.0))),
@@ -190,7 +190,7 @@ pub(super) fn scripts_of_transaction(call: &mut Call<'_>, queued: &Stored) -> Ve
 /// Compiles a script, and caches it if there is room. `by_load` is whether it comes from SCRIPT LOAD.
 fn compile(call: &mut Call<'_>, text: &[u8], by_load: bool) -> Result<Hash, String> {
     let hash = call.node.strong.lua_mut().compile(text)?;
-    call.node.keeper(call.now).keep_script(hash, text, by_load);
+    call.node.catalog_writer(call.now).keep_script(hash, text, by_load);
     Ok(hash)
 }
 
@@ -206,7 +206,7 @@ fn answer_when_replicated(
     answer: Answer<'static>,
     reply: Reply<'_, '_>,
 ) {
-    if matches!(answer, Answer::Error(_)) || !call.node.keeper(call.now).stores_scripts {
+    if matches!(answer, Answer::Error(_)) || !call.node.catalog_writer(call.now).stores_scripts {
         return answer.write(reply);
     }
     let caller = call.defer(args);

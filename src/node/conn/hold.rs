@@ -45,7 +45,7 @@ pub(super) enum Reader {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+enum FrameKind {
     Plain = 0,
     /// A plain reply that is an error.
     Error = 1,
@@ -94,14 +94,14 @@ impl Hold {
             let size = u32::from_le_bytes(size) as usize;
             let reply = rest.get(..size).unwrap_or_default();
             let line = reply.strip_suffix(b"\n").unwrap_or(reply);
-            if reader == Reader::Person || kind == Kind::Exact as u8 || reply.is_empty() {
+            if reader == Reader::Person || kind == FrameKind::Exact as u8 || reply.is_empty() {
                 self.out.extend(reply);
             } else if line.contains(&b'\n') {
                 self.out.extend(format!("${size}\r\n").as_bytes());
                 self.out.extend(reply);
                 self.out.extend(b"\r\n");
             } else {
-                self.out.push(if kind == Kind::Error as u8 { b'-' } else { b'+' });
+                self.out.push(if kind == FrameKind::Error as u8 { b'-' } else { b'+' });
                 self.out.extend(line);
                 self.out.extend(b"\r\n");
             }
@@ -112,7 +112,7 @@ impl Hold {
 
 /// Reserves room for a frame header. [`end_frame`] or [`drop_frame`] must follow.
 pub(super) fn begin_frame(out: &mut OutBuf) {
-    out.extend(&[Kind::Exact as u8; HEAD]);
+    out.extend(&[FrameKind::Exact as u8; HEAD]);
 }
 
 /// Fills in the header of the frame whose reply is the last `size` bytes.
@@ -125,9 +125,9 @@ pub(super) fn end_frame(out: &mut OutBuf, size: usize, style: Style) {
         return;
     };
     let kind = match style {
-        Style::Plain if error_code(reply, style).is_some() => Kind::Error,
-        Style::Plain => Kind::Plain,
-        Style::Resp | Style::Resp3 => Kind::Exact,
+        Style::Plain if error_code(reply, style).is_some() => FrameKind::Error,
+        Style::Plain => FrameKind::Plain,
+        Style::Resp | Style::Resp3 => FrameKind::Exact,
     };
     // No reply is 4 GiB long.
     let [a, b, c, d] = (size as u32).to_le_bytes();

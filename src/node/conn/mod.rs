@@ -23,7 +23,6 @@ use base::{
     proto::{Dialect, Progress, Stored, Style, reply::ReplyWriter},
     record::Db,
 };
-use chosen::Chosen;
 use data::{acl::Login, tx::Excerpt};
 use hold::Reader;
 use listening::Pushes;
@@ -31,6 +30,7 @@ use multi::Multi;
 use refusal::Dropping;
 use replies::Replies;
 use session::Last;
+use strong_session::StrongSession;
 
 pub(crate) use {
     finishing::Finishing,
@@ -45,7 +45,6 @@ pub use {
     strong::{After, Submission, Ticket},
 };
 
-mod chosen;
 mod cluster_down;
 mod finishing;
 mod gate;
@@ -58,6 +57,7 @@ mod refusal;
 mod replies;
 mod session;
 mod spliced;
+mod strong_session;
 
 /// Whether a reply is written or deferred.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -93,7 +93,7 @@ pub struct Connection {
     /// Whether this is a connection to the HTTP port.
     only_pages: bool,
     db: Db,
-    pub(crate) strong: Chosen,
+    pub(crate) strong: StrongSession,
     /// Set by READONLY and READWRITE.
     pub(crate) readonly: bool,
     /// Set by HELLO: replies to clients are in RESP3.
@@ -151,7 +151,7 @@ impl Connection {
             login: Login::Default,
             only_pages: false,
             db: Db::STRONG,
-            strong: Chosen::default(),
+            strong: StrongSession::default(),
             readonly: false,
             resp3: false,
             id,

@@ -8,8 +8,8 @@ use std::{
 
 use super::{
     Connection,
-    chosen::Chosen,
     listening::{Pushes, Tracking, TrackingMode},
+    strong_session::StrongSession,
 };
 use base::{
     probe::{Flaw, flawed},
@@ -314,7 +314,7 @@ impl Connection {
     pub(crate) fn can_watch(&self, keys: Args<'_>, size_max: usize) -> bool {
         self.db == Db::STRONG
             && !self.multi.is_open()
-            && Chosen::size_of(keys.iter()) <= self.transaction_room(size_max)
+            && StrongSession::size_of(keys.iter()) <= self.transaction_room(size_max)
     }
 
     /// Adds a request to the transaction. Returns false if that would exceed `size_max` bytes.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use crate::{
     LinkId,
-    client::admission::UsersTold,
+    client::admission::UsersReports,
     peers::{
         clock::Clock,
         duplicates::Callers,
@@ -70,7 +70,7 @@ pub(crate) struct Peer {
     pub(crate) is_undecided: bool,
     pub(crate) logs: Logs,
     pub(crate) callers: Callers,
-    pub(crate) users: UsersTold,
+    pub(crate) users: UsersReports,
     pub(crate) health: HealthReports,
 }
 
@@ -89,7 +89,7 @@ impl Peer {
             is_undecided: false,
             logs: Logs::default(),
             callers: Callers::default(),
-            users: UsersTold::default(),
+            users: UsersReports::default(),
             health: HealthReports::default(),
         }
     }
@@ -108,7 +108,7 @@ impl Peer {
         self.is_undecided = false;
 
         self.logs.sent_dialed = Seq(0);
-        self.users.heard = None;
+        self.users.received = None;
         self.health.received = None;
     }
 
@@ -118,7 +118,7 @@ impl Peer {
         self.owed.clear();
         self.links.responses().clear();
         self.logs.sent_accepted = Seq(0);
-        self.users.said = None;
+        self.users.sent = None;
         self.health.sent = health::Health::default();
     }
 
@@ -216,8 +216,8 @@ impl Peers {
     pub(crate) fn new(members: &Members, limits: &Limits, timing: &Timing, now: Now) -> Self {
         let all = members.peers().map(|id| Peer::new(id, limits, now)).collect();
         // Long enough for each member to learn that the other clocks were set too.
-        let patience = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
-        let clock = Clock::new(members.len(), timing.skew_max, patience, now);
+        let timeout = Millis(timing.silence.0.max(2 * timing.heartbeat.0));
+        let clock = Clock::new(members.len(), timing.skew_max, timeout, now);
         let (ids, quorums) = (Ids::of(members.ids()), Quorums::of(members.map()));
         Self {
             all,

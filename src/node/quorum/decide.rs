@@ -160,7 +160,7 @@ impl Quorum {
                 Some(record) => peer.ask(&Frame::Copy { record }),
                 None => {
                     peer.ask(&Frame::Flushed { db: Db::QUORUM, version: shown.version });
-                    tell_watermark(ctx.replica, peer);
+                    send_watermark(ctx.replica, peer);
                 }
             }
         }
@@ -255,7 +255,7 @@ impl Quorum {
             return Decided::Over(INVALID_RECORD);
         }
         let Some(task) = self.tasks.get(number) else { return Decided::Queued };
-        if matches!(task.origin, ReplyTo::Hosted { until, .. } if until <= ctx.now.mono) {
+        if matches!(task.origin, ReplyTo::ServedPart { until, .. } if until <= ctx.now.mono) {
             return Decided::Over(TOO_LATE);
         }
         let batch = ctx.replica.group_commit.gathering();
@@ -429,7 +429,7 @@ impl Quorum {
 
 /// Sends a member the GC watermark, up to which deletions have reached all members. The member may not know of a
 /// deletion whose tombstone this node has already removed.
-fn tell_watermark(replica: &Replica, peer: &mut Peer) {
+fn send_watermark(replica: &Replica, peer: &mut Peer) {
     let (hlc, incarnations) = replica.watermark_to_send();
     if !incarnations.is_empty() {
         let (begins, sound, row, incarnations) =

@@ -330,7 +330,7 @@ impl Replica {
     }
 
     /// Returns the horizon of a database to report to backups, or 0 if no member can hold a record that it rejects.
-    pub(crate) fn horizon_told(&self, db: Db) -> u64 {
+    pub(crate) fn reported_horizon(&self, db: Db) -> u64 {
         let hlc = self.horizon.of(db);
         if hlc > self.watermarks.watermark().hlc && !self.horizon.is_behind() { hlc } else { 0 }
     }

@@ -45,7 +45,7 @@ const LOOK: Millis = Millis(100);
 /// The sweep in progress, and when the next may begin.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Removal {
-    at: Option<Place>,
+    at: Option<SweepPosition>,
     /// Whether another sweep must follow, because the current one started too early to find everything.
     again: bool,
     began: Instant,
@@ -71,7 +71,7 @@ pub(crate) struct Removed {
 
 /// Where the sweep continues: index into [`SWEPT`], slot, and cursor within the slot.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-struct Place {
+struct SweepPosition {
     db: usize,
     slot: u32,
     cursor: PageCursor,
@@ -105,7 +105,7 @@ impl Removal {
     }
     fn end(&mut self, now: Instant) {
         self.took = now.since(self.began);
-        self.at = std::mem::take(&mut self.again).then(Place::default);
+        self.at = std::mem::take(&mut self.again).then(SweepPosition::default);
     }
 
     /// Handles a peer's watermark and marks. The frame may also announce the start of a repair pass.
@@ -211,7 +211,7 @@ impl Removal {
         let mut due = |db: Db| ctx.replica.store.has_dead_until(db, reach.hlc);
         if SWEPT.into_iter().any(&mut due) && ctx.replica.watermarks.raise(reach) {
             reached(Hook::WatermarkRaised);
-            let incarnations = || ctx.replica.watermarks.incarnations_told();
+            let incarnations = || ctx.replica.watermarks.reported_incarnations();
             must(
                 || {
                     incarnations()
@@ -267,7 +267,7 @@ impl Removal {
         let kept_ms = if planted(Mutant::ExpiredAtOnce) { 0 } else { ctx.setup.timing.skew_max.0 };
         let (mut budget, mut found) = (LOOKED_AT_PER_SLICE, Vec::new());
         while budget > 0
-            && let Some(Place { db: position, slot, cursor }) = self.at
+            && let Some(SweepPosition { db: position, slot, cursor }) = self.at
         {
             let Some(db) = SWEPT.get(position).copied() else {
                 self.end(ctx.now.mono);
@@ -282,7 +282,7 @@ impl Removal {
             let begun = cursor != PageCursor::default();
             let next = store.next_with_dead(&search, slot);
             let Some(slot) = Some(slot).filter(|_| begun).or(next) else {
-                self.at = Some(Place { db: position + 1, ..Place::default() });
+                self.at = Some(SweepPosition { db: position + 1, ..SweepPosition::default() });
                 continue;
             };
             let due = |record: &Record<'_>| {
@@ -290,8 +290,10 @@ impl Removal {
             };
             let next = store.find_dead(&search, (slot, cursor), &mut budget, due, &mut found);
             self.at = Some(match next {
-                Some(cursor) => Place { db: position, slot, cursor },
-                None => Place { db: position, slot: slot + 1, cursor: PageCursor::default() },
+                Some(cursor) => SweepPosition { db: position, slot, cursor },
+                None => {
+                    SweepPosition { db: position, slot: slot + 1, cursor: PageCursor::default() }
+                }
             });
             for Found { key, version, goes } in found.drain(..) {
                 if goes {

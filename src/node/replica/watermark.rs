@@ -74,13 +74,13 @@ pub(crate) enum Effect {
 #[derive(Clone, Debug)]
 pub(crate) struct Watermarks {
     me: NodeId,
-    stage: Stage,
+    stage: WatermarkState,
     watermark: Watermark,
     /// The members, in the order of rows, marks and `passes`.
     ids: Vec<NodeId>,
     /// See [`base::members::Map::next_id`].
     next_id: u16,
-    rows: Vec<Row>,
+    rows: Vec<AppliedByMember>,
     passes: Vec<Passes>,
     /// Marks that take effect once their batch is durable, with their origin. There is at most one per origin and
     /// batch.
@@ -96,7 +96,7 @@ impl Hash for Watermarks {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-enum Stage {
+enum WatermarkState {
     /// This node has no watermark, because it may lack something that all members had applied.
     Bare(Option<Donor>),
     /// This node has everything up to its watermark. `whole` is true once all other members have completed a repair
@@ -124,7 +124,7 @@ impl Donor {
 
 /// The marks that one incarnation of a member has reported.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-struct Row {
+struct AppliedByMember {
     incarnation: u64,
     marks: Vec<Mark>,
 }
@@ -145,10 +145,10 @@ struct Passes {
 impl Watermarks {
     /// Creates the state of a bare node, which has no watermark.
     pub(crate) fn new(me: NodeId, members: usize) -> Self {
-        let row = || Row { incarnation: 0, marks: vec![Mark::default(); members] };
+        let row = || AppliedByMember { incarnation: 0, marks: vec![Mark::default(); members] };
         Self {
             me,
-            stage: Stage::Bare(None),
+            stage: WatermarkState::Bare(None),
             watermark: Watermark::default(),
             ids: (0..members as u16).map(NodeId).collect(),
             next_id: members as u16,
@@ -161,7 +161,7 @@ impl Watermarks {
     /// Adopts a new configuration, which invalidates all marks (M10).
     pub(crate) fn set_members(&mut self, ids: Vec<NodeId>, next_id: u16) {
         let before = || ids.iter().map(|id| place(&self.ids, *id));
-        let row = |at: usize| Row {
+        let row = |at: usize| AppliedByMember {
             incarnation: self.rows.get(at).map_or(0, |row| row.incarnation),
             marks: vec![Mark::default(); ids.len()],
         };
@@ -174,13 +174,14 @@ impl Watermarks {
     /// Replays a watermark from the log. The last one wins.
     pub(crate) fn recover(&mut self, watermark: Watermark) {
         let bare = watermark.incarnations.is_empty();
-        self.stage = if bare { Stage::Bare(None) } else { Stage::Sound { whole: false } };
+        self.stage =
+            if bare { WatermarkState::Bare(None) } else { WatermarkState::Sound { whole: false } };
         self.watermark = watermark;
     }
 
     /// Drops the watermark and any donor, as is needed when this node has lost data.
     pub(crate) fn lose(&mut self) {
-        (self.stage, self.watermark) = (Stage::Bare(None), Watermark::default());
+        (self.stage, self.watermark) = (WatermarkState::Bare(None), Watermark::default());
     }
 
     /// Invalidates the members' repair passes and promises, because this node has refused records that it needs after
@@ -199,7 +200,7 @@ impl Watermarks {
     }
 
     pub(crate) fn forget_donor_among(&mut self, nodes: &[NodeId]) {
-        if matches!(&self.stage, Stage::Bare(Some(donor)) if nodes.contains(&donor.from)) {
+        if matches!(&self.stage, WatermarkState::Bare(Some(donor)) if nodes.contains(&donor.from)) {
             self.lose();
         }
     }
@@ -213,26 +214,26 @@ impl Watermarks {
     /// donor may be gone and other members may still hold records that it covers.
     pub(crate) fn known(&self) -> &Watermark {
         match &self.stage {
-            Stage::Bare(Some(donor)) if donor.is_done() => &donor.watermark,
-            Stage::Bare(_) | Stage::Sound { .. } => &self.watermark,
+            WatermarkState::Bare(Some(donor)) if donor.is_done() => &donor.watermark,
+            WatermarkState::Bare(_) | WatermarkState::Sound { .. } => &self.watermark,
         }
     }
     pub(crate) const fn is_sound(&self) -> bool {
-        matches!(self.stage, Stage::Sound { .. })
+        matches!(self.stage, WatermarkState::Sound { .. })
     }
 
     /// Whether this node has every version that any of its incarnations may have assigned, and so can make promises.
     pub(crate) const fn is_whole(&self) -> bool {
-        matches!(self.stage, Stage::Sound { whole: true })
+        matches!(self.stage, WatermarkState::Sound { whole: true })
     }
 
     /// Whether this node holds no record that was deleted up to any member's watermark, so that it may offer its
     /// records to peers.
     pub(crate) fn is_clean(&self) -> bool {
         match &self.stage {
-            Stage::Bare(Some(donor)) => donor.is_done(),
-            Stage::Bare(None) => !self.passes.iter().any(|passes| passes.sound),
-            Stage::Sound { .. } => true,
+            WatermarkState::Bare(Some(donor)) => donor.is_done(),
+            WatermarkState::Bare(None) => !self.passes.iter().any(|passes| passes.sound),
+            WatermarkState::Sound { .. } => true,
         }
     }
 
@@ -240,11 +241,11 @@ impl Watermarks {
     /// accepted until its repair pass is complete.
     pub(crate) fn refuses(&self, version: Version, from: NodeId) -> bool {
         match &self.stage {
-            Stage::Bare(None) => false,
-            Stage::Bare(Some(donor)) => {
+            WatermarkState::Bare(None) => false,
+            WatermarkState::Bare(Some(donor)) => {
                 donor.watermark.covers(version) && (donor.from != from || donor.shown)
             }
-            Stage::Sound { .. } => self.watermark.covers(version),
+            WatermarkState::Sound { .. } => self.watermark.covers(version),
         }
     }
 
@@ -256,17 +257,17 @@ impl Watermarks {
     /// Returns the donor, as long as the repair passes with it are not complete.
     pub(crate) fn awaited(&self) -> Option<NodeId> {
         match &self.stage {
-            Stage::Bare(Some(donor)) if !donor.is_done() => Some(donor.from),
-            Stage::Bare(_) | Stage::Sound { .. } => None,
+            WatermarkState::Bare(Some(donor)) if !donor.is_done() => Some(donor.from),
+            WatermarkState::Bare(_) | WatermarkState::Sound { .. } => None,
         }
     }
 
     /// Returns the clock reading up to which a record is known to be deleted if its key is absent.
     pub(crate) fn known_absent(&self) -> u64 {
         match &self.stage {
-            Stage::Bare(Some(donor)) if donor.is_done() => donor.watermark.hlc,
-            Stage::Bare(_) => 0,
-            Stage::Sound { .. } => self.watermark.hlc,
+            WatermarkState::Bare(Some(donor)) if donor.is_done() => donor.watermark.hlc,
+            WatermarkState::Bare(_) => 0,
+            WatermarkState::Sound { .. } => self.watermark.hlc,
         }
     }
     pub(crate) fn begin_incarnation(&mut self, incarnation: u64) {
@@ -296,7 +297,7 @@ impl Watermarks {
         if let Some(passes) = self.passes.get_mut(place(&self.ids, member)) {
             passes.began = false;
         }
-        if let Stage::Bare(Some(donor)) = &self.stage
+        if let WatermarkState::Bare(Some(donor)) = &self.stage
             && donor.from == member
             && !donor.is_done()
         {
@@ -306,7 +307,7 @@ impl Watermarks {
                     .iter_mut()
                     .for_each(|passes| (passes.began, passes.done) = (false, false));
             }
-            self.stage = Stage::Bare(None);
+            self.stage = WatermarkState::Bare(None);
         }
     }
     pub(crate) fn on_received(&mut self, from: NodeId, received: PeerWatermark) -> Effect {
@@ -319,17 +320,17 @@ impl Watermarks {
             return Effect::None;
         }
         match &mut self.stage {
-            Stage::Sound { .. } if received.watermark.hlc > self.watermark.hlc => {
+            WatermarkState::Sound { .. } if received.watermark.hlc > self.watermark.hlc => {
                 self.watermark = received.watermark;
                 Effect::Higher
             }
-            Stage::Bare(None) if received.sound && received.begins => {
+            WatermarkState::Bare(None) if received.sound && received.begins => {
                 let PeerWatermark { clock, watermark, .. } = received;
                 let donor = Donor { from, clock, watermark, shown: false, cleaned: false };
-                self.stage = Stage::Bare(Some(donor));
+                self.stage = WatermarkState::Bare(Some(donor));
                 Effect::Donor
             }
-            Stage::Bare(_) | Stage::Sound { .. } => Effect::None,
+            WatermarkState::Bare(_) | WatermarkState::Sound { .. } => Effect::None,
         }
     }
 
@@ -340,7 +341,7 @@ impl Watermarks {
         passes.done |= passes.complete;
         let complete = passes.complete;
         passes.began = false;
-        if let Stage::Bare(Some(donor)) = &mut self.stage
+        if let WatermarkState::Bare(Some(donor)) = &mut self.stage
             && donor.from == from
         {
             donor.shown |= complete;
@@ -349,7 +350,7 @@ impl Watermarks {
 
     /// Called at the end of a repair pass from this node towards a member, if the pass started after [`Effect::Donor`].
     pub(crate) fn on_cleaned(&mut self, by: NodeId) {
-        if let Stage::Bare(Some(donor)) = &mut self.stage
+        if let WatermarkState::Bare(Some(donor)) = &mut self.stage
             && donor.from == by
         {
             donor.cleaned = true;
@@ -365,15 +366,15 @@ impl Watermarks {
         if !done || self.is_whole() || !self.is_clean() {
             return None;
         }
-        let before = std::mem::replace(&mut self.stage, Stage::Sound { whole: true });
+        let before = std::mem::replace(&mut self.stage, WatermarkState::Sound { whole: true });
         match before {
-            Stage::Sound { .. } => Some(None),
-            Stage::Bare(Some(Donor { clock, watermark, .. })) => {
+            WatermarkState::Sound { .. } => Some(None),
+            WatermarkState::Bare(Some(Donor { clock, watermark, .. })) => {
                 self.watermark = watermark;
                 Some(Some(clock))
             }
             // No member has a watermark, so no tombstone was removed.
-            Stage::Bare(None) => {
+            WatermarkState::Bare(None) => {
                 self.watermark = Watermark { hlc: 0, incarnations: vec![0; self.rows.len()] };
                 Some(Some(0))
             }
@@ -425,7 +426,7 @@ impl Watermarks {
         if let Some(row) =
             row.filter(|row| row.incarnation <= incarnation && marks.len() == members)
         {
-            *row = Row { incarnation, marks };
+            *row = AppliedByMember { incarnation, marks };
         }
     }
 
@@ -433,8 +434,9 @@ impl Watermarks {
     /// with a possible data loss.
     pub(crate) fn reach(&self, is_over: impl Fn(NodeId, u64) -> bool) -> Watermark {
         let nobody = Mark::default();
-        let of_origin = |row: &Row, origin: usize| row.marks.get(origin).copied().unwrap_or(nobody);
-        if self.incarnations_told().any(|(member, incarnation)| is_over(member, incarnation)) {
+        let of_origin =
+            |row: &AppliedByMember, origin: usize| row.marks.get(origin).copied().unwrap_or(nobody);
+        if self.reported_incarnations().any(|(member, incarnation)| is_over(member, incarnation)) {
             return Watermark::default();
         }
         let least = self.rows.iter().map(|row| row.marks.iter().map(|mark| mark.hlc).min());
@@ -450,7 +452,7 @@ impl Watermarks {
     }
 
     /// Returns each other member with the incarnation whose marks count.
-    pub(crate) fn incarnations_told(&self) -> impl Iterator<Item = (NodeId, u64)> {
+    pub(crate) fn reported_incarnations(&self) -> impl Iterator<Item = (NodeId, u64)> {
         self.ids
             .iter()
             .zip(&self.rows)
@@ -461,7 +463,7 @@ impl Watermarks {
     /// Returns the member that holds the watermark back: the one whose newest promise or newest mark is lowest. Returns
     /// `None` if all are equal.
     pub(crate) fn slowest(&self) -> Option<NodeId> {
-        let of_member = |(index, row): (usize, &Row)| {
+        let of_member = |(index, row): (usize, &AppliedByMember)| {
             let promised = self.rows.iter().filter_map(|row| row.marks.get(index));
             let promised = promised.map(|mark| mark.hlc).max().unwrap_or(0);
             let applied = row.marks.iter().map(|mark| mark.hlc).max().unwrap_or(0);

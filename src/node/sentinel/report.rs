@@ -217,7 +217,9 @@ impl Report<'_> {
     /// Returns the sentinel port of a member. A member without one is reported as the master when it leads, but is not
     /// listed as a sentinel.
     fn port(&self, member: NodeId) -> Option<u16> {
-        self.directory.door(member, Mode::Sentinel, self.members).map(|door| door.port)
+        self.directory
+            .client_port(member, Mode::Sentinel, self.members)
+            .map(|client_port| client_port.port)
     }
 
     /// Returns the host and port of a member, or those of this node if the member has been removed.

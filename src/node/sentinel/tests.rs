@@ -7,7 +7,7 @@ use proptest::prelude::{any, prop};
 use super::{Credentials, Outlook, Sentinel};
 use crate::{
     Action, LinkId,
-    directory::{Directory, Door, Mode},
+    directory::{ClientPort, Directory, Mode},
 };
 use base::{
     limits::Timing,
@@ -39,8 +39,12 @@ impl Bench {
         let members = Members::form(names[0], &names.map(str::to_owned)).expect("valid");
         let mut sentinel = Sentinel::new("jobs".into(), members.me(), &Timing::DEFAULT);
         let mut directory = Directory::default();
-        directory.set_own(Mode::Sentinel, 26379, Door { port: 26379, advertise: None });
-        directory.insert((NodeId(1), 7), Mode::Sentinel, Door { port: 26380, advertise: None });
+        directory.set_own(Mode::Sentinel, 26379, ClientPort { port: 26379, advertise: None });
+        directory.insert(
+            (NodeId(1), 7),
+            Mode::Sentinel,
+            ClientPort { port: 26380, advertise: None },
+        );
         [CLIENT, LISTENER]
             .into_iter()
             .for_each(|link| sentinel.open(link, (reached, Credentials::default()), ROOM));
@@ -173,8 +177,9 @@ fn a_client_gets_an_address_that_it_can_reach() {
     let mut remote = Bench::of(local, [192, 0, 2, 7].into());
     assert_eq!(remote.ask(ADDRESS), "192.0.2.7 9001");
     // A container's port that is published on the client's own machine.
-    let door = Door { port: 26380, advertise: MemberAddress::parse("localhost:7001").ok() };
-    remote.directory.insert((NodeId(1), 7), Mode::Sentinel, door);
+    let client_port =
+        ClientPort { port: 26380, advertise: MemberAddress::parse("localhost:7001").ok() };
+    remote.directory.insert((NodeId(1), 7), Mode::Sentinel, client_port);
     assert_eq!(remote.ask(ADDRESS), "127.0.0.1 7001");
     let six = ["[2001:db8::1]:1", "[2001:db8::2]:1", "[2001:db8::3]:1"];
     assert_eq!(Bench::of(six, HERE).ask(ADDRESS), "2001:db8::2 1");

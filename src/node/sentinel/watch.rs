@@ -51,7 +51,7 @@ pub(crate) struct Watch {
     me: NodeId,
     /// How long a node may be without a leader before it counts as cut off. After that it disconnects its clients every
     /// `interval`.
-    patience: Millis,
+    timeout: Millis,
     interval: Millis,
     pub(crate) outlook: Outlook,
     /// The leader that was last announced to subscribers.
@@ -68,10 +68,10 @@ impl Watch {
     pub(crate) fn new(me: NodeId, timing: &Timing) -> Self {
         // A request may already have waited for as long as it takes to notice that the leader is lost.
         let noticed_after = timing.silence.0 + 2 * timing.heartbeat.0;
-        let patience = Millis(timing.request.0.saturating_sub(noticed_after)).max(timing.silence);
+        let timeout = Millis(timing.request.0.saturating_sub(noticed_after)).max(timing.silence);
         Self {
             me,
-            patience,
+            timeout,
             interval: timing.silence,
             outlook: Outlook::default(),
             announced: None,
@@ -93,7 +93,7 @@ impl Watch {
     }
 
     pub(crate) fn look(&mut self, now: Instant, outlook: Outlook, members: &Members) -> Vec<Event> {
-        self.due = outlook.leader.is_none().then(|| self.due.unwrap_or(now + self.patience));
+        self.due = outlook.leader.is_none().then(|| self.due.unwrap_or(now + self.timeout));
         let before = std::mem::replace(&mut self.outlook, outlook);
         if before == outlook {
             return Vec::new();
@@ -141,7 +141,7 @@ impl Watch {
     /// election.
     pub(crate) fn postpone(&mut self, now: Instant) {
         if !self.is_cut_off {
-            self.due = self.due.map(|_| now + self.patience);
+            self.due = self.due.map(|_| now + self.timeout);
         }
     }
 

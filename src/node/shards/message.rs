@@ -1,14 +1,16 @@
-//! Messages between a node (the *guest*) and the shard member that it has dialed (the *host*), sent after
+//! Messages between a node (the *origin*) and the shard member that it has dialed (the *serving node*), sent after
 //! [`Frame::Shard`](crate::wire::Frame::Shard).
 
-use super::commons::{Query, Reply};
-use super::doors::Doors;
-use super::levels;
-use super::listening::{Wish, Word};
-use super::survey::Count;
-use crate::numbering::Proposal;
-use crate::strong::{
-    BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer,
+use super::{
+    catalog::{Query, Reply},
+    cluster_ports::ClusterPorts,
+    levels,
+    pubsub::message::{PubSubRequest, PubSubResponse},
+    survey::CrossSlotCount,
+};
+use crate::{
+    numbering::Proposal,
+    strong::{BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer},
 };
 use base::{
     limits::RequestLimits,
@@ -25,17 +27,18 @@ pub(super) const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 1
 pub(super) const LONG_SIZE: usize = 64 * 1024;
 
 net::messages! {
-    /// A message from a guest. If it names a term, only the leader of that term accepts it.
+    /// A message from an origin. If it names a term, only the leader of that term accepts it.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub(super) enum Question<'a> {
         /// To the leader of the first shard, about users and scripts.
-        30..=39 Commons(query: Query),
+        30..=39 Catalog(query: Query),
         /// A member's count of cross-slot requests. Members of the first shard send it while a second shard is waiting
         /// to join.
-        60 Crossings(count: Count),
+        60 Crossings(count: CrossSlotCount),
         /// Unblocks the blocking command with this number.
         4 EndWait { number: u64 },
-        /// The guest speaks protocol 19. To a host of protocol 18 this is a `Gone` for requests that were never sent.
+        /// The origin speaks protocol 19. To a serving node of protocol 18 this is a `Gone` for requests that were
+        /// never sent.
         5 [u64::MAX] Keepalive,
         /// Cancels the batch with this number, because its replies are not needed.
         5 Gone { number: u64 },
@@ -43,31 +46,31 @@ net::messages! {
         /// was committed.
         3 Inquire { term: Term, number: u64, since: Index },
         /// The first shard asks an empty cluster to become the shard with this ID. With the ID of the first shard, the
-        /// message is a [reminder](super::review) of the plan instead.
+        /// message is a [reminder](super::rollback) of the plan instead.
         7 Invite { id: ShardId, plan: Plan },
-        20..=29 Listening(request: Wish<'a>),
+        20..=29 PubSub(request: PubSubRequest<'a>),
         /// About databases 1 and 2. Any member accepts it.
         40 Levels(question: levels::Question),
-        /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it. A host of
-        /// protocol 18 closes the link.
+        /// Proposes the `strong-databases` setting to a cluster that is to become a shard, and differs in it. A serving
+        /// node of protocol 18 closes the link.
         8 Numbering(proposal: Proposal),
-        /// Asks for the host's state.
+        /// Asks for the serving node's state.
         1 Ping,
         2 Relay { term: Term, number: u64, wait: Option<BlockProgress<'a>>, requests: &'a [u8] as Rest },
         6 Transfer { term: Term, transfer: Transfer },
     }
 
-    /// A message from a host.
+    /// A message from a serving node.
     #[derive(Clone, Debug)]
     pub(super) enum Answer {
-        /// The host may be silent for this long. Used in rolling upgrades: see `strong::protocol18`.
+        /// The serving node may be silent for this long. Used in rolling upgrades: see `strong::protocol18`.
         4 Busy(span: Millis),
-        /// To [`Question::Keepalive`]: the host speaks protocol 19 too.
+        /// To [`Question::Keepalive`]: the serving node speaks protocol 19 too.
         9 Keepalive,
-        30..=39 Commons(reply: Reply),
-        /// The number of the plan that the host's shard uses, and its committed slot ownership.
+        30..=39 Catalog(reply: Reply),
+        /// The number of the plan that the serving node's shard uses, and its committed slot ownership.
         2 Holding(plan: u64, holding: Holding),
-        20..=29 Listening(response: Word),
+        20..=29 PubSub(response: PubSubResponse),
         40 Levels(answer: levels::Answer),
         /// The plan, sent by a member of the first shard.
         3 Plan(plan: Plan),
@@ -82,13 +85,13 @@ net::messages! {
         1 State(state: State as Protocol18),
     }
 
-    /// The state of a node and its shard, as reported to guests.
+    /// The state of a node and its shard, as reported to origins.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
     pub(crate) struct State {
         pub(super) role: Role,
-        /// The guest has been sent all answers caused by the entries up to this one.
+        /// The origin has been sent all answers caused by the entries up to this one.
         pub(super) committed: Index,
-        pub(super) doors: Doors,
+        pub(super) cluster_ports: ClusterPorts,
         pub(super) members: Vec<MemberAddress>,
         /// Number of keys and bytes in all databases, including those of slots that are moving.
         pub(super) keys: u64,
@@ -100,7 +103,7 @@ net::messages! {
         pub(super) obstacle: Option<(ShardId, Obstacle)> as Omitted,
     }
 
-    /// The part of a state whose changes are sent to guests immediately.
+    /// The part of a state whose changes are sent to origins immediately.
     #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
     pub(super) struct Role {
         /// The cluster ID from the plan; 0 if the node knows of no shards.
@@ -121,7 +124,7 @@ net::messages! {
         pub(super) lacks_users: bool,
         /// The kind of rollback that the shard is in, if any. See [`Protocol18`].
         pub(super) setback: Option<Rollback> as Omitted,
-        /// The members that the node can't reach. Only for guests of protocol 19: see [`Protocol18`].
+        /// The members that the node can't reach. Only for origins of protocol 19: see [`Protocol18`].
         pub(super) reach: Reach as Omitted,
     }
 
@@ -199,7 +202,7 @@ net::codec! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{shards::listening::Portion, strong::Interest, wire::Contact};
+    use crate::{shards::listening::Chunk, strong::Interest, wire::Contact};
     use base::{record::NodeId, shards::Layout};
     use data::{
         crossings::Crossings,
@@ -210,8 +213,9 @@ mod tests {
     fn questions_keep_their_bytes() {
         let (term, number) = (Term(1), 2);
         let wait = Some(BlockProgress { ms: 3, is_expired: true, saved: Some(b"state") });
-        let listen =
-            |since| Question::Listening(Wish::Listen { term, since, number, counts: b"counts" });
+        let listen = |since| {
+            Question::PubSub(PubSubRequest::Listen { term, since, number, counts: b"counts" })
+        };
         let transfer = Transfer::decode(&[&[3; 8][..], &[4; 8], &[0]].concat()).unwrap();
         let samples = [
             Question::Ping,
@@ -226,12 +230,12 @@ mod tests {
             Question::Numbering(Proposal { all_are_strong: true, is_stored: false }),
             listen(None),
             listen(Some(Index(3))),
-            Question::Listening(Wish::Reaches(ShardId(1))),
-            Question::Listening(Wish::Tracks),
-            Question::Listening(Wish::Track(term, Interest::Leave)),
-            Question::Commons(Query::Synced(1)),
+            Question::PubSub(PubSubRequest::Reaches(ShardId(1))),
+            Question::PubSub(PubSubRequest::Tracks),
+            Question::PubSub(PubSubRequest::Track(term, Interest::Leave)),
+            Question::Catalog(Query::Synced(1)),
             Question::Levels(levels::Question::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0, 9]).unwrap()),
-            Question::Crossings(Count::new(NodeId(1), ShardId(2), &Crossings::default())),
+            Question::Crossings(CrossSlotCount::new(NodeId(1), ShardId(2), &Crossings::default())),
         ];
         net::assert_golden!("shard-question", Question, samples);
     }
@@ -242,8 +246,7 @@ mod tests {
         let mut replies = Replies::default();
         replies.lookups = Lookups { hits: 2, misses: 3 };
         replies.push(b"+OK\r\n");
-        let portion =
-            Portion { after: Index(1), last: Index(2), heard: 3, notes: b"notes".to_vec() };
+        let chunk = Chunk { after: Index(1), last: Index(2), heard: 3, notes: b"notes".to_vec() };
         let samples = [
             Answer::State(State::default()),
             Answer::Holding(1, Layout::new(ShardId::FIRST, 2, Plan::first(3, 16)).holding),
@@ -254,11 +257,11 @@ mod tests {
             Answer::Said(1, Response::Blocked(b"state".to_vec())),
             Answer::Said(1, Response::Moved(progress)),
             Answer::Keepalive,
-            Answer::Listening(Word::Fed(portion)),
-            Answer::Listening(Word::Reached(ShardId(1))),
-            Answer::Listening(Word::Notices(1, b"notices".to_vec())),
-            Answer::Listening(Word::Tracks),
-            Answer::Commons(Reply::Round(1)),
+            Answer::PubSub(PubSubResponse::Chunk(chunk)),
+            Answer::PubSub(PubSubResponse::Reached(ShardId(1))),
+            Answer::PubSub(PubSubResponse::Notices(1, b"notices".to_vec())),
+            Answer::PubSub(PubSubResponse::Tracks),
+            Answer::Catalog(Reply::Round(1)),
             Answer::Levels(levels::Answer::decode(&[2, 1, 0, 0, 0, 0, 0, 0, 0]).unwrap()),
         ];
         net::assert_golden!(
@@ -286,7 +289,7 @@ mod tests {
         let state = |role, obstacle| State {
             role,
             committed: Index(7),
-            doors: Doors {
+            cluster_ports: ClusterPorts {
                 id: 8,
                 term: 9,
                 leader: Some(NodeId(11)),

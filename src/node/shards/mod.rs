@@ -6,58 +6,53 @@
 //!
 //! | module | what it owns |
 //! |---|---|
-//! | `message` | the messages on a link |
-//! | `doors` | the advertised cluster ports of a shard |
-//! | `guests` | the links that other nodes have dialed to this one |
-//! | `search`, `relay` | the link to the leader of one shard, and the requests pending there |
-//! | `relays` | the relays of all shards, and their timers |
-//! | `ways` | the choice of the shard for a request |
-//! | `joint`, `scatter` | one request for several shards; the requests of one client |
+//! | `message`, `cluster_ports` | the messages on a link; the advertised cluster ports of a shard |
+//! | `origins` | the links that other nodes have dialed to this one |
+//! | `leader_search`, `shard_link` | the link to the leader of one shard, and the requests pending there |
+//! | `shard_links` | the links to all shards, and their timers |
+//! | `routing_table` | the choice of the shard for a request |
+//! | `split`, `scatter` | one request for several shards; the requests of one client |
 //! | `router` | the requests of all clients, and their timers |
-//! | `listening`, `feeding` | the wire format of Pub/Sub and caching; the nodes to which a leader streams messages |
-//! | `feeds`, `merge` | the shards that this node gets Pub/Sub messages from; those messages until their delivery |
-//! | `caches` | the keys that other shards track for this node's caching clients |
-//! | `commons`, `housekeeping` | the users and scripts of the whole cluster; their part of a turn |
+//! | `pubsub` | Pub/Sub and client-side caching across shards |
+//! | `catalog`, `catalog_turn` | the users and scripts of the whole cluster; their part of a turn |
 //! | `survey` | the members' counts of requests that would fail with a second shard |
 //! | `levels` | all that concerns databases 1 and 2 |
 //! | `planner` | the changes of the plan that follow from what the shards report |
-//! | `comparison` | the comparison of a leader's layout with what the other shards report |
-//! | `findings`, `review` | what is known of shards that were rolled back to older data; what is done about them |
+//! | `rollback_check` | the comparison of a leader's layout with what the other shards report |
+//! | `rollback_state`, `rollback` | what is known of shards that were rolled back, and what is done about them |
 //! | `report` | the status shown to operators |
 //! | `state` | all of these together |
-//! | `talk` | the handling of link events and messages |
+//! | `events` | the handling of link events and messages |
 //! | `turn` | the work of a turn, before and after the strong databases run |
 
-mod caches;
-mod commons;
-mod comparison;
-mod doors;
-mod feeding;
-mod feeds;
-mod findings;
-mod guests;
-mod housekeeping;
-mod joint;
+mod catalog;
+mod catalog_turn;
+mod cluster_ports;
+mod events;
+mod leader_search;
 pub(crate) mod levels;
-mod listening;
-mod merge;
 mod message;
+mod origins;
 mod planner;
-mod relay;
-mod relays;
+mod pubsub;
 mod report;
-mod review;
+mod rollback;
+mod rollback_check;
+mod rollback_state;
 mod router;
+mod routing_table;
 mod scatter;
-mod search;
+mod shard_link;
+mod shard_links;
+mod split;
 mod state;
 mod survey;
-mod talk;
 mod turn;
-mod ways;
 
-pub(crate) use caches::{Caches, Lapse};
-pub(crate) use feeds::{Feeds, Outage};
-pub(crate) use merge::{Merge, Next};
+pub(crate) use pubsub::{
+    incoming::{IncomingStreams, Outage},
+    merge::{Delivery, Merge},
+    tracking::{Caches, LostInvalidations},
+};
 pub(crate) use report::Report;
-pub(crate) use state::{Abroad, Outlook, Shards};
+pub(crate) use state::{OtherShards, Outlook, Shards};

@@ -2,8 +2,8 @@
 
 use super::{
     message::State,
-    relay::Relay,
-    survey::{Finding, Survey},
+    shard_link::ShardLink,
+    survey::{Survey, SurveyResult},
 };
 use crate::admin::problems::size;
 use base::{
@@ -15,7 +15,7 @@ use base::{
 use std::collections::BTreeMap;
 
 /// How long a cluster that is to join may take to answer. It may just be electing its first leader.
-const JOIN_PATIENCE: Millis = Millis(10_000);
+const JOIN_TIMEOUT: Millis = Millis(10_000);
 const UNREACHED: &str = "no leader of it has answered; it must have the same secret, be reachable from all nodes, \
     and run a release with shards";
 const INCOMPLETE: &str =
@@ -26,14 +26,14 @@ const OTHER_DATABASES: &str =
     "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
-const UNTOLD: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
+const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
     or end SHARDS ADD with YES";
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,
     /// Whether a node has just been busy, so that this one may not have had time to reach a joining cluster.
     pub(super) was_busy_lately: bool,
-    pub(super) relays: &'a BTreeMap<ShardId, Relay>,
+    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
     /// This node's state.
     pub(super) own: &'a State,
     pub(super) survey: &'a Survey,
@@ -94,15 +94,15 @@ impl Planner<'_> {
     /// Returns the joining clusters that may be asked to become a shard. There are none until the plan has the
     /// addresses of the first shard, which they will need.
     pub(super) fn invited(&self, plan: &Plan) -> Vec<ShardId> {
-        let is_fit = |shard: &&Shard| {
+        let is_suitable = |shard: &&Shard| {
             self.candidate(shard.id).is_some_and(|state| !state.role.lacks_users)
                 && !self.has_other_numbering(shard.id)
                 && self.is_free(plan, shard.id)
                 && self.objection(plan, shard).is_none()
         };
         let joining = plan.those(Phase::Joining).filter(|_| !plan.shards[0].members.is_empty());
-        let is_clear = self.survey.finding(plan, self.in_reach) == Finding::Clear;
-        joining.filter(|_| is_clear).filter(is_fit).map(|shard| shard.id).collect()
+        let is_clear = self.survey.result(plan, self.in_reach) == SurveyResult::Clear;
+        joining.filter(|_| is_clear).filter(is_suitable).map(|shard| shard.id).collect()
     }
 
     /// Returns the joining clusters that must first change `strong-databases`, which decides what databases 1 and 2
@@ -119,19 +119,25 @@ impl Planner<'_> {
     }
 
     fn state_of_leader(&self, shard: ShardId) -> Option<&State> {
-        self.relays.get(&shard).filter(|relay| relay.term().is_some())?.state.as_ref()
+        self.shard_links
+            .get(&shard)
+            .filter(|shard_link| shard_link.term().is_some())?
+            .state
+            .as_ref()
     }
 
     /// Returns the state of the leader of a joining cluster.
     fn candidate(&self, shard: ShardId) -> Option<&State> {
-        self.relays.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
+        self.shard_links.get(&shard)?.state.as_ref().filter(|state| state.role.hosts.is_some())
     }
 
     /// Whether the joining cluster is not already a shard. It also counts as free if it agreed to be one in an attempt
     /// that was abandoned before it got slots.
     fn is_free(&self, plan: &Plan, shard: ShardId) -> bool {
-        let is_unused =
-            self.relays.get(&shard).is_some_and(|relay| relay.has_had_slots == Some(false));
+        let is_unused = self
+            .shard_links
+            .get(&shard)
+            .is_some_and(|shard_link| shard_link.has_had_slots == Some(false));
         self.candidate(shard).is_some_and(|State { role, .. }| {
             role.cluster == 0
                 || (role.cluster == plan.cluster && plan.get(role.shard).is_none() && is_unused)
@@ -143,15 +149,16 @@ impl Planner<'_> {
         if let Some(why) = self.loopback_among_others(shard) {
             return Some(why);
         }
-        let relay = self.relays.get(&shard.id)?;
-        let is_late = relay.lost_for(self.now)? >= JOIN_PATIENCE && !self.was_busy_lately;
+        let shard_link = self.shard_links.get(&shard.id)?;
+        let is_late = shard_link.lost_for(self.now)? >= JOIN_TIMEOUT && !self.was_busy_lately;
         let Some(state) = self.candidate(shard.id) else {
-            let refusal = relay.refusal.clone().filter(|_| is_late || relay.state.is_none());
+            let refusal =
+                shard_link.refusal.clone().filter(|_| is_late || shard_link.state.is_none());
             return refusal.or_else(|| is_late.then(|| UNREACHED.to_owned()));
         };
         let others = plan.shards.iter().skip(1).filter(|other| other.phase != Phase::Joining);
         let bytes =
-            others.filter_map(|other| Some(self.relays.get(&other.id)?.state.as_ref()?.bytes));
+            others.filter_map(|other| Some(self.shard_links.get(&other.id)?.state.as_ref()?.bytes));
         let share = bytes.fold(self.own.bytes, u64::saturating_add)
             / (plan.those(Phase::Active).count() as u64 + 1);
         let cluster = if self.is_free(plan, shard.id) { 0 } else { state.role.cluster };
@@ -171,12 +178,12 @@ impl Planner<'_> {
                     "its share of the keys takes about {share}, and its max-memory is {most}; raise that"
                 )
             }
-            0 if plan.roster.number > 0 && !plan.roster.is_whole() => TOO_MANY_USERS.to_owned(),
-            0 => match self.survey.finding(plan, self.in_reach) {
-                Finding::Crossed(why) => why,
-                Finding::Clear if is_late => UNREACHED.to_owned(),
-                Finding::Incomplete if is_late => UNTOLD.to_owned(),
-                Finding::Clear | Finding::Incomplete => return None,
+            0 if plan.catalog.number > 0 && !plan.catalog.is_whole() => TOO_MANY_USERS.to_owned(),
+            0 => match self.survey.result(plan, self.in_reach) {
+                SurveyResult::Crossed(why) => why,
+                SurveyResult::Clear if is_late => UNREACHED.to_owned(),
+                SurveyResult::Incomplete if is_late => NO_COUNTS.to_owned(),
+                SurveyResult::Clear | SurveyResult::Incomplete => return None,
             },
             // The cluster has agreed to join, and the link to its leader has closed since.
             own if own == plan.cluster && state.role.shard == shard.id => {
@@ -185,7 +192,9 @@ impl Planner<'_> {
             own if own == plan.cluster && plan.get(state.role.shard).is_some() => {
                 Plan::refusal_of_existing(state.role.shard)
             }
-            own if own == plan.cluster && relay.has_had_slots.is_none() && !is_late => return None,
+            own if own == plan.cluster && shard_link.has_had_slots.is_none() && !is_late => {
+                return None;
+            }
             _ => "it is or was a shard; start it with empty directories".to_owned(),
         })
     }
@@ -193,8 +202,8 @@ impl Planner<'_> {
     /// Returns an objection if loopback addresses are mixed with others, because every node must reach every other one
     /// by its address.
     fn loopback_among_others(&self, shard: &Shard) -> Option<String> {
-        let told = self.candidate(shard.id).into_iter().flat_map(|state| &state.members);
-        let all = || self.own.members.iter().chain(&shard.members).chain(told.clone());
+        let reported = self.candidate(shard.id).into_iter().flat_map(|state| &state.members);
+        let all = || self.own.members.iter().chain(&shard.members).chain(reported.clone());
         let near = all().find(|address| address.is_loopback())?;
         let far = all().find(|address| !address.is_loopback())?;
         Some(format!(
@@ -207,8 +216,9 @@ impl Planner<'_> {
     /// shard may still hold released slots either, because only the shard that took them can tell it to drop them.
     fn is_balanced(&self, plan: &Plan) -> bool {
         plan.those(Phase::Active).all(|shard| {
-            let told = self.relays.get(&shard.id).and_then(|relay| relay.holding.as_ref());
-            told.is_some_and(|(number, holding)| {
+            let reported =
+                self.shard_links.get(&shard.id).and_then(|shard_link| shard_link.holding.as_ref());
+            reported.is_some_and(|(number, holding)| {
                 (*number == plan.number || flawed(Flaw::ForgetsShardEarly))
                     && (holding.released.is_none() || flawed(Flaw::ForgetsAwaitedShard))
                     && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))

@@ -1,6 +1,6 @@
 //! The reply to SHARDS: the shards and the progress of their slot moves, as known to this node.
 
-use super::{message::State, relay::Relay};
+use super::{message::State, shard_link::ShardLink};
 use crate::{
     admin::problems::{Kind, size},
     strong::{Obstacle, Rollback},
@@ -44,12 +44,12 @@ impl Pace {
 pub(crate) struct Report<'a> {
     pub(super) now: Instant,
     /// How long requests wait for a leader. A shorter election is not reported as a problem.
-    pub(super) patience: Millis,
+    pub(super) timeout: Millis,
     pub(super) me: ShardId,
     pub(super) plan: &'a Plan,
     pub(super) owners: &'a Owners,
     pub(super) level_owners: &'a Owners,
-    pub(super) relays: &'a BTreeMap<ShardId, Relay>,
+    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
     /// This node's own state, which is used for its shard while there is no link to that shard's leader.
     pub(super) own: Option<&'a State>,
     pub(super) pace: Option<Pace>,
@@ -68,14 +68,17 @@ pub(super) fn slots_left(plan: &Plan, all: [&Owners; 2]) -> u32 {
 
 impl Report<'_> {
     fn state(&self, shard: ShardId) -> Option<&State> {
-        let told = self.relays.get(&shard).and_then(|relay| relay.state.as_ref());
-        told.or_else(|| self.own.filter(|_| shard == self.me))
+        let reported =
+            self.shard_links.get(&shard).and_then(|shard_link| shard_link.state.as_ref());
+        reported.or_else(|| self.own.filter(|_| shard == self.me))
     }
 
     /// Returns the shard's state, or `None` if it may be outdated because this node reaches no leader of the shard.
     fn current_state(&self, shard: ShardId) -> Option<&State> {
-        let is_reached =
-            self.relays.get(&shard).map_or(shard == self.me, |relay| relay.term().is_some());
+        let is_reached = self
+            .shard_links
+            .get(&shard)
+            .map_or(shard == self.me, |shard_link| shard_link.term().is_some());
         self.state(shard).filter(|_| is_reached)
     }
 
@@ -100,8 +103,8 @@ impl Report<'_> {
     }
 
     fn setback(&self, shard: ShardId) -> Option<Rollback> {
-        match self.relays.get(&shard) {
-            Some(relay) => relay.setback(self.now),
+        match self.shard_links.get(&shard) {
+            Some(shard_link) => shard_link.setback(self.now),
             None => self.own.filter(|_| shard == self.me)?.role.setback,
         }
     }
@@ -146,9 +149,12 @@ impl Report<'_> {
     /// shard, and shards that are still joining.
     pub(crate) fn problems(&self, is_for_list: bool) -> Vec<(Kind, String)> {
         let is_down = |shard: &&Shard| {
-            let lost_for = self.relays.get(&shard.id).and_then(|relay| relay.lost_for(self.now));
+            let lost_for = self
+                .shard_links
+                .get(&shard.id)
+                .and_then(|shard_link| shard_link.lost_for(self.now));
             shard.phase != Phase::Joining
-                && lost_for >= Some(self.patience)
+                && lost_for >= Some(self.timeout)
                 && self.setback(shard.id).is_none()
         };
         let behind = Vec::from_iter(
@@ -158,7 +164,11 @@ impl Report<'_> {
         let is_unexplained = down.clone().next().is_none() && behind.is_empty();
         let down = down.filter(|shard| is_for_list || shard.id != self.me).map(|shard| {
             let (id, members) = (shard.id, self.members(shard).join(", "));
-            let advice = match self.relays.get(&id).and_then(|relay| relay.refusal.as_ref()) {
+            let advice = match self
+                .shard_links
+                .get(&id)
+                .and_then(|shard_link| shard_link.refusal.as_ref())
+            {
                 Some(why) => format!("TLS with a member of shard {id} fails: {why}"),
                 None => format!("start its members ({members}), or check the network"),
             };

@@ -5,8 +5,8 @@
 //! yet. It sends nothing itself: its owner sends the parts of each round, and passes it the responses.
 
 use super::{
+    routing_table::RoutingTable,
     scatter::{Part, Scatter},
-    ways::Ways,
 };
 use crate::LinkId;
 use base::{
@@ -40,7 +40,7 @@ pub(super) struct Router {
     stalled: BTreeSet<LinkId>,
     /// Clients with a write in doubt on the link to this node's own shard. Their later requests take that link too, so
     /// that the write can't overtake them.
-    doubted: BTreeSet<LinkId>,
+    in_doubt: BTreeSet<LinkId>,
     /// The last time at which a node was busy. The timeout of requests that no shard has accepted counts from then.
     busy_at: Instant,
     /// No client has a timer before this time.
@@ -71,7 +71,7 @@ pub(super) enum Round {
 }
 
 /// Returns the address at which a client has reached this node.
-pub(super) type Reached<'a> = &'a dyn Fn(LinkId) -> IpAddr;
+pub(super) type LocalAddress<'a> = &'a dyn Fn(LinkId) -> IpAddr;
 
 impl Router {
     pub(super) const fn new(limits: &Limits, timing: Timing) -> Self {
@@ -81,7 +81,7 @@ impl Router {
             pending: BTreeMap::new(),
             runnable: VecDeque::new(),
             stalled: BTreeSet::new(),
-            doubted: BTreeSet::new(),
+            in_doubt: BTreeSet::new(),
             busy_at: Instant::ZERO,
             due_at: None,
         }
@@ -96,28 +96,28 @@ impl Router {
     }
 
     /// Retries the stalled clients, because there are new ownership hints or a leader was found.
-    pub(super) fn on_news(&mut self) {
+    pub(super) fn retry_stalled(&mut self) {
         self.runnable.extend(std::mem::take(&mut self.stalled));
     }
 
     /// Drops the state of a client that has disconnected. Returns its parts in flight, which must be cancelled.
     pub(super) fn forget(&mut self, client: LinkId) -> Vec<Part> {
         self.stalled.remove(&client);
-        self.doubted.remove(&client);
+        self.in_doubt.remove(&client);
         self.pending.remove(&client).map(|pending| pending.scatter.parts).unwrap_or_default()
     }
 
     /// Handles a shard's response to the part with this number. `None` means that the shard's leader was lost.
     pub(super) fn on_response(
         &mut self,
-        ways: &Ways<'_>,
+        routing: &RoutingTable<'_>,
         strong: &mut Engine,
         client: LinkId,
         shard: ShardId,
         number: u64,
         response: Option<Response>,
     ) {
-        let (now, Some(pending)) = (ways.now, self.pending.get_mut(&client)) else { return };
+        let (now, Some(pending)) = (routing.now, self.pending.get_mut(&client)) else { return };
         if let Some(Response::Blocked(saved)) = &response {
             pending.since = None;
             return strong.handle_routed_block(now, client, Some(saved));
@@ -131,8 +131,8 @@ impl Router {
         let (writes, reads) = part.writes_and_reads(&routed.batch.requests);
         let is_answered = if let Response::Replies(replies) = response {
             pending.scatter.on_replies(&part, &replies);
-            if shard == ways.me {
-                self.doubted.remove(&client);
+            if shard == routing.me {
+                self.in_doubt.remove(&client);
             }
             !replies.is_empty()
         } else {
@@ -146,8 +146,9 @@ impl Router {
             // The requests have waited for a leader that has been lost. The search for the next one gets its full time.
             pending.since = pending.since.max(Some(now.before(self.timing.silence)));
         }
-        if is_answered && writes && shard != ways.me {
-            let state = ways.relays.get(&shard).and_then(|relay| relay.state.as_ref());
+        if is_answered && writes && shard != routing.me {
+            let state =
+                routing.shard_links.get(&shard).and_then(|shard_link| shard_link.state.as_ref());
             strong.handle_routed_write(
                 client,
                 state.map(|state| state.role.spread).unwrap_or_default(),
@@ -174,18 +175,18 @@ impl Router {
     /// Ends a client's attempt if it has replies, and otherwise starts its next round, unless one is in progress.
     pub(super) fn begin_round(
         &mut self,
-        ways: &Ways<'_>,
+        routing: &RoutingTable<'_>,
         strong: &mut Engine,
         client: LinkId,
-        reached: Reached<'_>,
+        reached: LocalAddress<'_>,
         rng: &mut Rng,
     ) -> Round {
-        let Some(routed) = strong.routed(client, ways.now) else { return Round::Nothing };
+        let Some(routed) = strong.routed(client, routing.now) else { return Round::Nothing };
         let requests = &routed.batch.requests;
         let pending = self.pending.entry(client).or_insert_with(|| Pending {
-            scatter: Scatter::new(&routed, ways),
+            scatter: Scatter::new(&routed, routing),
             since: Some(routed.since),
-            sent_at: ways.now,
+            sent_at: routing.now,
             has_progress: false,
             retry_at: None,
         });
@@ -194,18 +195,22 @@ impl Router {
             let ends = routed.wait.is_some_and(|wait| wait.is_expired);
             return if ends { Round::Unblock(part.shard, part.number) } else { Round::Nothing };
         }
-        pending.since.get_or_insert(ways.now);
-        pending.sent_at = ways.now;
+        pending.since.get_or_insert(routing.now);
+        pending.sent_at = routing.now;
         pending.has_progress = false;
         pending.retry_at = None;
         // A person typing into netcat could not follow a redirect.
         if requests.context.extent == Extent::Shard && requests.context.style != Style::Plain {
-            pending.scatter.redirect(requests, |slot| moved(slot, ways, reached(client)));
+            pending.scatter.redirect(requests, |slot| moved(slot, routing, reached(client)));
         }
         let Some(replies) = pending.scatter.take_replies(requests, rng) else {
-            return Round::Parts(pending.scatter.next_round(requests, ways, self.replies_size_max));
+            return Round::Parts(pending.scatter.next_round(
+                requests,
+                routing,
+                self.replies_size_max,
+            ));
         };
-        self.end_attempt(ways.now, strong, client, replies);
+        self.end_attempt(routing.now, strong, client, replies);
         Round::Nothing
     }
 
@@ -249,13 +254,13 @@ impl Router {
             now,
             client,
             replies,
-            has_more || self.doubted.contains(&client),
+            has_more || self.in_doubt.contains(&client),
         );
     }
 
     /// Schedules the retries that are due, and fails the overdue requests. Returns the parts that must be cancelled.
-    pub(super) fn run_timers(&mut self, ways: &Ways<'_>, strong: &Engine) -> Vec<Part> {
-        let (now, timing) = (ways.now, &self.timing);
+    pub(super) fn run_timers(&mut self, routing: &RoutingTable<'_>, strong: &Engine) -> Vec<Part> {
+        let (now, timing) = (routing.now, &self.timing);
         let (mut due, mut cancelled) = (Earliest::NONE, Vec::new());
         if self.due_at.is_none_or(|at| now < at) {
             return cancelled;
@@ -264,11 +269,15 @@ impl Router {
             let (Some(since), Some(routed)) = (pending.since, strong.routed(*client, now)) else {
                 continue;
             };
-            let relays =
-                pending.scatter.parts.iter().filter_map(|part| ways.relays.get(&part.shard));
+            let shard_links = pending
+                .scatter
+                .parts
+                .iter()
+                .filter_map(|part| routing.shard_links.get(&part.shard));
             let earliest = since.max(self.busy_at) + timing.request;
-            let deadline =
-                relays.map(|relay| relay.deadlines.of(since, timing)).fold(earliest, Instant::max);
+            let deadline = shard_links
+                .map(|shard_link| shard_link.deadlines.of(since, timing))
+                .fold(earliest, Instant::max);
             if pending.retry_at.take_if(|at| *at <= now).is_some() && self.stalled.remove(client) {
                 self.runnable.push_back(*client);
             }
@@ -281,12 +290,12 @@ impl Router {
             let (requests, parts) =
                 (&routed.batch.requests, std::mem::take(&mut pending.scatter.parts));
             for part in &parts {
-                if pending.scatter.on_unknown(part, requests) && part.shard == ways.me {
-                    self.doubted.insert(*client);
+                if pending.scatter.on_unknown(part, requests) && part.shard == routing.me {
+                    self.in_doubt.insert(*client);
                 }
             }
-            if !pending.scatter.give_up(requests, ways, false) && parts.is_empty() {
-                pending.scatter.give_up(requests, ways, true);
+            if !pending.scatter.give_up(requests, routing, false) && parts.is_empty() {
+                pending.scatter.give_up(requests, routing, true);
             }
             pending.since = Some(now);
             self.runnable.push_back(*client);
@@ -299,10 +308,10 @@ impl Router {
 
 /// Returns the `MOVED` error that sends a client of the cluster port to another shard. With `None` this node relays the
 /// request.
-fn moved(slot: Slot, ways: &Ways<'_>, reached: IpAddr) -> Option<String> {
-    let owner = Some(ways.owners.of(slot.0).shard).filter(|owner| *owner != ways.me)?;
+fn moved(slot: Slot, routing: &RoutingTable<'_>, reached: IpAddr) -> Option<String> {
+    let owner = Some(routing.owners.of(slot.0).shard).filter(|owner| *owner != routing.me)?;
     let owner = if flawed(Flaw::RedirectsToFirst) { ShardId::FIRST } else { owner };
-    let shard = ways.relays.get(&owner)?.for_clients()?;
+    let shard = routing.shard_links.get(&owner)?.for_clients()?;
     let contact = &shard.master()?.contact;
     Some(format!("MOVED {} {}:{}", slot.0, contact.host(reached), contact.address.port()))
 }

@@ -5,8 +5,8 @@
 //! So the requests for one slot take effect in order, even while that slot moves (S6).
 
 use super::{
-    joint::{Joint, Share, step},
-    ways::{Way, Ways, unreached},
+    routing_table::{Destination, RoutingTable, unreached},
+    split::{Share, SplitRequest, step},
 };
 use crate::strong::{Batch, Routed};
 use base::{
@@ -35,37 +35,36 @@ pub(super) struct Scatter {
 #[derive(Clone, Debug, Hash)]
 enum Item {
     Done(Vec<u8>),
-    Joint(Box<Joint>),
+    SplitRequest(Box<SplitRequest>),
     Open(Route),
 }
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(super) struct Part {
     pub(super) shard: ShardId,
-    /// The number that the relay assigns when it sends the part.
+    /// The number that the shard link assigns when it sends the part.
     pub(super) number: u64,
     /// Whether a client that caches the replies will get invalidations for them.
     pub(super) is_tracked: bool,
     /// The position of each request in the batch, with this shard's share if the request is split over several shards.
-    pieces: Vec<(usize, Option<Share>)>,
+    routed: Vec<(usize, Option<Share>)>,
 }
 
 /// The destination of a request, its position in the batch, and the share if the request is split.
-type Piece = (Way, usize, Option<Share>);
+type RoutedRequest = (Destination, usize, Option<Share>);
 
 impl Scatter {
     /// Takes as many of the first requests of the batch as can be sent together.
     pub(super) fn new(
         Routed { batch: Batch { requests, first, .. }, is_fenced, .. }: &Routed<'_>,
-        ways: &Ways<'_>,
+        routing: &RoutingTable<'_>,
     ) -> Self {
         let (slots, mut items) =
-            (ways.owners.slots(), VecDeque::with_capacity(requests.len() - first));
+            (routing.owners.slots(), VecDeque::with_capacity(requests.len() - first));
         for at in *first..requests.len() {
             let route = requests.route(at, slots);
             let is_alone = is_alone(route, &requests.context);
-            let is_own =
-                || !matches!(route, Route::Slot(slot) if ways.owners.of(slot.0).shard != ways.me);
+            let is_own = || !matches!(route, Route::Slot(slot) if routing.owners.of(slot.0).shard != routing.me);
             if at > *first && (is_alone || (*is_fenced && is_own())) {
                 break;
             }
@@ -73,9 +72,11 @@ impl Scatter {
                 Route::Every if requests.context.extent == Extent::Shard => {
                     Item::Open(Route::Anywhere)
                 }
-                Route::Every | Route::Split => {
-                    Item::Joint(Box::new(Joint::new(requests.called(at), requests.args(at), slots)))
-                }
+                Route::Every | Route::Split => Item::SplitRequest(Box::new(SplitRequest::new(
+                    requests.called(at),
+                    requests.args(at),
+                    slots,
+                ))),
                 _ => Item::Open(route),
             });
             if is_alone {
@@ -98,12 +99,12 @@ impl Scatter {
                     replies.push(&reply);
                     self.size = self.size.saturating_sub(reply.len());
                 }
-                Item::Joint(joint) => {
+                Item::SplitRequest(split) => {
                     let mut out = OutBuf::new();
                     let reply = &mut ReplyWriter::new(&mut out, requests.context.style);
-                    joint.write(requests.may_write(self.first), rng, reply);
+                    split.write(requests.may_write(self.first), rng, reply);
                     replies.push(out.pending());
-                    self.size = self.size.saturating_sub(joint.size);
+                    self.size = self.size.saturating_sub(split.size);
                 }
                 Item::Open(_) => {}
             }
@@ -138,28 +139,28 @@ impl Scatter {
     pub(super) fn next_round(
         &mut self,
         requests: &Requests,
-        ways: &Ways<'_>,
+        routing: &RoutingTable<'_>,
         size_max: usize,
     ) -> Vec<(Part, Requests)> {
         let mut parts = BTreeMap::<ShardId, (Part, Requests)>::new();
         let count = if self.size > size_max { 1 } else { self.items.len() };
-        for (way, at, share) in self.pieces(requests, ways, count) {
-            let shard = match way {
-                Way::Barred(_) => continue,
-                Way::Down(shard) => {
+        for (destination, at, share) in self.routed(requests, routing, count) {
+            let shard = match destination {
+                Destination::Waiting(_) => continue,
+                Destination::Down(shard) => {
                     self.fail(
                         (at, share.as_ref()),
-                        &ways.refusal(shard, requests.may_write(at)),
+                        &routing.refusal(shard, requests.may_write(at)),
                         requests,
                     );
                     continue;
                 }
-                Way::To(shard) => shard,
+                Destination::To(shard) => shard,
             };
             let new = || {
                 (
                     Part { shard, ..Part::default() },
-                    Requests::new(context(requests, share.as_ref(), shard == ways.me)),
+                    Requests::new(context(requests, share.as_ref(), shard == routing.me)),
                 )
             };
             let (part, sent) = parts.entry(shard).or_insert_with(new);
@@ -176,49 +177,56 @@ impl Scatter {
                     sent.count_subscriptions_as_writes();
                 }
             }
-            part.pieces.push((at, share));
+            part.routed.push((at, share));
         }
         parts.into_values().collect()
     }
 
     /// Returns the unanswered requests and shares among the first `count` items, with their destinations.
-    fn pieces(&self, requests: &Requests, ways: &Ways<'_>, count: usize) -> Vec<Piece> {
-        let mut pieces = Vec::with_capacity(count);
+    fn routed(
+        &self,
+        requests: &Requests,
+        routing: &RoutingTable<'_>,
+        count: usize,
+    ) -> Vec<RoutedRequest> {
+        let mut routed = Vec::with_capacity(count);
         for (item, at) in self.items.iter().zip(self.first..).take(count) {
             match item {
                 Item::Done(_) => {}
-                Item::Joint(joint) => match &joint.left {
-                    Share::Keys(keys) => {
-                        let mut shares = BTreeMap::<Way, Vec<usize>>::new();
-                        for place in keys {
-                            let slot = Slot::of(
-                                requests.args(at).get(*place).unwrap_or_default(),
-                                ways.owners.slots(),
-                            );
-                            shares.entry(ways.to_slot(slot.0)).or_default().push(*place);
+                Item::SplitRequest(split) => {
+                    match &split.left {
+                        Share::Keys(keys) => {
+                            let mut shares = BTreeMap::<Destination, Vec<usize>>::new();
+                            for place in keys {
+                                let slot = Slot::of(
+                                    requests.args(at).get(*place).unwrap_or_default(),
+                                    routing.owners.slots(),
+                                );
+                                shares.entry(routing.to_slot(slot.0)).or_default().push(*place);
+                            }
+                            routed.extend(shares.into_iter().map(|(destination, keys)| {
+                                (destination, at, Some(Share::Keys(keys)))
+                            }));
                         }
-                        pieces.extend(
-                            shares
-                                .into_iter()
-                                .map(|(way, keys)| (way, at, Some(Share::Keys(keys)))),
-                        );
+                        Share::Slots(slots) => {
+                            let shares = routing.to_slots(slots).into_iter();
+                            routed.extend(shares.map(|(destination, slots)| {
+                                (destination, at, Some(Share::Slots(slots)))
+                            }));
+                        }
                     }
-                    Share::Slots(slots) => {
-                        let shares = ways.to_slots(slots).into_iter();
-                        pieces.extend(
-                            shares.map(|(way, slots)| (way, at, Some(Share::Slots(slots)))),
-                        );
-                    }
-                },
-                Item::Open(Route::First) => pieces.push((ways.to_shard(ShardId::FIRST), at, None)),
-                Item::Open(Route::Slot(slot)) => pieces.push((ways.to_slot(slot.0), at, None)),
-                Item::Open(Route::Anywhere) if requests.needs_audience(at) => {
-                    pieces.push((ways.to_audience(), at, None))
                 }
-                Item::Open(_) => pieces.push((ways.to_any(), at, None)),
+                Item::Open(Route::First) => {
+                    routed.push((routing.to_shard(ShardId::FIRST), at, None))
+                }
+                Item::Open(Route::Slot(slot)) => routed.push((routing.to_slot(slot.0), at, None)),
+                Item::Open(Route::Anywhere) if requests.needs_audience(at) => {
+                    routed.push((routing.to_publisher(), at, None))
+                }
+                Item::Open(_) => routed.push((routing.to_any(), at, None)),
             }
         }
-        pieces
+        routed
     }
 
     pub(super) fn take_part(&mut self, shard: ShardId, number: u64) -> Option<Part> {
@@ -231,12 +239,12 @@ impl Scatter {
         let Lookups { hits, misses } = replies.lookups;
         self.lookups.hits = self.lookups.hits.saturating_add(hits);
         self.lookups.misses = self.lookups.misses.saturating_add(misses);
-        for ((at, share), reply) in part.pieces.iter().zip(0..replies.len()) {
+        for ((at, share), reply) in part.routed.iter().zip(0..replies.len()) {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
                 _ if flawed(Flaw::PassesRefused) && reply.is_empty() => {}
-                (Item::Joint(joint), Some(share)) => joint.on_reply(share, reply),
+                (Item::SplitRequest(split), Some(share)) => split.on_reply(share, reply),
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }
         }
@@ -245,35 +253,45 @@ impl Scatter {
     /// Fails the requests of a part whose outcome is unknown. Returns whether the part contains a write.
     pub(super) fn on_unknown(
         &mut self,
-        Part { shard, pieces, .. }: &Part,
+        Part { shard, routed, .. }: &Part,
         requests: &Requests,
     ) -> bool {
-        for (at, share) in pieces {
+        for (at, share) in routed {
             let why =
                 if requests.may_write(*at) { in_doubt(*shard) } else { unreached(*shard, false) };
             self.fail((*at, share.as_ref()), &why, requests);
         }
-        pieces.iter().any(|(at, _)| requests.may_write(*at))
+        routed.iter().any(|(at, _)| requests.may_write(*at))
     }
 
     /// Fails the requests whose shard is unavailable, after a timeout. With `all`, also fails those that reachable
     /// shards have kept refusing. Returns whether any were failed.
-    pub(super) fn give_up(&mut self, requests: &Requests, ways: &Ways<'_>, all: bool) -> bool {
-        let mut pieces = self.pieces(requests, ways, self.items.len());
-        pieces.retain(|(way, ..)| all || !matches!(way, Way::To(_)));
-        for (Way::Barred(shard) | Way::Down(shard) | Way::To(shard), at, share) in &pieces {
+    pub(super) fn give_up(
+        &mut self,
+        requests: &Requests,
+        routing: &RoutingTable<'_>,
+        all: bool,
+    ) -> bool {
+        let mut routed = self.routed(requests, routing, self.items.len());
+        routed.retain(|(destination, ..)| all || !matches!(destination, Destination::To(_)));
+        for (
+            Destination::Waiting(shard) | Destination::Down(shard) | Destination::To(shard),
+            at,
+            share,
+        ) in &routed
+        {
             self.fail(
                 (*at, share.as_ref()),
-                &ways.refusal(*shard, requests.may_write(*at)),
+                &routing.refusal(*shard, requests.may_write(*at)),
                 requests,
             );
         }
-        !pieces.is_empty()
+        !routed.is_empty()
     }
 
     fn fail(&mut self, (at, share): (usize, Option<&Share>), why: &str, requests: &Requests) {
         match (&mut self.items[at - self.first], share) {
-            (Item::Joint(joint), Some(share)) => joint.on_failed(share, why),
+            (Item::SplitRequest(split), Some(share)) => split.on_failed(share, why),
             (item, _) => *item = Item::Done(error(why, requests)),
         }
     }
@@ -282,7 +300,7 @@ impl Scatter {
 impl Part {
     /// Returns whether any request of the part may write, and whether any may read a key.
     pub(super) fn writes_and_reads(&self, requests: &Requests) -> (bool, bool) {
-        let all = || self.pieces.iter().map(|(at, _)| *at);
+        let all = || self.routed.iter().map(|(at, _)| *at);
         (
             all().any(|at| requests.may_write(at)),
             all().any(|at| !requests.called(at).is_about_messages),
@@ -294,7 +312,7 @@ impl Item {
     const fn is_done(&self) -> bool {
         match self {
             Self::Done(_) => true,
-            Self::Joint(joint) => joint.is_done(),
+            Self::SplitRequest(split) => split.is_done(),
             Self::Open(_) => false,
         }
     }

@@ -1,18 +1,16 @@
 //! The combined sharding state of a node, and the driver's access to the links between shards.
 
 use super::{
-    caches::Caches,
-    commons::Commons,
-    doors::Doors,
-    feeding::Feeding,
-    feeds::Feeds,
-    findings::Review,
-    guests::Guests,
+    catalog::CatalogSync,
+    cluster_ports::ClusterPorts,
     levels::Mail,
     message::{Reach, Role, State},
-    relays::Relays,
+    origins::Origins,
+    pubsub::{incoming::IncomingStreams, outgoing::OutgoingStreams, tracking::Caches},
     report::{Pace, Report},
+    rollback_state::Review,
     router::Router,
+    shard_links::ShardLinks,
     survey::Survey,
 };
 use crate::{
@@ -21,7 +19,7 @@ use crate::{
     cluster::{self, Topology},
     directory::{Directory, Mode},
     numbering::Proposal,
-    strong::{Engine, Guest, Obstacle, Replication},
+    strong::{Engine, Obstacle, OriginId, Replication},
 };
 use base::{
     limits::{Limits, Timing},
@@ -36,16 +34,16 @@ use std::{collections::VecDeque, sync::Arc};
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Shards {
     /// The name by which the nodes that this one dials know it.
-    pub(super) name: Guest,
+    pub(super) name: OriginId,
     pub(super) limits: Limits,
     pub(super) timing: Timing,
     pub(super) links: Table<End>,
-    pub(super) guests: Guests,
-    pub(super) commons: Commons,
-    pub(super) relays: Relays,
+    pub(super) origins: Origins,
+    pub(super) catalog_sync: CatalogSync,
+    pub(super) shard_links: ShardLinks,
     pub(super) router: Router,
-    pub(super) feeding: Feeding,
-    pub(super) feeds: Feeds,
+    pub(super) outgoing: OutgoingStreams,
+    pub(super) incoming: IncomingStreams,
     pub(super) caches: Caches,
     /// The last committed layout of this node's shard.
     pub(super) layout: Option<Arc<Layout>>,
@@ -64,25 +62,25 @@ pub(crate) struct Shards {
     pub(super) review: Review,
     /// Progress of the slot moves. `None` while no slot is left to move.
     pub(super) pace: Option<Pace>,
-    /// Dirty flag: whether a relay may have events or output.
-    pub(super) is_stirred: bool,
-    /// Whether something was received that may change the layout, and whether the list of relays must be updated.
-    pub(super) has_news: bool,
+    /// Dirty flag: whether a shard link may have events or output.
+    pub(super) is_dirty: bool,
+    /// Whether something was received that may change the layout, and whether the list of shard links must be updated.
+    pub(super) needs_update: bool,
     pub(super) needs_list: bool,
-    /// From this time on, a received state sets `has_news` even if only its counters have changed.
+    /// From this time on, a received state sets `needs_update` even if only its counters have changed.
     pub(super) review_at: Instant,
     /// The last time at which a node was busy.
     pub(super) busy_at: Instant,
     /// Whether a dialed node has reported in this turn that its shard is held up by a large request or a busy member.
-    pub(super) has_held_up_host: bool,
+    pub(super) has_held_up_shard: bool,
     pub(super) actions: VecDeque<Action>,
 }
 
-/// This node's end of a link: one that another node has dialed (`Guest`), or one dialed to a shard (`Relay`).
+/// This node's end of a link: one that it has accepted from another node, or one that it has dialed to a shard.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) enum End {
-    Guest(Guest),
-    Relay(ShardId),
+    Accepted(OriginId),
+    Dialed(ShardId),
 }
 
 /// The facts that the sharding code needs from the rest of the node.
@@ -113,9 +111,9 @@ pub(crate) struct Outlook<'a> {
 
 /// The sharding state that this node's subscribers and caching clients need.
 #[derive(Debug)]
-pub(crate) struct Abroad<'a> {
+pub(crate) struct OtherShards<'a> {
     pub(crate) me: ShardId,
-    pub(crate) feeds: &'a mut Feeds,
+    pub(crate) incoming: &'a mut IncomingStreams,
     pub(crate) caches: &'a mut Caches,
     pub(crate) owners: &'a Owners,
 }
@@ -151,15 +149,15 @@ impl Outlook<'_> {
         }
     }
 
-    fn doors(&self, strong: &Engine) -> Doors {
+    fn cluster_ports(&self, strong: &Engine) -> ClusterPorts {
         let Self { members, directory, .. } = self;
         let open = members
             .ids()
-            .filter(|member| directory.door(*member, Mode::Cluster, members).is_some());
+            .filter(|member| directory.client_port(*member, Mode::Cluster, members).is_some());
         let (reached, others): (Vec<_>, Vec<_>) = open
             .partition(|member| *member == members.me() || strong.connected().contains(*member));
         let contact = |member: &NodeId| directory.contact(*member, Mode::Cluster, members);
-        Doors {
+        ClusterPorts {
             id: members.cluster_id(),
             term: strong.raft().term().0,
             leader: strong.raft().leader(),
@@ -177,7 +175,7 @@ impl Outlook<'_> {
             role,
             committed: strong.applied().index,
             members: self.members.addresses().cloned().collect(),
-            doors: self.doors(strong),
+            cluster_ports: self.cluster_ports(strong),
             keys: self.keys,
             bytes: self.bytes,
             memory_max: self.memory_max,
@@ -192,16 +190,16 @@ impl Shards {
     /// `name` must be random, and different in each incarnation.
     pub(crate) fn new(name: u64, slots: u32, limits: Limits, timing: Timing) -> Self {
         Self {
-            name: Guest(name),
+            name: OriginId(name),
             limits,
             timing,
             links: Table::default(),
-            guests: Guests::default(),
-            commons: Commons::default(),
-            relays: Relays::default(),
+            origins: Origins::default(),
+            catalog_sync: CatalogSync::default(),
+            shard_links: ShardLinks::default(),
             router: Router::new(&limits, timing),
-            feeding: Feeding::default(),
-            feeds: Feeds::default(),
+            outgoing: OutgoingStreams::default(),
+            incoming: IncomingStreams::default(),
             caches: Caches::default(),
             layout: None,
             plan: None,
@@ -213,12 +211,12 @@ impl Shards {
             survey: Survey::default(),
             review: Review::default(),
             pace: None,
-            is_stirred: false,
-            has_news: false,
+            is_dirty: false,
+            needs_update: false,
             needs_list: false,
             review_at: Instant::ZERO,
             busy_at: Instant::ZERO,
-            has_held_up_host: false,
+            has_held_up_shard: false,
             actions: VecDeque::new(),
         }
     }
@@ -246,15 +244,15 @@ impl Shards {
     }
 
     fn report_on<'a>(&'a self, now: Instant, plan: &'a Plan, own: Option<&'a State>) -> Report<'a> {
-        let Self { owners, relays, pace, timing, .. } = self;
+        let Self { owners, shard_links, pace, timing, .. } = self;
         Report {
             now,
-            patience: timing.request,
+            timeout: timing.request,
             me: self.me(),
             plan,
             owners,
             level_owners: &self.level_owners,
-            relays,
+            shard_links,
             own,
             pace: *pace,
         }
@@ -266,13 +264,13 @@ impl Shards {
         let runs =
             |slots: &SlotSet| slots.ranges().iter().map(|run| run.start..=run.end - 1).collect();
         let mut own = SlotSet::of(0..self.owners.slots());
-        for (id, relay) in self.relays.iter().filter(|(id, _)| **id != self.me()) {
+        for (id, shard_link) in self.shard_links.iter().filter(|(id, _)| **id != self.me()) {
             let has_joined = self
                 .plan
                 .as_ref()
                 .and_then(|plan| plan.get(*id))
                 .is_some_and(|of| of.phase != Phase::Joining);
-            if let Some(shard) = relay.for_clients().filter(|_| has_joined) {
+            if let Some(shard) = shard_link.for_clients().filter(|_| has_joined) {
                 let slots = self.owners.slots_of(*id);
                 own = own.without(&slots);
                 topology.others.push(cluster::Shard { slots: runs(&slots), ..shard });
@@ -283,25 +281,30 @@ impl Shards {
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
-        due.now_if(self.is_stirred);
-        due.maybe(self.relays.due_at());
+        due.now_if(self.is_dirty);
+        due.maybe(self.shard_links.due_at());
         due.maybe(self.router.due_at);
-        due.maybe(self.feeds.due_at);
-        due.now_if(self.feeding.can_go_on(&self.guests));
-        due.maybe(self.guests.check_at);
-        due.maybe(self.commons.next_timer());
+        due.maybe(self.incoming.due_at);
+        due.now_if(self.outgoing.can_send_more(&self.origins));
+        due.maybe(self.origins.check_at);
+        due.maybe(self.catalog_sync.next_timer());
         due.get()
     }
 
-    pub(crate) fn for_listeners(&mut self) -> Abroad<'_> {
+    pub(crate) fn for_listeners(&mut self) -> OtherShards<'_> {
         let me = self.me();
-        Abroad { me, feeds: &mut self.feeds, caches: &mut self.caches, owners: &self.owners }
+        OtherShards {
+            me,
+            incoming: &mut self.incoming,
+            caches: &mut self.caches,
+            owners: &self.owners,
+        }
     }
 
     /// Drops the state of a client that has disconnected.
     pub(crate) fn forget_client(&mut self, client: LinkId) {
-        self.is_stirred |= !self.router.is_empty();
-        self.commons.branch.forget(client);
+        self.is_dirty |= !self.router.is_empty();
+        self.catalog_sync.client.forget(client);
         self.caches.forget(client);
         let parts = self.router.forget(client);
         self.cancel(parts);
@@ -321,15 +324,17 @@ impl Shards {
 
     /// Returns the address to dial for a shard.
     pub(crate) fn address(&self, shard: ShardId) -> Option<&MemberAddress> {
-        self.relays.get(&shard)?.search.current()
+        self.shard_links.get(&shard)?.search.current()
     }
 
     pub(super) fn link_mut(&mut self, id: LinkId) -> Option<&mut Link> {
         match self.links.get(id)? {
-            End::Guest(guest) => Some(&mut self.guests.get_mut(*guest)?.link),
-            End::Relay(shard) => {
-                self.relays.get_mut(shard).filter(|relay| relay.link() == Some(id))?.link_mut()
-            }
+            End::Accepted(origin) => Some(&mut self.origins.get_mut(*origin)?.link),
+            End::Dialed(shard) => self
+                .shard_links
+                .get_mut(shard)
+                .filter(|shard_link| shard_link.link() == Some(id))?
+                .link_mut(),
         }
     }
 
@@ -346,10 +351,10 @@ impl Shards {
     /// Whether to read from a link. A link that another node has dialed is paused while that node does not read its
     /// answers. A link that this node has dialed is always read.
     pub(crate) fn wants_read(&self, id: LinkId) -> bool {
-        let Some(End::Guest(guest)) = self.links.get(id) else { return true };
-        self.guests
-            .get(*guest)
-            .is_none_or(|visit| visit.link.unsent().len() < self.limits.requests_size_max)
+        let Some(End::Accepted(origin)) = self.links.get(id) else { return true };
+        self.origins
+            .get(*origin)
+            .is_none_or(|accepted| accepted.link.unsent().len() < self.limits.requests_size_max)
     }
 
     pub(crate) fn mark_dirty(&mut self, link: LinkId) {

@@ -18,10 +18,10 @@ net::messages! {
     /// One member's count of cross-slot requests. It contains no keys, because the resulting refusal is stored in the
     /// plan, which every user may read.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-    pub(super) struct Count {
+    pub(super) struct CrossSlotCount {
         member: NodeId,
         /// Identifies the survey: the ID of the last cluster that the plan lists as joining.
-        occasion: ShardId,
+        candidate_id: ShardId,
         requests: u64,
         /// The names of the commands, separated by spaces.
         commands: String as Utf8<NAMES_SIZE_MAX>,
@@ -32,11 +32,11 @@ net::messages! {
 pub(super) struct Survey {
     /// Whether a state has arrived from the first shard, whose leader may lack this node's count.
     pub(super) is_owed: bool,
-    told: BTreeMap<NodeId, Count>,
+    reported: BTreeMap<NodeId, CrossSlotCount>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Finding {
+pub(super) enum SurveyResult {
     Clear,
     /// Cross-slot requests were counted. The text says why no shard is added.
     Crossed(String),
@@ -44,17 +44,17 @@ pub(super) enum Finding {
 }
 
 /// Returns the ID of the joining cluster if the plan needs a survey, and otherwise `None`.
-pub(super) fn occasion(plan: &Plan) -> Option<ShardId> {
+pub(super) fn candidate_id(plan: &Plan) -> Option<ShardId> {
     let joining = plan.shards.last().map(|shard| shard.id).filter(|id| *id != ShardId::FIRST);
     joining.filter(|_| !plan.accepts_cross_slot && !plan.has_several())
 }
 
-impl Count {
-    pub(super) fn new(member: NodeId, occasion: ShardId, found: &Crossings) -> Self {
+impl CrossSlotCount {
+    pub(super) fn new(member: NodeId, candidate_id: ShardId, found: &Crossings) -> Self {
         let names = found.kinds().iter().take(NAMED_MAX).map(|kind| kind.command.to_uppercase());
         Self {
             member,
-            occasion,
+            candidate_id,
             requests: found.count(),
             commands: Vec::from_iter(names).join(" "),
         }
@@ -64,27 +64,27 @@ impl Count {
 impl Survey {
     /// Records a member's count. Only its first one is kept, because a cluster that is invited must not be refused
     /// afterwards.
-    pub(super) fn on_count(&mut self, count: Count) {
-        self.told.retain(|_, earlier| earlier.occasion >= count.occasion);
-        if self.told.len() < MEMBERS_MAX {
-            self.told.entry(count.member).or_insert(count);
+    pub(super) fn on_count(&mut self, count: CrossSlotCount) {
+        self.reported.retain(|_, earlier| earlier.candidate_id >= count.candidate_id);
+        if self.reported.len() < MEMBERS_MAX {
+            self.reported.entry(count.member).or_insert(count);
         }
     }
 
     /// Returns the result of the survey. `in_reach` are the members that must have reported.
-    pub(super) fn finding(&self, plan: &Plan, in_reach: Votes) -> Finding {
-        let Some(occasion) = occasion(plan) else { return Finding::Clear };
-        let told = || self.told.values().filter(|count| count.occasion == occasion);
-        if !told().map(|count| count.member).collect::<Votes>().includes(in_reach) {
-            return Finding::Incomplete;
+    pub(super) fn result(&self, plan: &Plan, in_reach: Votes) -> SurveyResult {
+        let Some(candidate_id) = candidate_id(plan) else { return SurveyResult::Clear };
+        let reported = || self.reported.values().filter(|count| count.candidate_id == candidate_id);
+        if !reported().map(|count| count.member).collect::<Votes>().includes(in_reach) {
+            return SurveyResult::Incomplete;
         }
-        let requests = told().map(|count| count.requests).fold(0, u64::saturating_add);
+        let requests = reported().map(|count| count.requests).fold(0, u64::saturating_add);
         let names: BTreeSet<_> =
-            told().flat_map(|count| count.commands.split_whitespace()).collect();
+            reported().flat_map(|count| count.commands.split_whitespace()).collect();
         let names = Vec::from_iter(names.into_iter().take(NAMED_MAX)).join(", ");
         match requests {
-            0 => Finding::Clear,
-            _ => Finding::Crossed(format!(
+            0 => SurveyResult::Clear,
+            _ => SurveyResult::Crossed(format!(
                 "requests that need several slots would fail, and the members have counted {requests} ({names}); \
                  SHARDS CROSSSLOT shows those of each member; to add it regardless, end SHARDS ADD with YES"
             )),

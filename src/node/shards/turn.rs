@@ -3,12 +3,12 @@
 use super::{
     message::{Answer, Question, State},
     planner::Planner,
-    relay::{Event, Relay},
-    router::{Reached, Round},
+    router::{LocalAddress, Round},
+    routing_table::Ways,
     scatter::Part,
+    shard_link::{LinkEvent, ShardLink},
     state::{Outlook, Shards},
-    survey::{self, Count},
-    ways::Ways,
+    survey::{self, CrossSlotCount},
 };
 use crate::{
     Action,
@@ -32,9 +32,9 @@ macro_rules! ways {
     ($shards:ident, $now:ident) => {
         Ways {
             now: $now,
-            patience: $shards.timing.request,
+            timeout: $shards.timing.request,
             owners: &$shards.owners,
-            relays: &$shards.relays,
+            shard_links: &$shards.shard_links,
             me: $shards.me(),
         }
     };
@@ -42,40 +42,42 @@ macro_rules! ways {
 
 /// Before the strong databases run.
 impl Shards {
-    /// Closes silent links, and passes the relays' events to the engine. Returns whether [`Shards::follow_news`] is
-    /// due.
+    /// Closes silent links, and passes the shard links' events to the engine. Returns whether [`Shards::update_layout`]
+    /// is due.
     pub(crate) fn take_inputs(
         &mut self,
         now: Instant,
         strong: &mut Engine,
         tables: &Tables,
     ) -> bool {
-        for guest in self.guests.silent(now, &self.timing) {
-            self.close_guest(guest, (strong, tables));
+        for origin in self.origins.silent(now, &self.timing) {
+            self.close_origin(origin, (strong, tables));
         }
-        if self.is_stirred {
+        if self.is_dirty {
             self.take_events(now, strong);
         }
-        self.needs_list |= self.has_news;
-        std::mem::take(&mut self.has_news) && strong.serving_term().is_some()
+        self.needs_list |= self.needs_update;
+        std::mem::take(&mut self.needs_update) && strong.serving_term().is_some()
     }
 
     /// Sends the leader this member's count of cross-slot requests, if a second shard is waiting for that.
-    pub(crate) fn tell_crossings(&mut self, me: NodeId, found: impl FnOnce() -> Crossings) {
+    pub(crate) fn send_crossings(&mut self, me: NodeId, found: impl FnOnce() -> Crossings) {
         if std::mem::take(&mut self.survey.is_owed)
             && self.me() == ShardId::FIRST
-            && let Some(occasion) = self.plan.as_ref().and_then(survey::occasion)
-            && let Some(relay) =
-                self.relays.get_mut(&ShardId::FIRST).filter(|relay| relay.term().is_some())
+            && let Some(candidate_id) = self.plan.as_ref().and_then(survey::candidate_id)
+            && let Some(shard_link) = self
+                .shard_links
+                .get_mut(&ShardId::FIRST)
+                .filter(|shard_link| shard_link.term().is_some())
         {
-            relay.ask(&Question::Crossings(Count::new(me, occasion, &found())));
-            self.is_stirred = true;
+            shard_link.ask(&Question::Crossings(CrossSlotCount::new(me, candidate_id, &found())));
+            self.is_dirty = true;
         }
     }
 
     /// On a leader, logs the layout change that follows from received plans, states and invitations. `own` is the state
     /// of this node.
-    pub(crate) fn follow_news(
+    pub(crate) fn update_layout(
         &mut self,
         own: &State,
         numbering: Proposal,
@@ -86,7 +88,7 @@ impl Shards {
         let planner = Planner {
             now: turn.now.mono,
             was_busy_lately: turn.now.mono < self.busy_at + self.timing.request,
-            relays: &self.relays,
+            shard_links: &self.shard_links,
             own,
             survey: &self.survey,
             in_reach,
@@ -96,7 +98,7 @@ impl Shards {
         let may_join = |(_, plan): &(ShardId, Plan)| {
             own.keys == 0
                 && !own.role.lacks_users
-                && plan.roster.is_whole()
+                && plan.catalog.is_whole()
                 && plan.targets.slots() == slots
         };
         let joined = self
@@ -114,34 +116,38 @@ impl Shards {
                 to_renumber = planner.to_renumber(&layout.plan);
                 planner.next(&layout.plan)
             } else {
-                self.plan.clone().filter(|heard| heard.number > layout.plan.number)
+                self.plan.clone().filter(|received| received.number > layout.plan.number)
             };
             plan.map(|plan| Layout { plan, ..layout.clone() })
         });
         for id in to_renumber {
-            self.relays.entry(id).and_modify(|relay| relay.ask(&Question::Numbering(numbering)));
-            self.is_stirred = true;
+            self.shard_links
+                .entry(id)
+                .and_modify(|shard_link| shard_link.ask(&Question::Numbering(numbering)));
+            self.is_dirty = true;
         }
         for (id, plan) in invited.into_iter().filter_map(|id| Some((id, self.plan.clone()?))) {
-            self.relays.entry(id).and_modify(|relay| relay.ask(&Question::Invite { id, plan }));
-            self.is_stirred = true;
+            self.shard_links
+                .entry(id)
+                .and_modify(|shard_link| shard_link.ask(&Question::Invite { id, plan }));
+            self.is_dirty = true;
         }
     }
 
     fn take_events(&mut self, now: Instant, strong: &mut Engine) {
-        for (shard, event) in self.relays.take_events() {
+        for (shard, event) in self.shard_links.take_events() {
             match event {
-                Event::Close(link) => {
+                LinkEvent::Close(link) => {
                     self.actions.extend(self.links.remove(link).map(|_| Action::Close(link)))
                 }
-                Event::Dial => self.actions.push_back(Action::Dial(Target::Shard(shard))),
-                Event::Reach(is_in_reach) => {
+                LinkEvent::Dial => self.actions.push_back(Action::Dial(Target::Shard(shard))),
+                LinkEvent::Reach(is_in_reach) => {
                     strong.handle_shard_reachable(shard, is_in_reach);
-                    self.feeds.on_reach(shard);
+                    self.incoming.on_reach(shard);
                     self.caches.on_reach(shard, is_in_reach);
-                    self.router.on_news();
+                    self.router.retry_stalled();
                 }
-                Event::Said { client, number, said } => {
+                LinkEvent::Said { client, number, said } => {
                     let ways = &ways!(self, now);
                     self.router.on_response(ways, strong, client, shard, number, said);
                 }
@@ -156,7 +162,7 @@ impl Shards {
     pub(crate) fn end_turn(
         &mut self,
         now: Instant,
-        (outlook, reached): (Outlook<'_>, Reached<'_>),
+        (outlook, reached): (Outlook<'_>, LocalAddress<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
@@ -167,71 +173,76 @@ impl Shards {
             self.owners.merge(&layout.holding.owners);
             self.level_owners.merge(&layout.holding.levels.owners);
             self.on_plan(now, &layout.plan);
-            self.router.on_news();
-            (self.is_stirred, self.has_news, self.review.is_due) = (true, true, true);
+            self.router.retry_stalled();
+            (self.is_dirty, self.needs_update, self.review.is_due) = (true, true, true);
         }
-        self.feeding.run((now, &self.timing), strong, &mut self.guests);
-        self.is_stirred |= self.feeds.is_due(now, strong.subscriptions());
-        self.is_stirred |= self.caches.is_due(outlook.trackers);
+        self.outgoing.run((now, &self.timing), strong, &mut self.origins);
+        self.is_dirty |= self.incoming.is_due(now, strong.subscriptions());
+        self.is_dirty |= self.caches.is_due(outlook.trackers);
         if !strong.events().is_wanted() {
-            self.feeds.drop_messages(strong.subscriptions());
+            self.incoming.drop_messages(strong.subscriptions());
         }
-        self.answer_guests(outlook, strong);
+        self.answer_origins(outlook, strong);
         while let Some((shard, transfer)) = strong.poll_transfer() {
-            if let Some((term, relay)) =
-                self.relays.get_mut(&shard).and_then(|relay| Some((relay.term()?, relay)))
+            if let Some((term, shard_link)) = self
+                .shard_links
+                .get_mut(&shard)
+                .and_then(|shard_link| Some((shard_link.term()?, shard_link)))
             {
-                relay.ask(&Question::Transfer { term, transfer });
-                self.is_stirred = true;
+                shard_link.ask(&Question::Transfer { term, transfer });
+                self.is_dirty = true;
             }
         }
-        let is_due =
-            [self.relays.due_at(), self.router.due_at].into_iter().flatten().any(|due| due <= now);
-        if std::mem::take(&mut self.is_stirred) || is_due || strong.has_routed() {
-            self.run_relays(now, (outlook, reached), strong, rng);
+        let is_due = [self.shard_links.due_at(), self.router.due_at]
+            .into_iter()
+            .flatten()
+            .any(|due| due <= now);
+        if std::mem::take(&mut self.is_dirty) || is_due || strong.has_routed() {
+            self.run_shard_links(now, (outlook, reached), strong, rng);
         }
     }
 
-    fn answer_guests(&mut self, outlook: Outlook<'_>, strong: &mut Engine) {
-        while let Some((guest, number, said)) = strong.poll_response() {
-            self.guests.say(guest, &Answer::Said(number, said));
+    fn answer_origins(&mut self, outlook: Outlook<'_>, strong: &mut Engine) {
+        while let Some((origin, number, said)) = strong.poll_response() {
+            self.origins.send(origin, &Answer::Said(number, said));
         }
-        self.guests
-            .tell(outlook.role(strong), self.layout.as_ref(), |role| outlook.state(role, strong));
+        self.origins.send_updates(outlook.role(strong), self.layout.as_ref(), |role| {
+            outlook.state(role, strong)
+        });
         if let Some(span) = strong.poll_announced_silence() {
-            self.guests.say_to_all(&Answer::Busy(span));
+            self.origins.send_to_all(&Answer::Busy(span));
         }
-        self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));
+        self.origins.written.drain(..).for_each(|link| self.links.mark_dirty(link));
     }
 
-    fn run_relays(
+    fn run_shard_links(
         &mut self,
         now: Instant,
-        (outlook, reached): (Outlook<'_>, Reached<'_>),
+        (outlook, reached): (Outlook<'_>, LocalAddress<'_>),
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
         if std::mem::take(&mut self.needs_list)
-            || self.has_news
-            || (self.relays.is_empty() && strong.has_routed())
+            || self.needs_update
+            || (self.shard_links.is_empty() && strong.has_routed())
         {
-            self.list_relays(now, outlook, strong);
+            self.list_shard_links(now, outlook, strong);
         }
-        self.relays.run_timers(now, &self.timing);
+        self.shard_links.run_timers(now, &self.timing);
         self.take_events(now, strong);
-        self.feeds.run((now, &self.timing), &mut self.relays, strong.subscriptions_mut());
-        self.caches.run(self.me(), &mut self.relays, outlook.trackers);
+        self.incoming.run((now, &self.timing), &mut self.shard_links, strong.subscriptions_mut());
+        self.caches.run(self.me(), &mut self.shard_links, outlook.trackers);
         self.run_router(now, reached, outlook.trackers, strong, rng);
-        // Run the timers again, because a relay with pending requests pings more often.
-        self.relays.run_timers(now, &self.timing);
-        self.relays.end_turn(|link| self.links.mark_dirty(link));
+        // Run the timers again, because a shard link with pending requests pings more often.
+        self.shard_links.run_timers(now, &self.timing);
+        self.shard_links.end_turn(|link| self.links.mark_dirty(link));
     }
 
     /// Sends the rounds that can start, and ends the attempts that have replies.
     fn run_router(
         &mut self,
         now: Instant,
-        reached: Reached<'_>,
+        reached: LocalAddress<'_>,
         trackers: &Trackers,
         strong: &mut Engine,
         rng: &mut Rng,
@@ -249,14 +260,16 @@ impl Shards {
                     };
                     let has_reader = routed.batch.requests.context.reader.is_some();
                     for (mut part, mut requests) in parts {
-                        let Some(relay) = self.relays.get_mut(&part.shard) else { continue };
-                        let to = (part.shard, part.shard == me, &mut *relay);
+                        let Some(shard_link) = self.shard_links.get_mut(&part.shard) else {
+                            continue;
+                        };
+                        let to = (part.shard, part.shard == me, &mut *shard_link);
                         part.is_tracked = self.caches.before_send(
                             (client, trackers),
                             to,
                             (&mut requests, has_reader),
                         );
-                        if let Some(number) = relay.send(client, &requests, routed.wait) {
+                        if let Some(number) = shard_link.send(client, &requests, routed.wait) {
                             part.number = number;
                             self.router.on_sent(client, part);
                         }
@@ -264,9 +277,9 @@ impl Shards {
                     self.router.end_round(now, strong, client, rng);
                 }
                 Round::Unblock(shard, number) => {
-                    self.relays
+                    self.shard_links
                         .entry(shard)
-                        .and_modify(|relay| relay.ask(&Question::EndWait { number }));
+                        .and_modify(|shard_link| shard_link.ask(&Question::EndWait { number }));
                 }
             }
         }
@@ -275,31 +288,34 @@ impl Shards {
     /// Cancels parts whose replies are not needed. They may still take effect.
     pub(super) fn cancel(&mut self, parts: Vec<Part>) {
         for part in parts {
-            self.relays.entry(part.shard).and_modify(|relay| relay.cancel(part.number));
+            self.shard_links
+                .entry(part.shard)
+                .and_modify(|shard_link| shard_link.cancel(part.number));
         }
     }
 
-    /// Keeps one relay for each shard of the plan, unless the first shard is alone and nothing is left to relay.
-    fn list_relays(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
+    /// Keeps one shard link for each shard of the plan, unless the first shard is alone and nothing is left to relay.
+    fn list_shard_links(&mut self, now: Instant, outlook: Outlook<'_>, strong: &Engine) {
         let has_routed = strong.has_routed();
         let (me, Some(plan)) = (self.me(), &self.plan) else { return };
-        self.feeds.list(me, (plan, &self.owners), strong.subscriptions());
+        self.incoming.list(me, (plan, &self.owners), strong.subscriptions());
         let is_needed =
             plan.shards.len() > 1 || me != ShardId::FIRST || has_routed || !self.router.is_empty();
         for shard in plan.shards.iter().filter(|_| is_needed) {
-            let relay = self.relays.entry(shard.id).or_insert_with(|| Relay::new(now));
+            let shard_link =
+                self.shard_links.entry(shard.id).or_insert_with(|| ShardLink::new(now));
             if shard.id == me {
-                relay.list(now, &Vec::from_iter(outlook.members.addresses().cloned()));
+                shard_link.list(now, &Vec::from_iter(outlook.members.addresses().cloned()));
             } else {
-                relay.list(now, &shard.members);
+                shard_link.list(now, &shard.members);
             }
         }
-        self.relays.retain(|shard, relay| {
+        self.shard_links.retain(|shard, shard_link| {
             let stays = (is_needed && plan.get(*shard).is_some())
-                || !relay.is_idle()
-                || self.feeds.needs(*shard);
-            // A retired relay is removed once its last events are taken.
-            let is_retiring = !stays && relay.retire(now);
+                || !shard_link.is_idle()
+                || self.incoming.needs(*shard);
+            // A retired shard link is removed once its last events are taken.
+            let is_retiring = !stays && shard_link.retire(now);
             self.needs_list |= is_retiring;
             stays || is_retiring
         });

@@ -114,7 +114,7 @@ fn answer(session: &mut Session, running: usize, log: &mut RaftLog, tables: &mut
 /// password hashes.
 fn without_users(layout: &Layout) -> Layout {
     let mut shown = layout.clone();
-    shown.plan.roster = Arc::default();
+    shown.plan.catalog = Arc::default();
     shown
 }
 

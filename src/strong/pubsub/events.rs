@@ -102,7 +102,7 @@ impl<'a> CommittedEvent<'a> {
                 Some(Self::Relayed(client.filter(|of| is_own(of.0)).map(|(_, reader)| reader)))
             }
             Listening::Subscribes(name) => match Place::decode(name) {
-                Some(at) => is_own(at.guest).then_some(Self::Subscribes(LinkId(at.link), name)),
+                Some(at) => is_own(at.origin).then_some(Self::Subscribes(LinkId(at.link), name)),
                 None => Some(Self::Subscribes(link(Fields::of(name).u64()?)?, name)),
             },
         }

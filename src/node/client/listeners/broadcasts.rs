@@ -12,14 +12,14 @@ use std::collections::BTreeMap;
 pub(super) struct Broadcasts {
     /// For each client, the sequence number of its last change of prefixes that was answered, or 0.
     answered: BTreeMap<LinkId, u64>,
-    open: BTreeMap<LinkId, Open>,
+    open: BTreeMap<LinkId, PendingPrefixes>,
     /// When to send the next invalidation of all keys to the clients whose prefixes a reachable leader has not
     /// confirmed.
     warns_at: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, Hash)]
-struct Open {
+struct PendingPrefixes {
     ticket: Ticket,
     number: u64,
     /// The deadline for the leaders to confirm. `None` until the other shards are asked.
@@ -36,7 +36,9 @@ impl Broadcasts {
     pub(super) fn add(&mut self, link: LinkId, number: u64, ticket: Option<Ticket>) {
         let answered = self.answered.entry(link).or_default();
         match ticket {
-            Some(ticket) => _ = self.open.insert(link, Open { ticket, number, until: None }),
+            Some(ticket) => {
+                _ = self.open.insert(link, PendingPrefixes { ticket, number, until: None })
+            }
             None => *answered = number,
         }
     }
@@ -77,7 +79,7 @@ impl Broadcasts {
         }
         let confirmed = confirmed();
         let warned = Vec::from_iter(self.after(confirmed).filter(|_| warns));
-        let is_over = |_: &LinkId, open: &mut Open| {
+        let is_over = |_: &LinkId, open: &mut PendingPrefixes| {
             open.number <= confirmed || *open.until.get_or_insert(later) <= now
         };
         let over = self.open.extract_if(.., is_over).map(|(link, open)| {

@@ -10,8 +10,8 @@ use data::{messages::Events, store::Store};
 pub(in crate::client) const KEY: &[u8] = b"\0events ";
 
 pub(in crate::client) fn current(accounts: &Accounts, store: &Store) -> Events {
-    let letters = match accounts.roster() {
-        Some(roster) => roster.value(KEY),
+    let letters = match accounts.catalog() {
+        Some(catalog) => catalog.value(KEY),
         None => store.get(Db::USERS, KEY).and_then(|record| record.value),
     };
     letters.and_then(Events::parse).unwrap_or_default()

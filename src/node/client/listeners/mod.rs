@@ -29,7 +29,7 @@ use super::{connections::Connections, copies::Copies, state::Caller};
 use crate::{
     LinkId,
     conn::{Done, Ticket, Tracking},
-    shards::{Abroad, Feeds},
+    shards::{IncomingStreams, OtherShards},
     strong::{Address, CommittedEvent, Engine},
 };
 use base::{
@@ -157,7 +157,7 @@ impl Listeners {
         copies: &mut Copies<'_>,
         table: &mut Connections,
         tracked_max: usize,
-        mut shards: Option<Abroad<'_>>,
+        mut shards: Option<OtherShards<'_>>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let has_gap = strong.events_mut().poll_gap() && !flawed(Flaw::SilentGap);
@@ -171,12 +171,12 @@ impl Listeners {
             self.gives_up_at =
                 self.gives_up_at.map(|at| if is_cut_off { Instant::FAR } else { at });
         }
-        if let Some(Abroad { me, feeds, caches, owners }) = &mut shards {
-            feeds.merge.has_gap |= has_gap && feeds.merge.is_on();
-            self.subscribers.watch_shards(now, (feeds, owners), strong, table);
+        if let Some(OtherShards { me, incoming, caches, owners }) = &mut shards {
+            incoming.merge.has_gap |= has_gap && incoming.merge.is_on();
+            self.subscribers.watch_shards(now, (incoming, owners), strong, table);
             self.trackers.watch_shards((now.mono, copies.timing), (*me, caches), strong, table);
         }
-        self.hand_out(copies, table, shards.map(|shards| shards.feeds));
+        self.hand_out(copies, table, shards.map(|shards| shards.incoming));
         let is_due = self.subscribers.next_timer().is_some_and(|at| at <= now.mono);
         if is_due && copies.strong.is_progressing(now.mono) {
             self.subscribers.put_off(now.mono + copies.timing.request);
@@ -194,15 +194,15 @@ impl Listeners {
         &mut self,
         copies: &mut Copies<'_>,
         table: &mut Connections,
-        mut feeds: Option<&mut Feeds>,
+        mut incoming: Option<&mut IncomingStreams>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
         let ((news, own), mut messages) = (strong.poll_events(), Vec::<Message<'_>>::new());
         let (mut is_flushing, mut relayed) = (false, None);
-        let me = feeds.as_ref().map_or(ShardId::FIRST, |feeds| feeds.me);
+        let me = incoming.as_ref().map_or(ShardId::FIRST, |incoming| incoming.me);
         let until = deadline(now, strong, copies.timing);
         for item in news.items(own) {
-            if feeds.as_mut().is_some_and(|feeds| remote::merge_own(item, feeds)) {
+            if incoming.as_mut().is_some_and(|incoming| remote::merge_own(item, incoming)) {
                 continue;
             }
             match item {
@@ -244,7 +244,9 @@ impl Listeners {
             messages.sort_by_key(|message| message.channel);
         }
         self.subscribers.deliver(now, (me, me), &messages, strong.subscriptions_mut(), table);
-        if let Some(Feeds { merge, me, .. }) = feeds.filter(|feeds| feeds.merge.is_on()) {
+        if let Some(IncomingStreams { merge, me, .. }) =
+            incoming.filter(|incoming| incoming.merge.is_on())
+        {
             merge.on_reached(*me, strong.applied().index);
             self.subscribers.hand_out_merged((now, until), (*me, merge), strong, table);
         }

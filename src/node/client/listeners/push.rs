@@ -11,12 +11,12 @@ use data::messages::{Message, Topic};
 const INVALIDATIONS: &[u8] = b"__redis__:invalidate";
 
 /// A push for many clients, encoded once for each reply style that any of them uses.
-pub(super) struct Copied<F> {
+pub(super) struct SharedPush<F> {
     write: F,
     by_style: [OutBuf; 3],
 }
 
-impl<F: Fn(&mut ReplyWriter<'_>)> Copied<F> {
+impl<F: Fn(&mut ReplyWriter<'_>)> SharedPush<F> {
     pub(super) fn new(write: F) -> Self {
         Self { write, by_style: Default::default() }
     }

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     client::connections::Connections,
-    shards::{Caches, Feeds, Lapse, Merge, Next, Outage},
+    shards::{Caches, Delivery, IncomingStreams, LostInvalidations, Merge, Outage},
     strong::{Address, CommittedEvent, Engine, Released, notes_in},
 };
 use base::{
@@ -31,18 +31,18 @@ impl Subscribers {
     pub(super) fn watch_shards(
         &mut self,
         now: Now,
-        (feeds, owners): (&mut Feeds, &Owners),
+        (incoming, owners): (&mut IncomingStreams, &Owners),
         strong: &mut Engine,
         table: &mut Connections,
     ) {
         let (counts, looks_at_all) =
-            (strong.subscriptions_mut(), std::mem::take(&mut feeds.outage.is_due));
-        if std::mem::take(&mut feeds.merge.has_gap) {
+            (strong.subscriptions_mut(), std::mem::take(&mut incoming.outage.is_due));
+        if std::mem::take(&mut incoming.merge.has_gap) {
             self.close_all_merged(now, counts, table);
         }
-        if !feeds.outage.lost.is_empty() {
+        if !incoming.outage.lost.is_empty() {
             let why = |names: &Topics<()>| {
-                let shard = missed_shard(names, &feeds.outage, owners)?;
+                let shard = missed_shard(names, &incoming.outage, owners)?;
                 Some(format!(
                     "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; \
                      the connection is closed"
@@ -66,8 +66,8 @@ impl Subscribers {
                 _ if std::mem::take(&mut merge.has_gap) => {
                     self.close_all_merged(now, strong.subscriptions_mut(), table)
                 }
-                Next::Confirm(number) => self.confirm(number, table),
-                Next::Deliver(shard, notes) => {
+                Delivery::Confirm(number) => self.confirm(number, table),
+                Delivery::Deliver(shard, notes) => {
                     self.hand_out_notes((now, until), (shard, me), &notes, strong, table)
                 }
             }
@@ -116,7 +116,7 @@ impl Trackers {
     ) {
         let mut unsure = BTreeSet::from_iter(strong.events_mut().take_relayed());
         unsure.retain(|_| !flawed(Flaw::TrustsRelayedReads));
-        for Lapse { clients, prefixes_after } in
+        for LostInvalidations { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
         {
             unsure.extend(clients.into_iter().chain(self.broadcasts.after(prefixes_after)));
@@ -124,20 +124,20 @@ impl Trackers {
         let (confirmed, warned) = self.broadcasts.run(time, || caches.confirmed(me));
         confirmed.into_iter().for_each(|caller| answer(caller, table));
         unsure.extend(warned);
-        unsure.into_iter().for_each(|link| self.tell(link, None, strong, table));
+        unsure.into_iter().for_each(|link| self.send_invalidation(link, None, strong, table));
     }
 }
 
 /// Passes an item of this node's own log to the merge of all shards' messages, if the item is for subscribers. Returns
 /// whether it was consumed.
-pub(super) fn merge_own(item: CommittedEvent<'_>, feeds: &mut Feeds) -> bool {
-    let Feeds { merge, me, .. } = feeds;
+pub(super) fn merge_own(item: CommittedEvent<'_>, incoming: &mut IncomingStreams) -> bool {
+    let IncomingStreams { merge, me, .. } = incoming;
     match item {
-        CommittedEvent::Succession(succession) => feeds.on_succession(feeds.me, succession),
+        CommittedEvent::Succession(succession) => incoming.on_succession(incoming.me, succession),
         _ if !merge.is_on() => return false,
         CommittedEvent::Released(released) => merge.on_released(*me, released),
-        CommittedEvent::Subscribes(_, name) => merge.on_place(*me, name),
-        CommittedEvent::Subscribed(number) => merge.on_heard(*me, number),
+        CommittedEvent::Subscribes(_, name) => merge.on_subscribe_marker(*me, name),
+        CommittedEvent::Subscribed(number) => merge.on_confirmed(*me, number),
         CommittedEvent::Message(message) => merge.on_message(*me, message),
         _ => return false,
     }

@@ -16,7 +16,7 @@ use smallvec::SmallVec;
 
 use super::{
     broadcasts::Broadcasts,
-    push::{self, Copied},
+    push::{self, SharedPush},
 };
 use crate::{
     LinkId,
@@ -75,13 +75,13 @@ pub(crate) struct Trackers {
 
 /// What the router needs to know of a client that tracks keys.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Way {
+pub(crate) struct ClientTracking {
     pub(crate) has_all_slots: bool,
     pub(crate) no_loop: bool,
     name: (u32, u64),
 }
 
-impl Way {
+impl ClientTracking {
     pub(crate) const fn reader(self, has_scripts: bool) -> messages::Reader {
         messages::Reader::new(self.name, has_scripts)
     }
@@ -107,7 +107,7 @@ struct Reader {
 
 /// Why a key is invalidated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Cause {
+enum InvalidationCause {
     /// The key has changed. `spared` is its author if that client has NOLOOP. Only a change in this node's own log has
     /// a version.
     Change {
@@ -255,7 +255,7 @@ impl Trackers {
         table: &mut Connections,
     ) {
         let spared = author.filter(|link| self.clients.get(link).is_some_and(|of| of.no_loop));
-        self.invalidate(key, Cause::Change { spared, version }, strong, table);
+        self.invalidate(key, InvalidationCause::Change { spared, version }, strong, table);
         let is_meant = |link: &&LinkId| {
             Some(**link) != spared && (version.is_some() || self.broadcasts.has(**link))
         };
@@ -270,7 +270,7 @@ impl Trackers {
     }
 
     pub(super) fn invalidate_all(&mut self, strong: &Engine, table: &mut Connections) {
-        self.clients.keys().for_each(|link| self.tell(*link, None, strong, table));
+        self.clients.keys().for_each(|link| self.send_invalidation(*link, None, strong, table));
         let is_open = |link: &LinkId| table.get(*link).is_some_and(|to| to.connection.has_open());
         if !self.clients.keys().any(is_open) {
             (self.keys, self.items, self.size) = Default::default();
@@ -280,7 +280,7 @@ impl Trackers {
     /// Sends this turn's invalidations to the clients with prefixes, and keeps the table of keys within its limits.
     pub(super) fn end_turn(&mut self, keys_max: usize, strong: &Engine, table: &mut Connections) {
         for ((link, _), keys) in std::mem::take(&mut self.changed) {
-            self.tell(
+            self.send_invalidation(
                 link,
                 Some(&keys.iter().map(|key| &**key).collect::<Vec<_>>()),
                 strong,
@@ -290,16 +290,22 @@ impl Trackers {
         while (self.size > SIZE_MAX || (1..self.keys.len()).contains(&keys_max))
             && let Some(key) = self.keys.keys().next().cloned()
         {
-            self.invalidate(&key, Cause::NoRoom, strong, table);
+            self.invalidate(&key, InvalidationCause::NoRoom, strong, table);
         }
     }
 
     /// Sends an invalidation to the readers of a key. After a change, the key stays tracked for readers that have open
     /// requests or get no invalidation.
-    fn invalidate(&mut self, key: &[u8], cause: Cause, strong: &Engine, table: &mut Connections) {
+    fn invalidate(
+        &mut self,
+        key: &[u8],
+        cause: InvalidationCause,
+        strong: &Engine,
+        table: &mut Connections,
+    ) {
         let (spared, change) = match cause {
-            Cause::Change { spared, version } => (spared, version),
-            Cause::NoRoom => (None, None),
+            InvalidationCause::Change { spared, version } => (spared, version),
+            InvalidationCause::NoRoom => (None, None),
         };
         let Some((key, mut readers)) = self.keys.remove_entry(key) else { return };
         let before = readers.len();
@@ -308,11 +314,11 @@ impl Trackers {
             let knows = Some(*link) == spared
                 || since.zip(change).is_some_and(|(since, at)| strong.shows(*link, since, at));
             if tracks && !knows {
-                self.tell(*link, Some(&[&key]), strong, table);
+                self.send_invalidation(*link, Some(&[&key]), strong, table);
             }
             let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
             let stays = is_open || (knows && !flawed(Flaw::ForgetsTheSpared));
-            tracks && stays && cause != Cause::NoRoom
+            tracks && stays && cause != InvalidationCause::NoRoom
         });
         let gone = before - readers.len();
         (self.items, self.size) = (self.items - gone, self.size - gone * (key.len() + ITEM_COST));
@@ -322,14 +328,14 @@ impl Trackers {
     }
 
     /// Sends a client an invalidation of `keys`, or of all keys if that is `None`.
-    pub(super) fn tell(
+    pub(super) fn send_invalidation(
         &self,
         link: LinkId,
         keys: Option<&[&[u8]]>,
         strong: &Engine,
         table: &mut Connections,
     ) {
-        let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| push::invalidation(keys, to));
+        let mut copied = SharedPush::new(|to: &mut ReplyWriter<'_>| push::invalidation(keys, to));
         let (to, id) = match self.clients.get(&link) {
             Some(Tracker { target: Some((to, id)), .. }) => (*to, Some(*id)),
             Some(_) => (link, None),
@@ -366,10 +372,10 @@ impl Trackers {
     }
 
     #[inline]
-    pub(crate) fn way_of(&self, link: LinkId) -> Option<Way> {
+    pub(crate) fn tracking_of(&self, link: LinkId) -> Option<ClientTracking> {
         let Tracker { number, no_loop, .. } = *self.clients.get(&link)?;
         let has_all_slots = self.of_all_slots.contains(&link);
-        Some(Way { has_all_slots, no_loop, name: (link.0, number) })
+        Some(ClientTracking { has_all_slots, no_loop, name: (link.0, number) })
     }
 
     /// Returns the link of the client that `reader` identifies, or `None` if that client has stopped tracking.
@@ -408,7 +414,7 @@ impl Trackers {
                 let author = author.and_then(|reader| self.link_of(reader));
                 self.on_key((db, key), (author, None), strong, table);
             }
-            Notice::Dropped(key) => self.invalidate(key, Cause::NoRoom, strong, table),
+            Notice::Dropped(key) => self.invalidate(key, InvalidationCause::NoRoom, strong, table),
             Notice::Read(reader, key) => {
                 self.link_of(reader).into_iter().for_each(|link| self.track(link, key, None))
             }
@@ -431,7 +437,7 @@ fn on_broken_redirect(connection: &mut Connection, id: u64) {
     connection.change_pushes(|own| own.tracking.iter_mut().for_each(|of| of.is_broken = true));
     let style = connection.push_style();
     if style != Style::Resp {
-        let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| push::broken_redirect(id, to));
+        let mut copied = SharedPush::new(|to: &mut ReplyWriter<'_>| push::broken_redirect(id, to));
         connection.push_last(copied.in_style(style));
     }
 }

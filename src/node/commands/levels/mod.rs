@@ -151,7 +151,7 @@ fn ask_all_shards(call: &mut Call<'_>, command: Command<'_>, style: Style) -> Do
         other => unreachable!("{other:?} is not about all keys"),
     };
     let origin = ReplyTo::Client { link, ticket };
-    levels.submit_whole(call.now.mono, (link, origin), db, whole.only_for(viewer, db));
+    levels.submit_keyspace_request(call.now.mono, (link, origin), db, whole.only_for(viewer, db));
     Done::Alone(0)
 }
 
@@ -197,7 +197,7 @@ fn records(call: &mut Call<'_>, at: [u64; 3], reply: Reply<'_, '_>) -> Done {
         Refusal::of(&node.cluster, "this node does not vote").reply(true).write(reply);
         return Done::Now(None);
     }
-    records::write((&node.replica.store, node.replica.horizon_told(db)), db, at, reply);
+    records::write((&node.replica.store, node.replica.reported_horizon(db)), db, at, reply);
     after_log(call)
 }
 

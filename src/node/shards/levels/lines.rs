@@ -3,50 +3,53 @@
 
 use super::message::{Answer, Question};
 use crate::{
-    shards::{Shards, message, ways::excuse},
-    strong::Guest,
+    shards::{Shards, message, routing_table::rollback_cause},
+    strong::OriginId,
 };
 use base::{shards::ShardId, time::Instant};
 
 impl Shards {
     /// Returns the line to a shard, whichever member it leads to.
     pub(super) fn line(&self, shard: ShardId) -> Option<u64> {
-        self.relays.get(&shard)?.line()
+        self.shard_links.get(&shard)?.line()
     }
 
     /// Like `line`, but returns `None` if the link is about to be closed in the search for a leader.
     pub(super) fn lasting_line(&self, now: Instant, shard: ShardId) -> Option<u64> {
-        self.relays.get(&shard).filter(|relay| relay.lasts(now + self.timing.heartbeat))?.line()
+        self.shard_links
+            .get(&shard)
+            .filter(|shard_link| shard_link.lasts(now + self.timing.heartbeat))?
+            .line()
     }
 
     /// Returns the line to a shard's leader, and that leader's term.
     pub(super) fn line_to_leader(&self, shard: ShardId) -> Option<(u64, raft::Term)> {
-        self.line(shard).zip(self.relays.get(&shard)?.term())
+        self.line(shard).zip(self.shard_links.get(&shard)?.term())
     }
 
     /// Whether a shard has reported that it is sending or receiving slots of databases 1 and 2.
     pub(super) fn is_moving_levels(&self, shard: ShardId) -> bool {
-        let told = self.relays.get(&shard).and_then(|relay| relay.holding.as_ref());
+        let told = self.shard_links.get(&shard).and_then(|shard_link| shard_link.holding.as_ref());
         told.is_some_and(|(_, holding)| holding.levels.moving.is_some())
     }
 
     /// Returns why a shard serves no slots, if it has been rolled back to older data.
-    pub(super) fn excuse(&self, now: Instant, shard: ShardId) -> Option<String> {
-        excuse(now, &self.relays, shard).map(|cause| cause + ", see SHARDS")
+    pub(super) fn rollback_cause(&self, now: Instant, shard: ShardId) -> Option<String> {
+        rollback_cause(now, &self.shard_links, shard).map(|cause| cause + ", see SHARDS")
     }
 
     pub(super) fn ask_levels(&mut self, shard: ShardId, question: Question) {
-        if let Some(relay) = self.relays.get_mut(&shard) {
+        if let Some(shard_link) = self.shard_links.get_mut(&shard) {
             if matches!(question, Question::Part(_)) {
-                relay.on_part_sent();
+                shard_link.on_part_sent();
             }
-            relay.ask(&message::Question::Levels(question));
-            relay.link().into_iter().for_each(|link| self.links.mark_dirty(link));
+            shard_link.ask(&message::Question::Levels(question));
+            shard_link.link().into_iter().for_each(|link| self.links.mark_dirty(link));
         }
     }
 
-    pub(super) fn answer_levels(&mut self, guest: Guest, answer: Answer) {
-        self.guests.say(guest, &message::Answer::Levels(answer));
-        self.guests.written.drain(..).for_each(|link| self.links.mark_dirty(link));
+    pub(super) fn answer_levels(&mut self, origin: OriginId, answer: Answer) {
+        self.origins.send(origin, &message::Answer::Levels(answer));
+        self.origins.written.drain(..).for_each(|link| self.links.mark_dirty(link));
     }
 }

@@ -1,6 +1,6 @@
 //! Messages between shards about databases 1 and 2.
 
-use crate::strong::{Guest, Obstacle};
+use crate::strong::{Obstacle, OriginId};
 use base::{
     proto::{Style, reply::error_code},
     record::{Db, NodeId, VALUE_SIZE_MAX},
@@ -15,7 +15,7 @@ use std::borrow::Cow;
 pub(super) const TASKS_MAX: usize = 256;
 
 net::messages! {
-    /// A message from the node that dialed the link (the guest).
+    /// A message from the node that dialed the link (the origin).
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(in crate::shards) enum Question {
         /// A step of the move attempt with this ID.
@@ -28,7 +28,7 @@ net::messages! {
         0 Part(part: Part),
     }
 
-    /// A message from the node that accepted the link (the host).
+    /// A message from the serving node, which has accepted the link.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(in crate::shards) enum Answer {
         Move(id: u64, progress: Progress) = {
@@ -36,14 +36,14 @@ net::messages! {
             2 (id) => Answer::Move(id, Progress::Ready),
             3 (id, reason) => Answer::Move(id, Progress::Refused(reason)),
         },
-        0 Part(back: Back),
+        0 Part(back: PartResult),
     }
 
     /// A batch of tasks of one client, in order.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(in crate::shards) struct Part {
         pub(super) number: u64,
-        /// Deadline by the host's clock. After it none of the tasks gets a version.
+        /// Deadline by the serving node's clock. After it none of the tasks gets a version.
         pub(super) until: Instant,
         /// New versions must be above this reading of that shard's hybrid clocks.
         pub(super) clock: u64,
@@ -52,9 +52,9 @@ net::messages! {
 
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
     pub(super) enum Task {
-        /// Counts the keys in as many of these slots as the host chooses.
+        /// Counts the keys in as many of these slots as the serving node chooses.
         1 Count(slots: SlotSet),
-        /// Flushes the whole database, if the host serves one of these slots.
+        /// Flushes the whole database, if the serving node serves one of these slots.
         2 Flush(slots: SlotSet),
         0 Op(op: KeptOp as Operation),
         /// Scans one page, which stops before slot `end`.
@@ -63,9 +63,9 @@ net::messages! {
 
     /// The answer to a part.
     #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-    pub(in crate::shards) struct Back {
+    pub(in crate::shards) struct PartResult {
         pub(super) number: u64,
-        /// The host's monotonic time, and its hybrid clock.
+        /// The serving node's monotonic time, and its hybrid clock.
         pub(super) now: Instant,
         pub(super) clock: u64,
         /// The outcomes of the first tasks. The remaining ones exceeded the size limit, and were not started.
@@ -121,7 +121,7 @@ pub(in crate::shards) enum Progress {
 #[derive(Clone, Debug, Hash)]
 pub(in crate::shards) enum Mail {
     Answer(ShardId, Answer),
-    Question(Guest, Question),
+    Question(OriginId, Question),
 }
 
 /// A type of the crate `data`, within a task or an outcome.
@@ -260,7 +260,12 @@ mod tests {
             Outcome::Answer(op::Answer::Error("ERR no".into())),
         ];
         let samples = [
-            Answer::Part(Back { number: 1, now: Instant::from_micros(2), clock: 3, outcomes }),
+            Answer::Part(PartResult {
+                number: 1,
+                now: Instant::from_micros(2),
+                clock: 3,
+                outcomes,
+            }),
             Answer::Move(1, Progress::Taken(2)),
             Answer::Move(1, Progress::Ready),
             Answer::Move(1, Progress::Refused(Obstacle::Full)),

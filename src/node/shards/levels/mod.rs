@@ -6,35 +6,35 @@
 //! | module | what it owns |
 //! |---|---|
 //! | `gate` | which slots this node serves |
-//! | `bench` | nothing: it borrows the other parts of the node |
+//! | `context` | nothing: it borrows the other parts of the node |
 //! | `message` | the wire messages |
 //! | `lines` | access to the links between shards |
-//! | `errands` | the requests of this node's clients that are not executed at once |
-//! | `whole` | one such request on all keys |
-//! | `hosting` | the operations that this node executes for such requests, its own or those of other nodes |
+//! | `pending_requests` | the requests of this node's clients that are not executed at once |
+//! | `keyspace` | one such request on all keys |
+//! | `served_parts` | the operations that this node executes for such requests, its own or those of other nodes |
 //! | `walk` | an incremental scan of all records in some slots |
-//! | `witness` | the digest of moving slots that a member sends to its leader |
-//! | `shown` | the digests that the leader has received |
-//! | `giving`, `taking` | one attempt to move slots, at the sending and at the receiving leader |
+//! | `participant` | the digest of moving slots that a member sends to its leader |
+//! | `digests` | the digests that the leader has received |
+//! | `outgoing`, `incoming` | one attempt to move slots, at the sending and at the receiving leader |
 //! | `mover` | when a leader starts and ends attempts, and the deletion of leftover keys |
 //! | `state` | all of these together |
 
-mod bench;
-mod errands;
+mod context;
+mod digests;
 mod gate;
-mod giving;
-mod hosting;
+mod incoming;
+mod keyspace;
 mod lines;
 mod message;
 mod mover;
-mod shown;
+mod outgoing;
+mod participant;
+mod pending;
+mod serving;
 mod state;
-mod taking;
 mod walk;
-mod whole;
-mod witness;
 
-pub(crate) use bench::Bench;
+pub(crate) use context::LevelsContext;
+pub(crate) use keyspace::Whole;
 pub(super) use message::{Answer, Mail, Question};
 pub(crate) use state::Levels;
-pub(crate) use whole::Whole;

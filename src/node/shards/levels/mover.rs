@@ -4,15 +4,15 @@
 //! receiving shard waits to learn how it has ended.
 
 use super::{
-    bench::Bench,
+    context::LevelsContext,
+    digests::MemberDigests,
     gate::Gate,
-    giving::Giving,
+    incoming::IncomingMove,
     message::{Answer, Progress, Step},
-    shown::Shown,
-    taking::Taking,
+    outgoing::OutgoingMove,
     walk::{LEVELS, Walk},
 };
-use crate::strong::{Engine, Guest, Obstacle};
+use crate::strong::{Engine, Obstacle, OriginId};
 use base::{
     probe::{Flaw, flawed},
     record::Version,
@@ -40,7 +40,7 @@ const RECORDS_PER_MS: u64 = 500;
 pub(super) struct Mover {
     term: Option<Term>,
     attempt: Option<Attempt>,
-    shown: Shown,
+    shown: MemberDigests,
     /// The move that the committed layout had in the last turn.
     open: Option<Move>,
     /// No attempt starts before `rests_until`, and none to a shard in `spared` before the time given there.
@@ -66,14 +66,15 @@ pub(super) struct Mover {
 
 #[derive(Clone, Debug, Hash)]
 enum Attempt {
-    Giving(Giving),
-    Taking(Taking),
+    OutgoingMove(OutgoingMove),
+    IncomingMove(IncomingMove),
 }
 
 impl Attempt {
     const fn moving(&self) -> &Move {
         match self {
-            Self::Giving(Giving { moving, .. }) | Self::Taking(Taking { moving, .. }) => moving,
+            Self::OutgoingMove(OutgoingMove { moving, .. })
+            | Self::IncomingMove(IncomingMove { moving, .. }) => moving,
         }
     }
 }
@@ -82,49 +83,51 @@ impl Attempt {
 impl Mover {
     pub(super) fn on_step(
         &mut self,
-        bench: &mut Bench<'_>,
+        context: &mut LevelsContext<'_>,
         gate: &Gate,
-        (guest, name): (Guest, u64),
+        (origin, name): (OriginId, u64),
         step: Step,
     ) {
-        self.watch_flushes(bench);
+        self.watch_flushes(context);
         let open = gate.own().and_then(|(_, levels)| levels.moving.as_ref());
         let attempt = self.attempt.as_mut().filter(|attempt| attempt.moving().name() == name);
         match (step, attempt) {
-            (Step::Begin(moving), _) => match self.objection(bench, gate, &moving) {
+            (Step::Begin(moving), _) => match self.objection(context, gate, &moving) {
                 Some(why) => {
-                    bench.shards.answer_levels(guest, Answer::Move(name, Progress::Refused(why)))
+                    context.shards.answer_levels(origin, Answer::Move(name, Progress::Refused(why)))
                 }
                 None => {
                     let (now, moving) =
-                        (bench.ctx.now, Move { at_ms: bench.ctx.now.wall_ms, ..moving });
-                    self.begin(Attempt::Taking(Taking::new(now.mono, guest, moving)));
+                        (context.ctx.now, Move { at_ms: context.ctx.now.wall_ms, ..moving });
+                    self.begin(Attempt::IncomingMove(IncomingMove::new(now.mono, origin, moving)));
                 }
             },
-            (Step::Holds(member, digest), Some(_)) => self.shown.note(bench, member, digest),
-            (Step::Values(values), Some(Attempt::Taking(taking)))
-                if open == Some(&taking.moving) =>
+            (Step::Holds(member, digest), Some(_)) => self.shown.note(context, member, digest),
+            (Step::Values(values), Some(Attempt::IncomingMove(incoming)))
+                if open == Some(&incoming.moving) =>
             {
-                taking.on_values(bench, &values);
+                incoming.on_values(context, &values);
             }
-            (Step::End(size), Some(Attempt::Taking(taking))) => taking.on_end(bench, size),
+            (Step::End(size), Some(Attempt::IncomingMove(incoming))) => {
+                incoming.on_end(context, size)
+            }
             _ => {}
         }
     }
 
     pub(super) fn on_progress(&mut self, now: Instant, name: u64, progress: Progress) {
-        if let Some(Attempt::Giving(giving)) = &mut self.attempt
-            && giving.moving.name() == name
+        if let Some(Attempt::OutgoingMove(outgoing)) = &mut self.attempt
+            && outgoing.moving.name() == name
         {
-            giving.on_progress(now, progress);
+            outgoing.on_progress(now, progress);
         }
     }
 
     /// Restarts the attempt's timeout, because a node has been busy until `now`.
     pub(super) fn postpone(&mut self, now: Instant) {
         match &mut self.attempt {
-            Some(Attempt::Giving(giving)) => giving.postpone(now),
-            Some(Attempt::Taking(taking)) => taking.since = now,
+            Some(Attempt::OutgoingMove(outgoing)) => outgoing.postpone(now),
+            Some(Attempt::IncomingMove(incoming)) => incoming.since = now,
             None => {}
         }
     }
@@ -132,7 +135,7 @@ impl Mover {
     /// Returns why this shard can't accept these slots at the moment, or `None` if it can.
     fn objection(
         &self,
-        bench: &Bench<'_>,
+        context: &LevelsContext<'_>,
         gate: &Gate,
         Move { slots, to, .. }: &Move,
     ) -> Option<Obstacle> {
@@ -142,34 +145,34 @@ impl Mover {
         let is_known = |(_, owner): (_, Owner)| owner.shard == me || owner.epoch >= to.epoch;
         let is_busy = self.attempt.is_some() || levels.moving.is_some() || self.open.is_some();
         if is_busy
-            || bench.ctx.now.mono < self.flushed.1
+            || context.ctx.now.mono < self.flushed.1
             || levels.owners.within(slots).any(is_known)
         {
             Some(Obstacle::Disturbed)
         } else if to.shard != me || slots.end > levels.owners.slots() {
             Some(Obstacle::Misfit)
         } else {
-            (!has_all_members(bench)).then_some(Obstacle::Incomplete)
+            (!has_all_members(context)).then_some(Obstacle::Incomplete)
         }
     }
 
-    fn watch_flushes(&mut self, bench: &Bench<'_>) {
-        let last = LEVELS.map(|db| bench.ctx.replica.store.flushed(db));
+    fn watch_flushes(&mut self, context: &LevelsContext<'_>) {
+        let last = LEVELS.map(|db| context.ctx.replica.store.flushed(db));
         if self.flushed.0.replace(last).is_some_and(|before| before != last)
             && !flawed(Flaw::MovesBehindFlush)
         {
-            self.flushed.1 = bench.ctx.now.mono + Millis(bench.shards.timing.request.0 / 2);
+            self.flushed.1 = context.ctx.now.mono + Millis(context.shards.timing.request.0 / 2);
         }
     }
 
     /// Whether a flush has happened since the attempt started. A member accepts flushes until it knows that the move is
     /// committed.
-    fn is_flushed(&self, bench: &Bench<'_>) -> bool {
-        bench.ctx.now.mono < self.flushed.1 && !flawed(Flaw::FlushesMoving)
+    fn is_flushed(&self, context: &LevelsContext<'_>) -> bool {
+        context.ctx.now.mono < self.flushed.1 && !flawed(Flaw::FlushesMoving)
     }
 
     fn begin(&mut self, attempt: Attempt) {
-        (self.attempt, self.shown) = (Some(attempt), Shown::default());
+        (self.attempt, self.shown) = (Some(attempt), MemberDigests::default());
     }
 }
 
@@ -180,31 +183,31 @@ impl Mover {
     }
 
     /// Resets the state if the term has changed or the shard may serve nothing. Must be called first in a turn.
-    pub(super) fn follow(&mut self, bench: &Bench<'_>, has_news: bool) {
-        if self.is_outdated(bench.strong) || bench.strong.is_held() {
-            *self = Self { term: bench.strong.serving_term(), ..Self::default() };
+    pub(super) fn follow(&mut self, context: &LevelsContext<'_>, needs_update: bool) {
+        if self.is_outdated(context.strong) || context.strong.is_held() {
+            *self = Self { term: context.strong.serving_term(), ..Self::default() };
         }
-        self.is_settled &= !has_news;
+        self.is_settled &= !needs_update;
     }
 
     /// Advances the moves. Returns the slot ownership to log, and returns it again in each turn until it is committed.
-    pub(super) fn run(&mut self, bench: &mut Bench<'_>, gate: &Gate) -> Option<Levels> {
+    pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, gate: &Gate) -> Option<Levels> {
         self.due_at = None;
-        self.watch_flushes(bench);
+        self.watch_flushes(context);
         let layout = gate.layout.as_deref().filter(|_| self.term.is_some() && gate.is_fit)?;
         let levels = &layout.holding.levels;
         if self.open != levels.moving {
             let ended = std::mem::replace(&mut self.open, levels.moving.clone());
-            ended.into_iter().for_each(|ended| self.on_ended(bench.ctx.now.mono, &ended));
+            ended.into_iter().for_each(|ended| self.on_ended(context.ctx.now.mono, &ended));
         }
-        self.clear_leftovers(bench, layout);
+        self.clear_leftovers(context, layout);
         let next = match &levels.moving {
             Some(moving) => {
                 self.attempt.take_if(|attempt| attempt.moving() != moving);
                 let end = if moving.to.shard == layout.me {
-                    self.take(bench, moving).map(|is_own| is_own.then_some(moving.to))
+                    self.take(context, moving).map(|is_own| is_own.then_some(moving.to))
                 } else {
-                    self.give(bench, layout.me, moving).map(Some)
+                    self.give(context, layout.me, moving).map(Some)
                 };
                 end.map(|owner| {
                     let mut owners = levels.owners.clone();
@@ -213,62 +216,68 @@ impl Mover {
                 })
             }
             None => self
-                .next_move(bench, layout)
+                .next_move(context, layout)
                 .map(|moving| Levels { moving: Some(moving), ..levels.clone() }),
         };
         if next.is_some() || self.attempt.is_some() {
-            self.wake_at(bench.ctx.now.mono + LOOK);
+            self.wake_at(context.ctx.now.mono + LOOK);
         }
         next
     }
 
     /// Advances the receiving side of a move. Once the previous owner has committed the outcome, returns whether this
     /// shard owns the slots.
-    fn take(&mut self, bench: &mut Bench<'_>, moving: &Move) -> Option<bool> {
-        let heard = bench.shards.level_owners.of(moving.slots.start);
+    fn take(&mut self, context: &mut LevelsContext<'_>, moving: &Move) -> Option<bool> {
+        let heard = context.shards.level_owners.of(moving.slots.start);
         if heard.epoch >= moving.to.epoch {
             self.attempt = None;
             return Some(heard == moving.to);
         }
-        let is_flushed = self.is_flushed(bench);
-        if let Some(Attempt::Taking(taking)) = &mut self.attempt {
+        let is_flushed = self.is_flushed(context);
+        if let Some(Attempt::IncomingMove(incoming)) = &mut self.attempt {
             if is_flushed {
-                taking.give_up(bench);
+                incoming.give_up(context);
             }
-            taking.run(bench, &self.shown);
-            self.due_at =
-                (taking.is_clearing() && !bench.is_busy).then_some(Instant::ZERO).or(self.due_at);
+            incoming.run(context, &self.shown);
+            self.due_at = (incoming.is_clearing() && !context.is_busy)
+                .then_some(Instant::ZERO)
+                .or(self.due_at);
         }
         None
     }
 
     /// Advances the sending side of a move. Returns the owner in the new epoch, once that is decided.
-    fn give(&mut self, bench: &mut Bench<'_>, me: ShardId, moving: &Move) -> Option<Owner> {
-        let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(bench));
-        let Some(Attempt::Giving(giving)) = &mut self.attempt else {
+    fn give(
+        &mut self,
+        context: &mut LevelsContext<'_>,
+        me: ShardId,
+        moving: &Move,
+    ) -> Option<Owner> {
+        let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(context));
+        let Some(Attempt::OutgoingMove(outgoing)) = &mut self.attempt else {
             return Some(if flawed(Flaw::GivesUnready) { moving.to } else { kept });
         };
         if is_flushed {
-            giving.on_progress(bench.ctx.now.mono, Progress::Refused(Obstacle::Disturbed));
+            outgoing.on_progress(context.ctx.now.mono, Progress::Refused(Obstacle::Disturbed));
         }
-        let end = giving.run(bench, &self.shown);
-        self.due_at = giving.can_send(bench).then_some(Instant::ZERO).or(self.due_at);
+        let end = outgoing.run(context, &self.shown);
+        self.due_at = outgoing.can_send(context).then_some(Instant::ZERO).or(self.due_at);
         let Err(obstacle) = end? else {
             self.obstacle.take_if(|(shard, _)| *shard == moving.to.shard);
             return Some(moving.to);
         };
-        self.spare(bench, moving.to.shard, obstacle);
+        self.spare(context, moving.to.shard, obstacle);
         Some(kept)
     }
 
-    fn spare(&mut self, bench: &mut Bench<'_>, shard: ShardId, obstacle: Obstacle) {
+    fn spare(&mut self, context: &mut LevelsContext<'_>, shard: ShardId, obstacle: Obstacle) {
         // Randomize the pause, so that two shards whose attempts conflict don't retry at the same time.
         let pause = if obstacle == Obstacle::Disturbed {
-            Millis(REST.0 + bench.ctx.rng.below(4 * REST.0))
+            Millis(REST.0 + context.ctx.rng.below(4 * REST.0))
         } else {
             RETRY
         };
-        self.spared.insert(shard, bench.ctx.now.mono + pause);
+        self.spared.insert(shard, context.ctx.now.mono + pause);
         if obstacle != Obstacle::Disturbed
             && self.obstacle.replace((shard, obstacle)) != self.obstacle
         {
@@ -278,8 +287,8 @@ impl Mover {
 
     fn on_ended(&mut self, now: Instant, ended: &Move) {
         let sent = match self.attempt.take_if(|attempt| attempt.moving() == ended) {
-            Some(Attempt::Giving(giving)) => giving.sent,
-            Some(Attempt::Taking(_)) | None => 0,
+            Some(Attempt::OutgoingMove(outgoing)) => outgoing.sent,
+            Some(Attempt::IncomingMove(_)) | None => 0,
         };
         (self.rests_until, self.last_sent) = (now + REST, (now, sent));
         let Slots { start, end } = &ended.slots;
@@ -289,32 +298,32 @@ impl Mover {
     }
 
     /// Deletes the keys of slots that have moved away, or whose move to this shard has failed.
-    fn clear_leftovers(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
-        let (levels, now) = (&layout.holding.levels, bench.ctx.now.mono);
+    fn clear_leftovers(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
+        let (levels, now) = (&layout.holding.levels, context.ctx.now.mono);
         let is_left = |slot| levels.owners.of(slot).shard != layout.me && !levels.moves(slot);
         if self.sweeps_at <= now && self.leftovers.slots.is_empty() && layout.is_sharded() {
-            self.sweeps_at = now + bench.shards.timing.repair;
+            self.sweeps_at = now + context.shards.timing.repair;
             self.leftovers = Walk::new(0..levels.owners.slots());
         }
         if self.leftovers.slots.is_empty() || layout.is_unused() || flawed(Flaw::KeepsLeftovers) {
             return;
         }
-        if bench.is_busy || bench.ctx.peers.refusal().is_some() {
-            self.wake_at(bench.ctx.now.mono + LOOK);
-        } else if !self.leftovers.clear(&mut bench.ctx, is_left) {
+        if context.is_busy || context.ctx.peers.refusal().is_some() {
+            self.wake_at(context.ctx.now.mono + LOOK);
+        } else if !self.leftovers.clear(&mut context.ctx, is_left) {
             self.wake_at(Instant::ZERO);
         }
     }
 
     /// Returns the next move to log, if any. Called while the committed layout has no open move.
-    fn next_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) -> Option<Move> {
-        let (now, patience) = (bench.ctx.now.mono, bench.shards.timing.request);
+    fn next_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) -> Option<Move> {
+        let (now, timeout) = (context.ctx.now.mono, context.shards.timing.request);
         self.attempt.take_if(|attempt| match attempt {
             // Once the plan has changed, the other shard may be removed without waiting for this move (S3).
-            Attempt::Giving(Giving { until, moving, .. }) => {
+            Attempt::OutgoingMove(OutgoingMove { until, moving, .. }) => {
                 *until <= now || !layout.plan.moves_to(&moving.slots, moving.to.shard)
             }
-            Attempt::Taking(taking) => taking.since + patience <= now,
+            Attempt::IncomingMove(incoming) => incoming.since + timeout <= now,
         });
         let is_idle = self.attempt.is_none() && !self.is_settled;
         let (ended_at, sent) = self.last_sent;
@@ -323,33 +332,34 @@ impl Mover {
         if is_idle && now < begins_at {
             self.wake_at(begins_at);
         } else if is_idle {
-            self.look_for_move(bench, layout);
+            self.look_for_move(context, layout);
         }
         self.attempt.as_ref().map(|attempt| attempt.moving().clone())
     }
 
-    fn look_for_move(&mut self, bench: &mut Bench<'_>, layout: &Layout) {
-        let (now, timing) = (bench.ctx.now, bench.shards.timing);
+    fn look_for_move(&mut self, context: &mut LevelsContext<'_>, layout: &Layout) {
+        let (now, timing) = (context.ctx.now, context.shards.timing);
         let wanted = misplaced(layout);
         self.spared.retain(|_, until| now.mono < *until);
         self.obstacle.take_if(|(shard, _)| wanted.iter().all(|(_, to)| to.shard != *shard));
         self.is_settled = wanted.is_empty();
         for (slots, to) in wanted {
             let is_free =
-                !self.spared.contains_key(&to.shard) && !bench.shards.is_moving_levels(to.shard);
-            let Some(line) = bench.shards.line_to_leader(to.shard).filter(|_| is_free) else {
+                !self.spared.contains_key(&to.shard) && !context.shards.is_moving_levels(to.shard);
+            let Some(line) = context.shards.line_to_leader(to.shard).filter(|_| is_free) else {
                 continue;
             };
-            if !has_all_members(bench) {
-                self.spare(bench, to.shard, Obstacle::Incomplete);
+            if !has_all_members(context) {
+                self.spare(context, to.shard, Obstacle::Incomplete);
                 continue;
             }
-            let size = MESSAGES_PER_MOVE * bench.shards.limits.checkpoint_slice as u64;
-            let (slots, records) = few(slots, &bench.ctx.replica.store, size);
+            let size = MESSAGES_PER_MOVE * context.shards.limits.checkpoint_slice as u64;
+            let (slots, records) = few(slots, &context.ctx.replica.store, size);
             // The attempt must time out before the requests that wait for its slots do.
-            let patience = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
+            let timeout = Millis(timing.request.0 / 2 + records / RECORDS_PER_MS);
             let moving = Move { slots, to, at_ms: now.wall_ms };
-            return self.begin(Attempt::Giving(Giving::new(now.mono, moving, line, patience)));
+            return self
+                .begin(Attempt::OutgoingMove(OutgoingMove::new(now.mono, moving, line, timeout)));
         }
         if !self.is_settled {
             self.rests_until = now.mono + REST;
@@ -363,8 +373,8 @@ impl Mover {
 }
 
 /// Whether all members are reachable and vote. Otherwise an attempt would fail, and only make requests wait.
-fn has_all_members(bench: &Bench<'_>) -> bool {
-    let peers = &bench.ctx.peers;
+fn has_all_members(context: &LevelsContext<'_>) -> bool {
+    let peers = &context.ctx.peers;
     peers.refusal().is_none() && peers.iter().all(|peer| peer.votes_in_reach())
 }
 

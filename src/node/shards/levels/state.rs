@@ -1,14 +1,14 @@
 //! The combined sharding state of databases 1 and 2, and its work in each turn.
 
 use super::{
-    bench::Bench,
-    errands::{Errands, Job},
+    context::LevelsContext,
     gate::Gate,
-    hosting::{Asker, Hosting},
+    keyspace::Whole,
     message::{Answer, Mail, Question},
     mover::Mover,
-    whole::Whole,
-    witness::Witness,
+    participant::MoveParticipant,
+    pending::{Job, PendingRequests},
+    serving::{Requester, ServedParts},
 };
 use crate::{LinkId, reply_to::ReplyTo, strong::Obstacle};
 use base::{
@@ -25,26 +25,29 @@ use std::sync::Arc;
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Levels {
     gate: Gate,
-    errands: Errands,
-    hosting: Hosting,
-    witness: Option<Witness>,
+    pending_requests: PendingRequests,
+    served_parts: ServedParts,
+    participant: Option<MoveParticipant>,
     mover: Mover,
     /// Whether the gate or the leader's term has changed since the last `begin_turn`.
-    has_news: bool,
+    needs_update: bool,
 }
 
 /// Client requests.
 impl Levels {
     /// Whether a request must ask [`Levels::is_here`] first.
     pub(crate) fn is_on(&self) -> bool {
-        self.has_shards() || self.gate.is_warned || self.gate.is_held || !self.errands.is_empty()
+        self.has_shards()
+            || self.gate.is_warned
+            || self.gate.is_held
+            || !self.pending_requests.is_empty()
     }
 
     /// Whether an operation of this client on `key` may be executed at once, as in a cluster without shards.
     pub(crate) fn is_here(&self, client: LinkId, key: &[u8]) -> bool {
         let Some((_, levels)) = self.gate.own() else { return false };
         self.gate.serves(Slot::of(key, levels.owners.slots()).0)
-            && (!self.errands.has(client) || flawed(Flaw::OvertakesErrands))
+            && (!self.pending_requests.has(client) || flawed(Flaw::OvertakesErrands))
     }
 
     /// Returns which of the `slots` slots a request on all keys covers. A client that `is_direct` asks each shard
@@ -60,32 +63,32 @@ impl Levels {
     }
 
     pub(crate) fn submit(&mut self, now: Instant, to: (LinkId, ReplyTo), db: Db, op: &Op<'_>) {
-        self.errands.submit(now, to, db, Job::Op(op.kept()));
+        self.pending_requests.submit(now, to, db, Job::Op(op.kept()));
     }
 
-    pub(crate) fn submit_whole(
+    pub(crate) fn submit_keyspace_request(
         &mut self,
         now: Instant,
         to: (LinkId, ReplyTo),
         db: Db,
         whole: Whole,
     ) {
-        self.errands.submit(now, to, db, Job::Whole(Box::new(whole)));
+        self.pending_requests.submit(now, to, db, Job::Whole(Box::new(whole)));
     }
 
     /// Returns the next answer for a client of this node.
     pub(crate) fn poll_answer(&mut self) -> Option<(ReplyTo, op::Answer<'static>)> {
-        self.errands.answers.pop_front()
+        self.pending_requests.answers.pop_front()
     }
 
     /// Drops the requests of a client that has disconnected. Those in flight may still take effect.
     pub(crate) fn forget(&mut self, client: LinkId) {
-        self.errands.forget(client);
+        self.pending_requests.forget(client);
     }
 
     /// Returns the number of operations in progress, and the bytes that they hold.
     pub(crate) const fn load(&self) -> (usize, usize) {
-        self.errands.load
+        self.pending_requests.load
     }
 }
 
@@ -107,7 +110,7 @@ impl Levels {
         gate.is_held = is_held;
         if layout.map(Arc::as_ptr) != gate.layout.as_ref().map(Arc::as_ptr) || is_fit != gate.is_fit
         {
-            (gate.layout, gate.is_fit, self.has_news) = (layout.cloned(), is_fit, true);
+            (gate.layout, gate.is_fit, self.needs_update) = (layout.cloned(), is_fit, true);
             gate.is_warned &= gate.own().is_none();
         }
     }
@@ -118,56 +121,62 @@ impl Levels {
     }
 
     /// Handles the answer of database 1 to task `index` of a part that this node executes.
-    pub(crate) fn on_hosted(&mut self, part: u32, index: u16, answer: op::Answer<'static>) {
-        self.hosting.on_answer(part, index, answer);
+    pub(crate) fn on_served(&mut self, part: u32, index: u16, answer: op::Answer<'static>) {
+        self.served_parts.on_answer(part, index, answer);
     }
 
     /// Runs before the databases do. On a leader, returns the slot ownership to log in place of the committed one.
-    pub(crate) fn begin_turn(&mut self, bench: &mut Bench<'_>) -> Option<shards::Levels> {
-        let Self { gate, errands, hosting, witness, mover, has_news } = self;
-        mover.follow(bench, std::mem::take(has_news));
-        for mail in std::mem::take(&mut bench.shards.mail) {
+    pub(crate) fn begin_turn(&mut self, context: &mut LevelsContext<'_>) -> Option<shards::Levels> {
+        let Self { gate, pending_requests, served_parts, participant, mover, needs_update } = self;
+        mover.follow(context, std::mem::take(needs_update));
+        for mail in std::mem::take(&mut context.shards.mail) {
             match mail {
-                Mail::Question(guest, Question::Part(part)) => {
-                    hosting.take(bench, gate, Asker::Guest(guest), part);
+                Mail::Question(origin, Question::Part(part)) => {
+                    served_parts.take(context, gate, Requester::Origin(origin), part);
                 }
-                Mail::Question(guest, Question::Move(name, step)) => {
-                    mover.on_step(bench, gate, (guest, name), step);
+                Mail::Question(origin, Question::Move(name, step)) => {
+                    mover.on_step(context, gate, (origin, name), step);
                 }
-                Mail::Answer(shard, Answer::Part(back)) => errands.on_back(bench, shard, back),
+                Mail::Answer(shard, Answer::Part(back)) => {
+                    pending_requests.on_result(context, shard, back)
+                }
                 Mail::Answer(_, Answer::Move(name, progress)) => {
-                    mover.on_progress(bench.ctx.now.mono, name, progress);
+                    mover.on_progress(context.ctx.now.mono, name, progress);
                 }
             }
         }
-        errands.run(bench, gate, hosting);
-        Witness::run(witness, bench, gate);
-        mover.run(bench, gate)
+        pending_requests.run(context, gate, served_parts);
+        MoveParticipant::run(participant, context, gate);
+        mover.run(context, gate)
     }
 
     /// Runs after the databases. Answers the finished parts, and ends those that will get no answer.
-    pub(crate) fn end_turn(&mut self, bench: &mut Bench<'_>) {
-        for (asker, back) in self.hosting.take_finished(&bench.ctx) {
-            match asker {
-                Asker::Guest(guest) => bench.shards.answer_levels(guest, Answer::Part(back)),
-                Asker::Own => self.errands.on_back(bench, bench.shards.me(), back),
+    pub(crate) fn end_turn(&mut self, context: &mut LevelsContext<'_>) {
+        for (requester, back) in self.served_parts.take_finished(&context.ctx) {
+            match requester {
+                Requester::Origin(origin) => {
+                    context.shards.answer_levels(origin, Answer::Part(back))
+                }
+                Requester::Own => {
+                    self.pending_requests.on_result(context, context.shards.me(), back)
+                }
             }
         }
-        self.errands.watch_lines(bench);
-        self.has_news |= self.mover.is_outdated(bench.strong);
+        self.pending_requests.watch_lines(context);
+        self.needs_update |= self.mover.is_outdated(context.strong);
     }
 
     /// Restarts the timeouts of requests and moves, because a node has been busy until `now`.
     pub(crate) fn postpone(&mut self, now: Instant, timing: &Timing) {
-        self.errands.postpone(now, timing);
+        self.pending_requests.postpone(now, timing);
         self.mover.postpone(now);
     }
 
     pub(crate) fn next_timer(&self) -> Option<Instant> {
         let mut due = Earliest::NONE;
-        due.now_if(self.has_news);
-        due.maybe(self.errands.next_timer());
-        due.maybe(self.witness.as_ref().map(|witness| witness.due_at));
+        due.now_if(self.needs_update);
+        due.maybe(self.pending_requests.next_timer());
+        due.maybe(self.participant.as_ref().map(|participant| participant.due_at));
         due.maybe(self.mover.due_at);
         due.get()
     }

@@ -172,19 +172,19 @@ fn must_wait(error: &io::Error) -> bool {
 }
 
 pub(super) fn encode(busy: &Busy) -> Vec<u8> {
-    let Busy { cluster, member, incarnation, guest, request } = *busy;
+    let Busy { cluster, member, incarnation, origin_id, request } = *busy;
     let (forwarder, origin, number) = request.map_or((NodeId(0), 0, 0), RequestId::to_fields);
     let mut bytes = Vec::new();
-    Frame::Busy { cluster, member, incarnation, guest, forwarder, origin, number }
+    Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number }
         .encode(&mut bytes);
     bytes
 }
 
 fn decode(frame: Frame<'_>) -> Option<Busy> {
-    let Frame::Busy { cluster, member, incarnation, guest, forwarder, origin, number } = frame
+    let Frame::Busy { cluster, member, incarnation, origin_id, forwarder, origin, number } = frame
     else {
         return None;
     };
     let request = (number != 0).then_some(RequestId::from_fields(forwarder, origin, number));
-    Some(Busy { cluster, member, incarnation, guest, request })
+    Some(Busy { cluster, member, incarnation, origin_id, request })
 }

@@ -31,7 +31,8 @@ const LONG: Millis = Millis(600_000);
 const TIMEOUT: Duration = Duration::from_secs(60);
 const ROUTE: NodeId = NodeId(1);
 const REQUEST: RequestId = RequestId::from_fields(NodeId(2), 3, 4);
-const FRAME: Busy = Busy { cluster: 5, member: NodeId(6), incarnation: 7, guest: 8, request: None };
+const FRAME: Busy =
+    Busy { cluster: 5, member: NodeId(6), incarnation: 7, origin_id: 8, request: None };
 
 #[test]
 fn a_reactor_is_busy_while_it_is_runnable_or_uses_the_processor_but_not_beyond_the_limit() {

@@ -1,6 +1,6 @@
 //! The methods for a transaction that subscribes in a cluster with several shards. See [`super::super::announced`].
 
-use super::{CLIENT_SIZE_MAX, GAP, NAME_COST, Open, SIZE_MAX, Subscribers};
+use super::{CLIENT_SIZE_MAX, GAP, NAME_COST, PendingSubscription, SIZE_MAX, Subscribers};
 use crate::{
     LinkId,
     client::{
@@ -44,7 +44,15 @@ impl Subscribers {
         names.iter().for_each(|(topic, name)| counts.count(*topic, name, true));
         self.announced.insert(link, Announced { names, held: None });
         let (topic, names, reply) = (Topic::Channel, Vec::new(), OutBuf::new());
-        let open = Open { caller, until, topic, is_on: true, names, reply, was_queued: false };
+        let open = PendingSubscription {
+            caller,
+            until,
+            topic,
+            is_on: true,
+            names,
+            reply,
+            was_queued: false,
+        };
         self.await_note(open, counts);
         true
     }

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::{
     announced::{Announced, Held},
-    push::{self, Copied},
+    push::{self, SharedPush},
     queued::Queued,
 };
 use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Done, Ticket},
-    strong::{Address, Guest, Subscriptions},
+    strong::{Address, OriginId, Subscriptions},
 };
 use base::{
     buffer::OutBuf,
@@ -52,7 +52,7 @@ pub(crate) struct Subscribers {
     /// The clients that get the messages of each channel and pattern.
     receivers: Topics<BTreeSet<LinkId>>,
     /// Unconfirmed requests, by the sequence number that the log will note.
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, PendingSubscription>,
     /// With several shards: what the transactions that are under way will subscribe to.
     announced: BTreeMap<LinkId, Announced>,
     /// The number of the last transaction that was given a name.
@@ -72,7 +72,7 @@ struct Subscriber {
 }
 
 #[derive(Clone, Debug, Hash)]
-struct Open {
+struct PendingSubscription {
     caller: Caller,
     until: Instant,
     topic: Topic,
@@ -148,7 +148,15 @@ impl Subscribers {
         }
         let (Subscribe { topic, is_on, .. }, mut out) = (wish, OutBuf::new());
         let names = self.change(link, wish, counts, &mut ReplyWriter::new(&mut out, reply.style()));
-        let open = Open { caller, until, topic, is_on, names, reply: out, was_queued: false };
+        let open = PendingSubscription {
+            caller,
+            until,
+            topic,
+            is_on,
+            names,
+            reply: out,
+            was_queued: false,
+        };
         if open.names.is_empty() || flawed(Flaw::SubscribesAtOnce) {
             reply.one_written(open.reply.pending());
             self.take_effect(&open);
@@ -163,7 +171,7 @@ impl Subscribers {
     pub(super) fn begin_transaction(
         &mut self,
         (address, incarnation, ticket): (Address, u64, Ticket),
-        guest: Option<Guest>,
+        origin: Option<OriginId>,
         (requests, style): (&Stored, Style),
     ) -> Stored {
         let mut copy = match self.clients.get(&address.link) {
@@ -171,9 +179,9 @@ impl Subscribers {
             None => Some(Subscriber::default()),
         };
         self.transactions += 1;
-        let name = match guest.filter(|_| self.begin_holding(address.link)) {
-            Some(Guest(guest)) => {
-                Place { guest, link: address.link.0, number: self.transactions }.encode()
+        let name = match origin.filter(|_| self.begin_holding(address.link)) {
+            Some(OriginId(origin)) => {
+                Place { origin, link: address.link.0, number: self.transactions }.encode()
             }
             None => address.name_of(incarnation, self.transactions),
         };
@@ -228,7 +236,15 @@ impl Subscribers {
                 self.withdraw(link, counts);
             }
             self.await_note(
-                Open { caller, until, topic, is_on, names: Vec::new(), reply, was_queued: true },
+                PendingSubscription {
+                    caller,
+                    until,
+                    topic,
+                    is_on,
+                    names: Vec::new(),
+                    reply,
+                    was_queued: true,
+                },
                 counts,
             );
         }
@@ -294,7 +310,9 @@ impl Subscribers {
             self.set_receiver(link, (topic, name), false);
         }
         for number in client.open {
-            let Some(Open { topic, names, .. }) = self.open.remove(&number) else { continue };
+            let Some(PendingSubscription { topic, names, .. }) = self.open.remove(&number) else {
+                continue;
+            };
             names.iter().for_each(|name| self.set_receiver(link, (topic, name), false));
         }
     }
@@ -333,13 +351,16 @@ impl Subscribers {
         names
     }
 
-    fn await_note(&mut self, open: Open, counts: &mut Subscriptions) {
+    fn await_note(&mut self, open: PendingSubscription, counts: &mut Subscriptions) {
         let number = counts.number();
         self.clients.entry(open.caller.0).or_default().open.push_back(number);
         self.open.insert(number, open);
     }
 
-    fn take_effect(&mut self, Open { caller: (link, _), topic, is_on, names, .. }: &Open) {
+    fn take_effect(
+        &mut self,
+        PendingSubscription { caller: (link, _), topic, is_on, names, .. }: &PendingSubscription,
+    ) {
         names.iter().for_each(|name| self.set_receiver(*link, (*topic, name), *is_on));
         self.clients.entry(*link).and_modify(|client| client.has_begun |= !names.is_empty());
         self.drop_if_idle(*link);
@@ -392,7 +413,7 @@ impl Subscribers {
                 (fit == Fit::Matches).then_some((Some(pattern), links))
             });
             for (pattern, links) in direct.into_iter().chain(by_pattern) {
-                let mut copied = Copied::new(|to: &mut ReplyWriter<'_>| {
+                let mut copied = SharedPush::new(|to: &mut ReplyWriter<'_>| {
                     run.iter().for_each(|message| push::message(pattern, message, to));
                 });
                 for link in links {

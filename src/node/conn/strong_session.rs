@@ -1,0 +1,54 @@
+//! The state of a connection for the strong databases: the selected database and the watched keys.
+
+use base::proto::Style;
+use data::{
+    store::strong::StrongDb,
+    tx::{Context, Watched},
+};
+
+#[derive(Clone, Debug, Hash)]
+pub(crate) struct StrongSession {
+    /// The context of the connection's last request. Its `db` applies only while the connection is at the strong level.
+    pub(crate) context: Context,
+    pub(crate) watched: Vec<Watched>,
+    watched_size: usize,
+    /// The database of the last SELECT since MULTI.
+    pub(crate) selects: Option<StrongDb>,
+}
+
+impl Default for StrongSession {
+    fn default() -> Self {
+        let context = Context {
+            db: StrongDb::FIRST,
+            style: Style::Resp,
+            all_are_strong: false,
+            user: None,
+            shortage: None,
+            reader: None,
+            extent: Default::default(),
+        };
+        Self { context, watched: Vec::new(), watched_size: 0, selects: None }
+    }
+}
+
+impl StrongSession {
+    /// Returns the memory that these keys take while they are watched, in bytes.
+    pub(crate) fn size_of<'k>(keys: impl Iterator<Item = &'k [u8]>) -> usize {
+        keys.map(|key| size_of::<Watched>() + key.len()).sum()
+    }
+
+    pub(crate) fn watch(&mut self, more: Vec<Watched>) {
+        self.watched_size += Self::size_of(more.iter().map(|watched| &*watched.key));
+        self.watched.extend(more);
+    }
+
+    /// Ends the transaction. Removes and returns the watched keys, and the database of the last SELECT in it.
+    pub(crate) fn take(&mut self) -> (Vec<Watched>, Option<StrongDb>) {
+        self.watched_size = 0;
+        (std::mem::take(&mut self.watched), self.selects.take())
+    }
+
+    pub(crate) const fn memory(&self) -> usize {
+        self.watched_size
+    }
+}

@@ -1,0 +1,236 @@
+//! The side of every node in replicating users and scripts. The node sends each change of its clients once to the
+//! leader of the first shard, and reports when it has caught up with that leader. A node outside the first shard
+//! catches up by comparing its scripts with the leader's.
+
+use super::message::{Query, Reply};
+use crate::{
+    LinkId,
+    client::{
+        catalog_writer::{CatalogWriter, Change, FLUSHED},
+        state::Caller,
+    },
+    shards::{message::Question, shard_link::ShardLink},
+};
+use base::{
+    limits::Timing,
+    probe::{Flaw, flawed},
+    record::Version,
+    shards::Catalog,
+    time::{Instant, Millis},
+};
+use data::command::{op::Answer, script::Hash};
+use raft::Term;
+use std::{collections::BTreeMap, sync::Arc};
+
+const NO_LEADER: &str = "NOREPLICAS shard 0 keeps the users and scripts of all shards, and has no leader that this \
+    node reaches; SHARDS shows its members; nothing changed";
+const IN_DOUBT: &str =
+    "INDOUBT shard 0 has not confirmed the change, which may or may not take effect; send it again";
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(in crate::shards) struct CatalogClient {
+    /// Messages received from the leader in this turn.
+    pub(in crate::shards) replies: Vec<Reply>,
+    leader_link: Option<(LinkId, Term)>,
+    /// Pending changes by number. A connection has at most one at a time.
+    changes: BTreeMap<u64, PendingChange>,
+    last_number: u64,
+    /// On a member of the first shard: the number of an unfinished sync round, its catalog, and its deadline. The round
+    /// ends when this node has the catalog's records, or at the deadline.
+    round: Option<(u64, Arc<Catalog>, Instant)>,
+    /// On a node of another shard: whether the scripts must be compared with the leader's.
+    is_outdated: bool,
+    /// Version of the SCRIPT FLUSH that was sent with the last comparison.
+    flushed: Version,
+    /// While a comparison is in progress: the scripts that it sent to the leader, and its deadline.
+    offered: Option<(Vec<Hash>, Instant)>,
+    /// New scripts from EVAL start no comparison before this time.
+    quiet_until: Instant,
+    is_offer_due: bool,
+}
+
+#[derive(Clone, Debug, Hash)]
+struct PendingChange {
+    caller: Caller,
+    change: Change,
+    state: ChangeState,
+    until: Instant,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum ChangeState {
+    Unsent,
+    Sent,
+    /// The link or the leader was lost after the change was sent.
+    Lost,
+    /// The leader has answered. A member of the first shard still waits for the records of this catalog, which come
+    /// from its peers.
+    Answered(Answer<'static>, Option<Arc<Catalog>>),
+}
+
+impl CatalogClient {
+    pub(in crate::shards) fn begin(&mut self, until: Instant, caller: Caller, change: Change) {
+        self.last_number += 1;
+        self.changes.insert(
+            self.last_number,
+            PendingChange { caller, change, state: ChangeState::Unsent, until },
+        );
+    }
+
+    /// Drops the changes of a client that has disconnected.
+    pub(in crate::shards) fn forget(&mut self, client: LinkId) {
+        self.changes.retain(|_, pending| pending.caller.0 != client);
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        let changes = self.changes.values().map(|pending| pending.until);
+        changes.chain(self.is_offer_due.then_some(self.quiet_until)).min()
+    }
+
+    /// Moves the deadlines to `until`, except for SCRIPT LOAD: a script works without the first shard, so it does not
+    /// wait while that is busy.
+    pub(super) fn postpone(&mut self, until: Instant) {
+        let waits = |pending: &&mut PendingChange| !matches!(pending.change, Change::LoadScript(_));
+        self.changes.values_mut().filter(waits).for_each(|pending| pending.until = until);
+        self.offered.iter_mut().for_each(|(_, ends_at)| *ends_at = until);
+    }
+
+    /// Handles the leader's replies and sends pending queries. `catalog` is the newest one known to this node. Returns
+    /// the finished changes with their answers.
+    pub(in crate::shards) fn run(
+        &mut self,
+        shard_link: Option<&mut ShardLink>,
+        (catalog, timing): (Option<&Arc<Catalog>>, &Timing),
+        catalog_writer: &mut CatalogWriter<'_>,
+    ) -> Vec<(Caller, Answer<'static>)> {
+        let (now, mut queries) = (catalog_writer.now.mono, Vec::new());
+        let awaited = catalog.filter(|_| catalog_writer.accounts.catalog().is_none());
+        for reply in std::mem::take(&mut self.replies) {
+            queries.extend(self.on_reply(reply, (awaited, timing), catalog_writer));
+        }
+        let leader_link =
+            shard_link.as_ref().and_then(|shard_link| shard_link.link().zip(shard_link.term()));
+        if std::mem::replace(&mut self.leader_link, leader_link) != leader_link {
+            (self.round, self.offered, self.is_outdated) = (None, None, true);
+            (self.is_offer_due, queries) = (false, Vec::new());
+            let sent = self.changes.values_mut().filter(|it| matches!(it.state, ChangeState::Sent));
+            sent.for_each(|pending| pending.state = ChangeState::Lost);
+        }
+        if let Some(shard_link) = shard_link.filter(|_| leader_link.is_some()) {
+            self.send_changes(now + Millis(2 * timing.heartbeat.0), &mut queries);
+            let is_finished = |(_, catalog, until): &mut (_, Arc<Catalog>, _)| {
+                *until <= now || catalog_writer.has_all_of(catalog)
+            };
+            queries.extend(self.round.take_if(is_finished).map(|(round, ..)| Query::Synced(round)));
+            queries.extend(self.maybe_compare(timing, catalog_writer));
+            queries.into_iter().for_each(|query| shard_link.ask(&Question::Catalog(query)));
+        }
+        let is_finished =
+            |_: &u64, pending: &mut PendingChange| pending.is_finished(catalog_writer);
+        let finished = Vec::from_iter(self.changes.extract_if(.., is_finished));
+        finished
+            .into_iter()
+            .map(|(_, pending)| (pending.caller, pending.conclude(catalog_writer)))
+            .collect()
+    }
+
+    fn on_reply(
+        &mut self,
+        reply: Reply,
+        (awaited, timing): (Option<&Arc<Catalog>>, &Timing),
+        catalog_writer: &mut CatalogWriter<'_>,
+    ) -> Option<Query> {
+        match reply {
+            Reply::Changed(number, answer) => {
+                self.changes.get_mut(&number)?.state =
+                    ChangeState::Answered(answer, awaited.cloned());
+            }
+            Reply::Compared { round, mut surplus, texts, has_more } => {
+                let (offered, _) = self.offered.take()?;
+                // The leader accepts no scripts from a node that has missed a flush.
+                if catalog_writer.accounts.catalog()?.version(FLUSHED) == self.flushed {
+                    offered
+                        .iter()
+                        .for_each(|hash| _ = catalog_writer.scripts.unshared.remove(hash));
+                    let unoffered = surplus.iter().filter(|hash| !offered.contains(hash));
+                    catalog_writer.adopt_scripts(unoffered, (self.flushed, timing.skew_max));
+                }
+                let copied =
+                    texts.iter().filter(|text| catalog_writer.copy_script(text, &mut surplus));
+                let continues = copied.count() > 0 && has_more;
+                // The comparison covers all rounds that started before it.
+                self.is_outdated = continues;
+                return (!continues).then_some(Query::Synced(round));
+            }
+            Reply::Round(round) => {
+                let until = catalog_writer.now.mono + timing.heartbeat;
+                self.round = awaited.map(|catalog| (round, Arc::clone(catalog), until));
+                self.is_outdated |= !flawed(Flaw::IgnoresRounds);
+            }
+        }
+        None
+    }
+
+    /// Queues the unsent changes. A script works without the first shard, so SCRIPT LOAD waits for the answer only
+    /// until `soon`.
+    fn send_changes(&mut self, soon: Instant, queries: &mut Vec<Query>) {
+        for (number, pending) in &mut self.changes {
+            if matches!(pending.state, ChangeState::Unsent) {
+                pending.state = ChangeState::Sent;
+                queries.push(Query::Change(*number, pending.change.clone()));
+                if matches!(pending.change, Change::LoadScript(_)) {
+                    pending.until = pending.until.min(soon);
+                }
+            }
+        }
+    }
+
+    fn maybe_compare(
+        &mut self,
+        timing: &Timing,
+        catalog_writer: &CatalogWriter<'_>,
+    ) -> Option<Query> {
+        let (now, flushed) =
+            (catalog_writer.now.mono, catalog_writer.accounts.catalog()?.version(FLUSHED));
+        let is_lost = self.offered.take_if(|(_, until)| *until <= now).is_some();
+        self.is_offer_due = self.offered.is_none() && !catalog_writer.scripts.unshared.is_empty();
+        let offers = self.is_offer_due && self.quiet_until <= now;
+        let is_due = self.is_outdated || is_lost || offers || flushed != self.flushed;
+        if self.offered.is_some() || !is_due {
+            return None;
+        }
+        let (offered, new) = catalog_writer.texts(catalog_writer.scripts.unshared.iter().copied());
+        (self.offered, self.flushed) = (Some((offered, now + timing.request)), flushed);
+        (self.is_outdated, self.is_offer_due) = (false, false);
+        self.quiet_until = now + timing.heartbeat;
+        Some(Query::Compare { flushed, held: catalog_writer.scripts.list(), new })
+    }
+}
+
+impl PendingChange {
+    fn is_finished(&self, catalog_writer: &CatalogWriter<'_>) -> bool {
+        self.until <= catalog_writer.now.mono
+            || match &self.state {
+                ChangeState::Unsent => matches!(self.change, Change::LoadScript(_)),
+                ChangeState::Sent => false,
+                ChangeState::Lost => true,
+                ChangeState::Answered(_, catalog) => {
+                    catalog.iter().all(|catalog| catalog_writer.has_all_of(catalog))
+                }
+            }
+    }
+
+    fn conclude(self, catalog_writer: &mut CatalogWriter<'_>) -> Answer<'static> {
+        match (self.change, self.state) {
+            (Change::LoadScript(text), state) => catalog_writer
+                .end_load(&text, matches!(state, ChangeState::Answered(Answer::Ok, _))),
+            // Flush locally too, because this node may have scripts that the leader lacks.
+            (Change::FlushScripts, ChangeState::Answered(Answer::Ok, _)) => {
+                catalog_writer.flush_scripts()
+            }
+            (_, ChangeState::Answered(answer, _)) => answer,
+            (_, ChangeState::Unsent) => Answer::Error(NO_LEADER.into()),
+            (_, ChangeState::Sent | ChangeState::Lost) => Answer::Error(IN_DOUBT.into()),
+        }
+    }
+}

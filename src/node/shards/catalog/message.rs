@@ -1,0 +1,129 @@
+//! Messages about users and scripts between a node and the leader of the first shard. They use the kinds 30 to 39.
+
+use crate::client::{catalog_writer::Change, script_records::Text, scripts::KEPT_SIZE_MAX};
+use base::{
+    proto::{Style, reply::error_code},
+    record::{KEY_SIZE_MAX, Version},
+};
+use data::{
+    command::{op::Answer, script::Hash},
+    messages::Events,
+};
+use net::encoding::{Counted, Long, Plain, Utf8};
+use std::borrow::Cow;
+
+net::messages! {
+    /// A message from a node to the leader.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Query {
+        30 Change(number: u64, change: Change),
+        31 Compare {
+            /// Version of the last SCRIPT FLUSH that the node has applied.
+            flushed: Version,
+            /// The hash of each of the node's scripts, and whether it came from SCRIPT LOAD.
+            held: Vec<(Hash, bool)> as Counted,
+            /// Scripts that the first shard may lack.
+            new: Vec<Text> as Counted,
+        },
+        /// The node has everything that the leader had when this sync round started.
+        32 Synced(round: u64),
+    }
+
+    /// A message from the leader to a node.
+    #[derive(Clone, Debug, PartialEq, Eq, Hash)]
+    pub(in crate::shards) enum Reply {
+        /// The answer to the change with this number. The plan that contains the change was sent earlier.
+        30 Changed(number: u64, answer: Answer<'static> as ChangeResult),
+        31 Compared {
+            round: u64,
+            has_more: bool,
+            /// The node's scripts that the leader lacks.
+            surplus: Vec<Hash> as Counted,
+            /// Scripts that the node lacks; only the first ones if `has_more` is set.
+            texts: Vec<Text> as Counted,
+        },
+        /// Something has changed, and the sync round with this number starts.
+        32 Round(round: u64),
+    }
+}
+
+/// Keyspace events as in `notify-keyspace-events`.
+struct EventFlags;
+/// The answers that a change can have.
+struct ChangeResult;
+
+net::codec! {
+    enum Change as Plain {
+        1 (names as Counted<Long>) => Change::DeleteUsers(names),
+        2 (events as EventFlags) => Change::Events(events),
+        3 () => Change::FlushScripts,
+        4 (text as Long<KEPT_SIZE_MAX>) => Change::LoadScript(text),
+        5 (name as Long<KEY_SIZE_MAX> where !<Box<[u8]>>::as_ref(&name).contains(&0), rules as Counted<Long>)
+            => Change::SetUser { name, rules },
+        6 (all) => Change::StrongDatabases(all),
+    }
+
+    enum Answer<'static> as ChangeResult {
+        0 () => Answer::Ok,
+        1 (error as Utf8 where has_code(Cow::as_ref(&error))) => Answer::Error(error),
+        2 (count) => Answer::Integer(count),
+    } else {
+        // The hash of a loaded script is not sent, because the client's node knows it.
+        _ => Answer::Ok,
+    }
+
+    struct Text as Plain {
+        (is_loaded, bytes as Long<KEPT_SIZE_MAX>) => Text { is_loaded, bytes },
+    }
+}
+
+net::encodings! {
+    Events as EventFlags:
+        |events, out| out.long(events.to_string().as_bytes()),
+        |fields| Events::parse(fields.long()?);
+}
+
+fn has_code(error: &str) -> bool {
+    error_code(error.as_bytes(), Style::Plain).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data::command::script::HASH_SIZE;
+    use std::sync::Arc;
+
+    #[test]
+    fn messages_keep_their_bytes() {
+        let words = || vec![Box::from(&b"one"[..]), Box::from(&b"two"[..])];
+        let texts = || vec![Text { is_loaded: true, bytes: Arc::from(&b"return 1"[..]) }];
+        let queries = [
+            Query::Change(1, Change::DeleteUsers(words())),
+            Query::Change(1, Change::Events(Events::parse(b"KEA").unwrap())),
+            Query::Change(1, Change::FlushScripts),
+            Query::Change(1, Change::LoadScript(Arc::from(&b"return 1"[..]))),
+            Query::Change(1, Change::SetUser { name: Box::from(&b"ann"[..]), rules: words() }),
+            Query::Change(1, Change::StrongDatabases(true)),
+            Query::Compare {
+                flushed: Version::from_bits(1),
+                held: vec![([2; HASH_SIZE], true)],
+                new: texts(),
+            },
+            Query::Synced(1),
+        ];
+        net::assert_golden!("accounts-query", Query, queries);
+        let replies = [
+            Reply::Changed(1, Answer::Ok),
+            Reply::Changed(1, Answer::Error("ERR no".into())),
+            Reply::Changed(1, Answer::Integer(-2)),
+            Reply::Compared {
+                round: 1,
+                surplus: vec![[2; HASH_SIZE]],
+                texts: texts(),
+                has_more: true,
+            },
+            Reply::Round(1),
+        ];
+        net::assert_golden!("accounts-reply", Reply, replies);
+    }
+}

@@ -1,0 +1,37 @@
+//! State that all shards share: users, scripts and the keyspace event setting
+//! (`docs/protocol.md#users-of-several-shards`).
+//!
+//! The first shard owns this state. Its leader makes all changes, and logs the users as part of the plan (the
+//! *catalog*). Each node receives the plan on its link to that leader, and fetches the scripts from it.
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `message` | the wire messages |
+//! | `leader` | at the leader of the first shard: the changes that are not confirmed yet |
+//! | `client` | at each node: the changes of its clients, and the comparison of its scripts |
+
+mod client;
+mod leader;
+mod message;
+
+pub(super) use message::{Query, Reply};
+
+use base::time::Instant;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct CatalogSync {
+    pub(super) leader: leader::CatalogLeader,
+    pub(super) client: client::CatalogClient,
+}
+
+impl CatalogSync {
+    /// Moves the deadlines of pending changes to `until`.
+    pub(super) fn postpone(&mut self, until: Instant) {
+        self.leader.postpone(until);
+        self.client.postpone(until);
+    }
+
+    pub(super) fn next_timer(&self) -> Option<Instant> {
+        self.leader.next_timer().into_iter().chain(self.client.next_timer()).min()
+    }
+}

@@ -1,0 +1,402 @@
+//! Handles the opening and closing of links between shards, and each message on them.
+
+use super::{
+    levels::{self, Mail},
+    message::{Answer, LONG_SIZE, MESSAGE_SIZE_MAX, Question, State},
+    pubsub::message::{PubSubRequest, PubSubResponse},
+    report::{Pace, slots_left},
+    state::{End, Shards},
+};
+use crate::{
+    Action, Busy, LinkId,
+    strong::{Engine, OriginId, Response, Sender},
+    wire::{Frame, PEER_BYTE},
+};
+use base::{
+    members::MemberAddress,
+    probe::{Flaw, flawed},
+    shards::{Phase, Plan, ShardId},
+    time::Instant,
+};
+use data::store::strong::Tables;
+use net::Target;
+
+/// Links.
+impl Shards {
+    /// Handles the opening of a link that this node has dialed to a shard. `own` is this node's address.
+    pub(crate) fn on_dialed(
+        &mut self,
+        now: Instant,
+        link: LinkId,
+        shard: ShardId,
+        own: &MemberAddress,
+    ) {
+        let (me, shard_link) = (self.me(), self.shard_links.get_mut(&shard));
+        let Some((shard_link, plan)) = shard_link.zip(self.plan.as_ref()) else {
+            return self.actions.push_back(Action::Close(link));
+        };
+        // A joining cluster may be a shard already. Use a temporary name, because two links to it under one name would
+        // close each other.
+        let has_joined = shard_link.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
+        let is_probe = joins(plan, shard) && !has_joined && !flawed(Flaw::NamesItselfEarly);
+        let Some(opened) = shard_link.on_opened(now, link, is_probe, &self.timing) else {
+            return self.actions.push_back(Action::Close(link));
+        };
+        let origin = if is_probe { self.name.0 ^ u64::from(shard.0) } else { self.name.0 };
+        let address = own.to_string();
+        let hello = Frame::Shard {
+            origin_id: origin,
+            cluster: plan.cluster,
+            shard: me.0,
+            plan: plan.number,
+            address: address.as_bytes(),
+        };
+        opened.send_bytes(&[PEER_BYTE]);
+        hello.encode(opened.queue());
+        self.links.insert(link, End::Dialed(shard));
+        self.is_dirty = true;
+    }
+
+    pub(crate) fn on_dial_failed(&mut self, now: Instant, shard: ShardId) {
+        self.shard_links
+            .entry(shard)
+            .and_modify(|shard_link| shard_link.on_dial_failed(now, &self.timing));
+        self.is_dirty = true;
+    }
+
+    pub(crate) fn on_refused(&mut self, shard: ShardId, cause: String) {
+        self.shard_links.entry(shard).and_modify(|shard_link| shard_link.refusal = Some(cause));
+        (self.needs_update, self.is_dirty) = (true, true);
+    }
+
+    /// Handles an accepted link that has started with the frame `hello`. Requests still on an earlier link of the same
+    /// origin must never be executed, because the origin will be told that they were not (S4).
+    pub(crate) fn on_origin(
+        &mut self,
+        now: Instant,
+        (link, hello): (LinkId, Frame<'_>),
+        (strong, tables): (&mut Engine, &Tables),
+    ) {
+        let Frame::Shard { origin_id: origin, cluster, shard, plan, address } = hello else {
+            return;
+        };
+        if !flawed(Flaw::KeepsEarlierLink) {
+            self.close_origin(OriginId(origin), (strong, tables));
+        }
+        if !self.origins.has_room() {
+            return self.actions.push_back(Action::Close(link));
+        }
+        self.origins.insert(now, (OriginId(origin), link), (cluster, plan));
+        self.links.insert(link, End::Accepted(OriginId(origin)));
+        if let Some(shard_link) = self.shard_links.get_mut(&ShardId(shard))
+            && self.plan.as_ref().is_some_and(|own| own.cluster == cluster)
+        {
+            shard_link.search.caller = MemberAddress::decode(address);
+        }
+    }
+
+    pub(super) fn close_origin(
+        &mut self,
+        origin: OriginId,
+        (strong, tables): (&mut Engine, &Tables),
+    ) {
+        if let Some(link) = self.origins.get(origin).map(|accepted| accepted.id) {
+            self.forget_origin(origin, (strong, tables));
+            self.actions.push_back(Action::Close(link));
+        }
+    }
+
+    fn forget_origin(&mut self, origin: OriginId, (strong, tables): (&mut Engine, &Tables)) {
+        self.origins.remove(origin).into_iter().for_each(|link| _ = self.links.remove(link));
+        self.outgoing.forget(origin, strong);
+        strong.handle_origin_closed(origin, tables);
+    }
+
+    /// Handles a link that has closed, or has no more input. With `closes` the driver has yet to close it.
+    pub(crate) fn on_gone(
+        &mut self,
+        now: Instant,
+        (link, closes): (LinkId, bool),
+        parts: (&mut Engine, &Tables),
+    ) {
+        match self.links.remove(link).as_deref() {
+            Some(End::Accepted(origin)) => self.forget_origin(*origin, parts),
+            Some(End::Dialed(shard)) => {
+                let shard_link = self
+                    .shard_links
+                    .get_mut(shard)
+                    .filter(|shard_link| shard_link.link() == Some(link));
+                shard_link
+                    .into_iter()
+                    .for_each(|shard_link| shard_link.on_closed(now, &self.timing));
+                self.is_dirty = true;
+            }
+            None => return,
+        }
+        self.actions.extend(closes.then_some(Action::Close(link)));
+    }
+
+    pub(crate) fn on_bytes(
+        &mut self,
+        now: Instant,
+        (link, bytes): (LinkId, &[u8]),
+        (strong, tables): (&mut Engine, &Tables),
+    ) {
+        let (Some(end), Some(open)) = (self.links.get(link).copied(), self.link_mut(link)) else {
+            return;
+        };
+        let mut input = open.handle_bytes(now, bytes);
+        while let Some(message) = input.next_message(MESSAGE_SIZE_MAX).transpose() {
+            let handled = message.ok().and_then(|message| match end {
+                End::Accepted(origin) => {
+                    self.on_question(now, origin, Question::decode(message)?, (strong, tables))
+                }
+                End::Dialed(shard) => Answer::decode(message)
+                    .map(|answer| self.on_answer(now, (link, shard), answer, strong)),
+            });
+            if handled.is_none() {
+                tracing::warn!(
+                    "link between shards closed: a message can't be read; do all nodes run a release with shards?"
+                );
+                return self.on_gone(now, (link, true), (strong, tables));
+            }
+        }
+        let Some(open) = self.link_mut(link) else { return };
+        open.keep(input);
+        // The pings of an origin wait behind its long message, so send it the state without a ping.
+        if let End::Accepted(origin) = end
+            && open.partial_size() > LONG_SIZE
+        {
+            self.origins.on_ping(origin);
+        }
+    }
+}
+
+/// Busy nodes.
+impl Shards {
+    /// Handles a Busy frame. `dialed` is the target of the connection, if this node dialed it. Returns whether the
+    /// sender has a link with this node.
+    pub(crate) fn on_busy(&mut self, now: Instant, dialed: Option<Target>, busy: &Busy) -> bool {
+        let accepted = self.origins.get_mut(OriginId(busy.origin_id));
+        let is_origin = accepted.map(|accepted| accepted.link.handle_alive(now)).is_some();
+        let Some(Target::Shard(shard)) = dialed else { return is_origin };
+        let Some(shard_link) = self.shard_links.get_mut(&shard) else { return is_origin };
+        let own = busy.request.filter(|request| request.sender == Sender::Origin(self.name));
+        shard_link.on_busy(now, own.map(|request| request.number));
+        self.is_dirty = true;
+        true
+    }
+
+    pub(crate) fn on_long_turn(&mut self, now: Instant) {
+        self.origins.on_long_turn(now);
+        self.shard_links.values_mut().for_each(|shard_link| shard_link.on_busy(now, None));
+        self.is_dirty = true;
+    }
+
+    /// Restarts the timeouts of everything that waits for a shard, because a node has been busy until `now`.
+    pub(crate) fn postpone(&mut self, now: Instant) {
+        self.busy_at = now;
+        self.router.postpone(now);
+        self.incoming.postpone(now, &self.timing);
+        self.catalog_sync.postpone(now + self.timing.request);
+    }
+
+    /// Returns whether a dialed node has reported since the last call that its shard is held up.
+    pub(crate) fn take_held_up(&mut self) -> bool {
+        std::mem::take(&mut self.has_held_up_shard)
+    }
+
+    pub(crate) fn has_old_origins(&self) -> bool {
+        self.origins.has_old()
+    }
+}
+
+/// Messages.
+impl Shards {
+    /// Handles a message from an origin. Returns `None` if the link must be closed.
+    fn on_question(
+        &mut self,
+        now: Instant,
+        origin: OriginId,
+        question: Question<'_>,
+        (strong, tables): (&mut Engine, &Tables),
+    ) -> Option<()> {
+        let cluster = self.origins.get(origin)?.cluster;
+        let is_own = strong.committed_layout().is_some_and(|own| own.plan.cluster == cluster);
+        // An origin reveals its protocol version only once it knows that this node belongs to the intended shard.
+        if is_own
+            && !matches!(
+                question,
+                Question::Ping | Question::Invite { .. } | Question::Numbering(_)
+            )
+        {
+            self.origins.on_question(origin, question == Question::Keepalive);
+        }
+        match question {
+            Question::Keepalive => self.origins.send(origin, &Answer::Keepalive),
+            Question::Ping => self.origins.on_ping(origin),
+            Question::Invite { id: ShardId::FIRST, plan } => {
+                self.on_reminder(now, plan, tables.layout())
+            }
+            Question::Invite { id, plan } => {
+                (self.invited, self.needs_update) = (Some((id, plan)), true)
+            }
+            Question::Numbering(proposal) => self.proposed_numbering = Some(proposal),
+            _ if !is_own => return None,
+            Question::Catalog(query) => self.catalog_sync.leader.queries.push((origin, query)),
+            Question::Crossings(count) => {
+                self.survey.on_count(count);
+                self.needs_update = true;
+            }
+            Question::EndWait { number } => strong.handle_relayed_unblock(origin, number, tables),
+            Question::Levels(question) => self.mail.push(Mail::Question(origin, question)),
+            Question::Gone { number } => strong.handle_relayed_cancel(origin, number, tables),
+            Question::Inquire { term, number, since } => {
+                strong.handle_inquiry((origin, term, number), since, tables)
+            }
+            Question::PubSub(PubSubRequest::Listen { term, since, number, counts }) => {
+                self.outgoing.on_listen((origin, term), since, (number, counts), strong)?
+            }
+            Question::PubSub(PubSubRequest::Reaches(shard)) => {
+                if self
+                    .shard_links
+                    .get(&shard)
+                    .is_some_and(|shard_link| shard_link.term().is_some())
+                {
+                    self.origins.send(origin, &Answer::PubSub(PubSubResponse::Reached(shard)));
+                }
+            }
+            Question::PubSub(PubSubRequest::Track(term, interest)) => {
+                strong.handle_interest((origin, term), interest)
+            }
+            Question::PubSub(PubSubRequest::Tracks) => {
+                self.origins.send(origin, &Answer::PubSub(PubSubResponse::Tracks))
+            }
+            Question::Relay { term, number, wait, requests } => {
+                strong.handle_relayed(now, (origin, term, number), wait, requests).then_some(())?;
+            }
+            Question::Transfer { term, transfer } => {
+                strong.handle_transfer((origin, term), transfer, tables)
+            }
+        }
+        Some(())
+    }
+
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        (link, shard): (LinkId, ShardId),
+        mut answer: Answer,
+        strong: &mut Engine,
+    ) {
+        let is_intended =
+            self.shard_links.get(&shard).is_some_and(|shard_link| shard_link.link() == Some(link));
+        let reminds = match &mut answer {
+            Answer::State(state) if is_intended => self.check_state(now, shard, state),
+            _ => false,
+        };
+        let Some(shard_link) =
+            self.shard_links.get_mut(&shard).filter(|shard_link| shard_link.link() == Some(link))
+        else {
+            return;
+        };
+        let Some(plan) = &self.plan else { return };
+        self.is_dirty = true;
+        match answer {
+            Answer::State(state) => {
+                let is_known = is_of(&state, plan, shard);
+                self.has_held_up_shard |= is_known && state.role.is_held_up;
+                // Limit how often `needs_update` is set: handling it costs work for each shard, and each shard answers
+                // pings.
+                if !shard_link.is_repeated(&state) || self.review_at <= now {
+                    (self.needs_update, self.review_at) = (true, now + self.timing.heartbeat);
+                }
+                shard_link.on_state(now, state, (is_known, joins(plan, shard)), &self.timing);
+                self.survey.is_owed |= shard == ShardId::FIRST;
+                if reminds {
+                    self.remind(now, shard);
+                }
+            }
+            Answer::Holding(_, holding) if !shard_link.is_known() => {
+                (shard_link.has_had_slots, self.needs_update) =
+                    (Some(!holding.is_unchanged()), true);
+            }
+            // Ignore the answer, because the address may have come to lead to another shard.
+            _ if !shard_link.is_known() => {}
+            Answer::Catalog(reply) if shard == ShardId::FIRST => {
+                self.catalog_sync.client.replies.push(reply)
+            }
+            Answer::Catalog(_) => {}
+            Answer::Busy(span) => shard_link.on_silence_announced(now, span),
+            Answer::Keepalive => {
+                self.actions.push_back(Action::DialKeepalive(link, Target::Shard(shard)))
+            }
+            Answer::Holding(number, holding) if holding.owners.slots() == self.owners.slots() => {
+                self.owners.merge(&holding.owners);
+                self.level_owners.merge(&holding.levels.owners);
+                (shard_link.holding, self.needs_update) = (Some((number, holding)), true);
+                self.check_holding(now, shard, strong.serving_term().is_some());
+                self.router.retry_stalled();
+                self.update_pace(now);
+            }
+            Answer::Holding(..) => {}
+            Answer::PubSub(response) => self.on_pubsub(now, shard, response),
+            Answer::Levels(answer) => {
+                if matches!(answer, levels::Answer::Part(_)) {
+                    shard_link.on_part_answered(now);
+                }
+                self.mail.push(Mail::Answer(shard, answer));
+            }
+            Answer::Plan(plan) => self.on_plan(now, &plan),
+            Answer::Said(attempt, Response::Moved(progress)) => {
+                strong.handle_move_progress(now, (shard, attempt), progress)
+            }
+            Answer::Said(number, said) => shard_link.on_response(number, said),
+        }
+    }
+
+    fn on_pubsub(&mut self, now: Instant, shard: ShardId, response: PubSubResponse) {
+        match response {
+            PubSubResponse::Chunk(chunk) => self.incoming.on_chunk(shard, &chunk),
+            PubSubResponse::Notices(serial, all) => self.caches.on_notices(shard, serial, all),
+            PubSubResponse::Reached(other) => self.incoming.on_reached((now, &self.timing), other),
+            PubSubResponse::Tracks => self.caches.on_supported(shard),
+        }
+    }
+
+    pub(super) fn on_plan(&mut self, now: Instant, plan: &Plan) {
+        let is_newer = self
+            .plan
+            .as_ref()
+            .is_none_or(|own| own.cluster == plan.cluster && own.number < plan.number);
+        if is_newer && plan.targets.slots() == self.owners.slots() {
+            let differs =
+                |own: &Plan| own.targets != plan.targets || own.rate != plan.rate || own.is_stopped;
+            self.pace.take_if(|_| self.plan.as_ref().is_some_and(differs));
+            if self.plan.as_ref().is_none_or(|own| own.shards != plan.shards) {
+                self.actions.push_back(Action::SetShards);
+            }
+            (self.plan, self.needs_update, self.is_dirty) = (Some(plan.clone()), true, true);
+            self.review.is_due = true;
+            self.update_pace(now);
+        }
+    }
+
+    fn update_pace(&mut self, now: Instant) {
+        let left = self
+            .plan
+            .as_ref()
+            .map_or(0, |plan| slots_left(plan, [&self.owners, &self.level_owners]));
+        self.pace = (left > 0).then(|| Pace::after(self.pace, now, left));
+    }
+}
+
+fn joins(plan: &Plan, shard: ShardId) -> bool {
+    plan.get(shard).is_some_and(|listed| listed.phase == Phase::Joining)
+}
+
+/// Whether the sender of a state belongs to the shard that the plan lists, or once listed, under this ID.
+fn is_of(State { role, .. }: &State, plan: &Plan, shard: ShardId) -> bool {
+    let has_token = joins(plan, shard) || plan.get(shard).is_none_or(|it| it.token == role.token);
+    (role.cluster, role.shard) == (plan.cluster, shard) && has_token
+}

@@ -1,0 +1,141 @@
+//! The receiving leader's side of one attempt to move slots of databases 1 and 2. The leader deletes its old keys of
+//! the slots, stores the incoming values as new writes, and waits until each member has exactly these. The sending
+//! shard decides the outcome.
+
+use super::{
+    context::LevelsContext,
+    digests::MemberDigests,
+    message::{Answer, Progress, Value},
+    walk::{Walk, digest_of},
+};
+use crate::strong::{Obstacle, OriginId};
+use base::{
+    probe::{Flaw, flawed},
+    record::fields::Fields,
+    shards::Move,
+    slot::Slot,
+    time::Instant,
+};
+use log::Batch;
+use net::encoding::{Encoding, Plain};
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct IncomingMove {
+    pub(super) moving: Move,
+    origin: OriginId,
+    pub(super) since: Instant,
+    state: ReceiveState,
+    /// Bytes of values received, and the digest of the values written.
+    taken: u64,
+    digest: u128,
+    /// A pending acknowledgement: the log batch that must be durable first, and the number of bytes to acknowledge
+    /// then.
+    unreported: Option<(Option<Batch>, u64)>,
+    reported: Option<u64>,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum ReceiveState {
+    /// Deleting the old keys of the slots. This starts when the move is committed.
+    Clearing(Walk),
+    Writing,
+    Checking,
+    Ended,
+}
+
+impl IncomingMove {
+    pub(super) fn new(since: Instant, origin: OriginId, moving: Move) -> Self {
+        let state = ReceiveState::Clearing(Walk::new(moving.slots.clone()));
+        Self { moving, origin, since, state, taken: 0, digest: 0, unreported: None, reported: None }
+    }
+
+    pub(super) const fn is_clearing(&self) -> bool {
+        matches!(self.state, ReceiveState::Clearing(_))
+    }
+
+    /// Writes received values. The move must be committed and still open.
+    pub(super) fn on_values(&mut self, context: &mut LevelsContext<'_>, values: &[u8]) {
+        if !matches!(self.state, ReceiveState::Writing) {
+            return;
+        } else if context.capacity.shortage(&context.ctx.replica.store, context.settings).is_some()
+        {
+            return self.end(context, Progress::Refused(Obstacle::Full));
+        }
+        let (mut fields, slots) = (Fields::of(values), context.ctx.replica.store.slots());
+        while !fields.is_empty() {
+            let is_intended =
+                |value: &Value<'_>| self.moving.slots.contains(&Slot::of(value.key, slots).0);
+            let Some(value) = Plain::read(&mut fields).filter(is_intended) else {
+                return self.end(context, Progress::Refused(Obstacle::Misfit));
+            };
+            self.write(context, value);
+        }
+        self.taken += values.len() as u64;
+    }
+
+    /// Writes one value and updates the digest. The same key may arrive twice.
+    fn write(
+        &mut self,
+        context: &mut LevelsContext<'_>,
+        Value { db, key, value, expires_at_ms }: Value<'_>,
+    ) {
+        let (ctx, at_ms) = (&mut context.ctx, self.moving.at_ms);
+        let before = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
+        let record = ctx.replica.set(ctx.now, db, key, value, expires_at_ms);
+        ctx.peers.iter_mut().for_each(|peer| _ = peer.stream.outbox.push_record(record));
+        let after = ctx.replica.store.get(db, key).map_or(0, |held| digest_of(&held, at_ms));
+        self.digest = self.digest.wrapping_sub(before).wrapping_add(after);
+    }
+
+    pub(super) fn on_end(&mut self, context: &mut LevelsContext<'_>, size: u64) {
+        match self.state {
+            ReceiveState::Writing if size == self.taken => self.state = ReceiveState::Checking,
+            ReceiveState::Writing => self.end(context, Progress::Refused(Obstacle::Disturbed)),
+            ReceiveState::Checking | ReceiveState::Clearing(_) | ReceiveState::Ended => {}
+        }
+    }
+
+    /// Advances the attempt. The move must be committed and still open.
+    pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, shown: &MemberDigests) {
+        match &mut self.state {
+            ReceiveState::Clearing(_) if flawed(Flaw::KeepsLeftovers) => {
+                self.state = ReceiveState::Writing
+            }
+            ReceiveState::Clearing(walk) => {
+                if !context.is_busy && walk.clear(&mut context.ctx, |_| true) {
+                    self.state = ReceiveState::Writing;
+                }
+            }
+            ReceiveState::Checking
+                if shown.are_all(context, self.digest) || flawed(Flaw::TakesUnchecked) =>
+            {
+                self.end(context, Progress::Ready);
+            }
+            ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}
+        }
+        let log = &context.ctx.replica.group_commit;
+        if matches!(self.state, ReceiveState::Writing) && self.reported != Some(self.taken) {
+            let (batch, size) =
+                *self.unreported.get_or_insert_with(|| (log.wait_for_all(), self.taken));
+            if batch.is_none_or(|batch| log.is_durable(batch)) {
+                (self.unreported, self.reported) = (None, Some(size));
+                self.send(context, Progress::Taken(size));
+            }
+        }
+    }
+
+    pub(super) fn give_up(&mut self, context: &mut LevelsContext<'_>) {
+        if !matches!(self.state, ReceiveState::Ended) {
+            self.end(context, Progress::Refused(Obstacle::Disturbed));
+        }
+    }
+
+    fn end(&mut self, context: &mut LevelsContext<'_>, progress: Progress) {
+        self.state = ReceiveState::Ended;
+        self.send(context, progress);
+    }
+
+    fn send(&self, context: &mut LevelsContext<'_>, progress: Progress) {
+        context.shards.answer_levels(self.origin, Answer::Move(self.moving.name(), progress));
+    }
+}

@@ -1,0 +1,466 @@
+//! The subscriber's side of Pub/Sub across shards (`docs/protocol.md#messages-between-shards`). A node sends its
+//! subscription counts to the leader of each other shard, and asks each new leader to resume after the last entry
+//! received.
+//!
+//! A node does none of this before its first client subscribes.
+
+use super::{
+    merge::{Merge, Responsiveness},
+    message::{Chunk, PubSubRequest},
+};
+use crate::{
+    shards::{message::Question, shard_links::ShardLinks},
+    strong::{Released, Subscriptions, Succession, notes_in},
+};
+use base::{
+    limits::Timing,
+    probe::{Flaw, flawed},
+    shards::{Owners, Phase, Plan, ShardId},
+    time::{Instant, Millis},
+};
+use data::messages::{Listening, Message};
+use raft::Index;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+/// Number of failure-detection timeouts that a failover may take, until all nodes have found the next leader.
+const SILENCES_UNTIL_LOST: u64 = 4;
+/// Maximum bytes of subscription count changes that are kept for new leaders.
+const RECENT_SIZE_MAX: usize = 16 * 1024 * 1024;
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct IncomingStreams {
+    pub(crate) merge: Merge,
+    /// This node's shard, and the other shards that may publish.
+    pub(crate) me: ShardId,
+    listed: BTreeSet<ShardId>,
+    all: BTreeMap<ShardId, IncomingStream>,
+    removed: RemovedShards,
+    /// The number of the last subscription change at the last call of `run`.
+    number: Option<u64>,
+    /// The number of the last subscription change when there last were no subscribers. Slot moves until then were not
+    /// tracked.
+    idle_at: u64,
+    recent: RecentChanges,
+    pub(crate) outage: Outage,
+    /// When the reachable leaders may next be asked about the unreachable ones.
+    asks_at: Instant,
+    pub(in crate::shards) due_at: Option<Instant>,
+}
+
+/// The removed shards from which this node needs no more messages.
+#[derive(Clone, Debug, Default, Hash)]
+struct RemovedShards {
+    /// The next shard ID and the listed shards of the last plan before this node's first subscriber. A shard with a
+    /// lower ID that is not listed had already been removed.
+    before: ShardId,
+    listed: BTreeSet<ShardId>,
+    /// The shards whose stream has ended, each with the last entry received. A node whose plan is outdated may list one
+    /// of them again.
+    ended: BTreeMap<ShardId, Index>,
+}
+
+/// The subscription count changes that may not be confirmed yet. A new leader is sent these before the current counts,
+/// so that it sends what was published before an UNSUBSCRIBE.
+#[derive(Clone, Debug, Default, Hash)]
+struct RecentChanges {
+    /// Each encoded change, kept until the deadline of its requests.
+    changes: VecDeque<(Instant, Vec<u8>)>,
+    size: usize,
+}
+
+/// The shards whose leader has been unreachable for longer than a failover takes.
+#[derive(Clone, Debug, Default, Hash)]
+pub(crate) struct Outage {
+    pub(crate) lost: Vec<ShardId>,
+    /// A lost shard that other leaders can reach. It may be publishing messages that this node misses.
+    pub(crate) alive: Option<ShardId>,
+    /// Whether all subscribers must be checked again.
+    pub(crate) is_due: bool,
+}
+
+#[derive(Clone, Debug, Default, Hash)]
+struct IncomingStream {
+    /// Whether the current leader has been sent all counts.
+    has_all_counts: bool,
+    /// The number of the last subscription change that had taken effect when this stream was added.
+    added_after: u64,
+    /// The number of the subscription change with which the stream started at the current leader.
+    began_with: u64,
+    /// Whether the leader may have skipped messages that a subscriber must get. The stream is then restarted on a new
+    /// link.
+    needs_restart: bool,
+    lost_since: Option<Instant>,
+    /// Since when a subscription change has been waiting for this shard's confirmation.
+    unconfirmed_since: Option<Instant>,
+    /// The first and the last time that leaders of other shards reported reaching this shard, while this node could
+    /// not.
+    seen: Option<(Instant, Instant)>,
+    /// Set once the shard is not listed. The stream ends when its leader has confirmed this change number, and so has
+    /// sent all earlier messages.
+    ends_at: Option<u64>,
+}
+
+/// Input from other shards.
+impl IncomingStreams {
+    /// Updates the set of shards to listen to. `owners` is used too, because ownership hints may name a shard before
+    /// the plan does.
+    pub(in crate::shards) fn list(
+        &mut self,
+        me: ShardId,
+        (plan, owners): (&Plan, &Owners),
+        counts: &Subscriptions,
+    ) {
+        if counts.last_number() == 0 {
+            self.removed.before = plan.next_id();
+            self.removed.listed = plan.shards.iter().map(|shard| shard.id).collect();
+        }
+        let joined = plan.shards.iter().filter(|shard| shard.phase != Phase::Joining);
+        let all = joined.map(|shard| shard.id).chain(owners.runs().map(|(_, owner)| owner.shard));
+        (self.me, self.listed) = (me, all.filter(|shard| *shard != me).collect());
+    }
+
+    /// Whether a stream needs the link to this shard.
+    pub(in crate::shards) fn needs(&self, shard: ShardId) -> bool {
+        self.all.contains_key(&shard) && !flawed(Flaw::DropsLastMessages)
+    }
+
+    /// Handles gaining or losing the link to the leader of a shard.
+    pub(in crate::shards) fn on_reach(&mut self, shard: ShardId) {
+        self.all
+            .entry(shard)
+            .and_modify(|stream| (stream.has_all_counts, stream.needs_restart) = (false, false));
+    }
+
+    /// Records that the leader of another shard can reach `shard`.
+    pub(in crate::shards) fn on_reached(
+        &mut self,
+        (now, timing): (Instant, &Timing),
+        shard: ShardId,
+    ) {
+        let Some(stream) = self.all.get_mut(&shard) else { return };
+        let since = stream.seen.filter(|(_, last)| is_recent(*last, (now, timing)));
+        stream.seen = Some((since.map_or(now, |(since, _)| since), now));
+    }
+
+    pub(in crate::shards) fn on_chunk(
+        &mut self,
+        shard: ShardId,
+        Chunk { after, last, confirmed, notes }: &Chunk,
+    ) {
+        let Some(stream) = self.all.get_mut(&shard) else { return };
+        // Subscriptions have taken effect without this leader, which may have built the chunk before it knew of them.
+        let is_left_out =
+            self.merge.confirmed > self.merge.confirmed_by_leader(shard).max(stream.began_with);
+        stream.needs_restart |= is_left_out && after < last && !flawed(Flaw::TakesEarlyPortions);
+        if stream.needs_restart {
+            return;
+        }
+        stream.unconfirmed_since.take_if(|_| *confirmed > 0);
+        // If slots have moved since, later messages of the same channels may already have been delivered.
+        let may_be_old = stream.added_after.max(self.merge.confirmed_by_leader(shard))
+            <= self.idle_at
+            && self.idle_at < self.merge.confirmed;
+        self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
+        for note in notes_in(notes) {
+            if let Some(message) = Message::decode(note) {
+                self.merge.has_gap |= may_be_old;
+                self.merge.on_message(shard, message);
+            } else if let Some(succession) = Succession::decode(note) {
+                self.on_succession(shard, succession);
+            } else if let Some(released) = Released::decode(note) {
+                self.merge.on_released(shard, released);
+            } else if let Some(Listening::Subscribes(name)) = Listening::decode(note) {
+                self.merge.on_subscribe_marker(shard, name);
+            }
+        }
+        self.merge.on_reached(shard, *last);
+        if *confirmed > 0 {
+            self.merge.on_confirmed(shard, *confirmed);
+        }
+    }
+
+    /// Handles the log note that `shard` has taken over slots. Their previous owner may have been added and removed
+    /// without this node noticing. The node then waits for that owner as for a removed shard, and unless a plan still
+    /// names it, its messages are lost.
+    pub(crate) fn on_succession(&mut self, shard: ShardId, succession: Succession) {
+        let (from, last) = succession.from;
+        let is_known =
+            self.removed.covers(from, last) || from == self.me || self.all.contains_key(&from);
+        if !is_known && self.number > Some(0) && !flawed(Flaw::SkipsUnknownOwner) {
+            self.merge.add(self.me, Index(0));
+            self.merge.add(from, self.removed.received(from));
+            self.all.insert(from, IncomingStream::default());
+            self.due_at = Some(Instant::ZERO);
+        }
+        self.merge.on_succession(shard, succession);
+    }
+}
+
+/// Work in each turn.
+impl IncomingStreams {
+    pub(in crate::shards) fn is_due(&self, now: Instant, subscriptions: &Subscriptions) -> bool {
+        self.due_at.is_some_and(|due| due <= now)
+            || self.number.unwrap_or(0) != subscriptions.last_number()
+            || subscriptions.has_unsent_to_shards()
+    }
+
+    /// Sends subscription changes to the leaders and detects lost shards. Must run before the requests of this turn are
+    /// relayed, because they must not overtake a subscription.
+    pub(in crate::shards) fn run(
+        &mut self,
+        (now, timing): (Instant, &Timing),
+        shard_links: &mut ShardLinks,
+        subscriptions: &mut Subscriptions,
+    ) {
+        if subscriptions.last_number() > 0 {
+            self.follow_list(shard_links, subscriptions);
+        }
+        let number = subscriptions.last_number();
+        let unsent = subscriptions.take_unsent_to_shards(!self.all.is_empty());
+        let has_changed = self.number.replace(number) != Some(number) || !unsent.is_empty();
+        self.recent.add((now, timing), &unsent);
+        let was_cut_off = self.outage.alive.take().is_some();
+        self.due_at = None;
+        self.outage.lost.clear();
+        for (shard, stream) in &mut self.all {
+            let mut shard_link = shard_links.get_mut(shard);
+            if let Some(shard_link) =
+                shard_link.as_mut().filter(|of| stream.needs_restart && of.term().is_some())
+            {
+                shard_link.disconnect(now, Millis(1));
+            }
+            let leader = shard_link.and_then(|shard_link| Some((shard_link.term()?, shard_link)));
+            stream.lost_since = leader.is_none().then(|| stream.lost_since.unwrap_or(now));
+            stream.seen = stream.seen.filter(|_| leader.is_none());
+            let is_unconfirmed = self.merge.confirmed_by_leader(*shard) < number;
+            stream.unconfirmed_since =
+                is_unconfirmed.then(|| stream.unconfirmed_since.unwrap_or(now));
+            if let Some((term, shard_link)) =
+                leader.filter(|_| has_changed || !stream.has_all_counts)
+            {
+                let is_new = stream.begin((now, timing), number);
+                let since = match &shard_link.state {
+                    Some(state) if flawed(Flaw::ListensFromNow) => state.committed,
+                    _ => self.merge.received(*shard),
+                };
+                let all_counts = is_new.then(|| self.recent.before(&subscriptions.all_counts()));
+                let (since, counts) =
+                    (is_new.then_some(since), all_counts.as_ref().unwrap_or(&unsent));
+                shard_link.ask(&Question::PubSub(PubSubRequest::Listen {
+                    term,
+                    since,
+                    number,
+                    counts,
+                }));
+            }
+            let responsiveness = stream.responsiveness(now, timing);
+            self.merge.set_responsiveness(*shard, responsiveness);
+            if responsiveness == Responsiveness::Lost {
+                // Messages that wait for the last ones of a removed shard must not be delivered before the gap is
+                // recorded.
+                let is_cut_short =
+                    stream.ends_at.is_some_and(|end| self.merge.confirmed_by_leader(*shard) < end);
+                self.merge.has_gap |= is_cut_short && !flawed(Flaw::DropsLastMessages);
+                self.outage.lost.push(*shard);
+                let is_alive = stream.is_alive(now, timing) && !flawed(Flaw::StaysCutOff);
+                self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
+            }
+            if is_unconfirmed || stream.lost_since.is_some() || stream.ends_at.is_some() {
+                self.due_at = Some(now + timing.heartbeat.min(Timing::DEFAULT.heartbeat));
+            }
+        }
+        self.outage.is_due |= self.outage.alive.is_some() && !was_cut_off;
+        if self.due_at.is_some() && self.asks_at <= now {
+            (self.asks_at, self.outage.is_due) = (now + timing.silence, true);
+            self.ask_about_lost(shard_links);
+        }
+    }
+
+    /// Restarts the timeouts of the shards that are not lost yet, because a node has been busy until `now`.
+    pub(in crate::shards) fn postpone(&mut self, now: Instant, timing: &Timing) {
+        for (_, stream) in
+            self.all.iter_mut().filter(|(shard, _)| !self.outage.lost.contains(shard))
+        {
+            stream.lost_since = stream.lost_since.map(|_| now);
+            stream.unconfirmed_since = stream.unconfirmed_since.map(|_| now);
+        }
+        self.recent.changes.iter_mut().for_each(|(until, _)| *until = now + timing.request);
+    }
+
+    /// Drops all queued messages. Called while no client is subscribed.
+    pub(in crate::shards) fn drop_messages(&mut self, subscriptions: &Subscriptions) {
+        self.idle_at = subscriptions.last_number();
+        self.merge.clear();
+        self.merge.has_gap = false;
+    }
+
+    fn follow_list(&mut self, shard_links: &ShardLinks, counts: &mut Subscriptions) {
+        for shard in &self.listed {
+            // The first subscriber needs no old messages. Existing subscribers need all that a new shard has ever
+            // published.
+            let state = shard_links.get(shard).and_then(|shard_link| shard_link.state.as_ref());
+            let since = state.filter(|_| self.number == Some(0)).map(|state| state.committed);
+            self.merge.add(*shard, since.unwrap_or_else(|| self.removed.received(*shard)));
+            self.merge.add(self.me, Index(0));
+            let new = || IncomingStream {
+                added_after: self.merge.confirmed,
+                ..IncomingStream::default()
+            };
+            self.all.entry(*shard).or_insert_with(new).ends_at = None;
+        }
+        self.all.retain(|shard, stream| {
+            if self.listed.contains(shard) {
+                return true;
+            }
+            let is_complete = self.merge.confirmed_by_leader(*shard)
+                >= *stream.ends_at.get_or_insert_with(|| counts.number());
+            let received = self.merge.received(*shard);
+            let ends =
+                (is_complete || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
+            self.merge.has_gap |= ends && !is_complete && !flawed(Flaw::DropsLastMessages);
+            self.removed.ended.extend(ends.then_some((*shard, received)));
+            !ends
+        });
+    }
+
+    fn ask_about_lost(&self, shard_links: &mut ShardLinks) {
+        for (lost, _) in self.all.iter().filter(|(_, stream)| stream.lost_since.is_some()) {
+            let others = shard_links.values_mut().filter(|shard_link| shard_link.term().is_some());
+            others.for_each(|shard_link| {
+                shard_link.ask(&Question::PubSub(PubSubRequest::Reaches(*lost)))
+            });
+        }
+    }
+}
+
+impl RemovedShards {
+    /// Whether this node needs no more messages of `shard` up to entry `last`.
+    fn covers(&self, shard: ShardId, last: Index) -> bool {
+        match self.ended.get(&shard) {
+            Some(received) => *received >= last,
+            None => shard < self.before && !self.listed.contains(&shard),
+        }
+    }
+
+    /// Returns the last entry whose messages were received from a shard that currently has no stream.
+    fn received(&self, shard: ShardId) -> Index {
+        let ended = self.ended.get(&shard).filter(|_| !flawed(Flaw::ListensAgainFromStart));
+        ended.copied().unwrap_or_default()
+    }
+}
+
+impl RecentChanges {
+    fn add(&mut self, (now, timing): (Instant, &Timing), counts: &[u8]) {
+        if !counts.is_empty() {
+            self.changes.push_back((now + timing.request, counts.to_vec()));
+            self.size += counts.len();
+        }
+        while let Some((_, old)) =
+            self.changes.pop_front_if(|(until, _)| *until <= now || self.size > RECENT_SIZE_MAX)
+        {
+            self.size -= old.len();
+        }
+    }
+
+    fn before(&self, counts: &[u8]) -> Vec<u8> {
+        Vec::from_iter(self.changes.iter().map(|(_, change)| &change[..]).chain([counts])).concat()
+    }
+}
+
+impl IncomingStream {
+    /// Marks the leader as asked, and returns whether it is new. Subscriptions wait for a new leader even if they had
+    /// stopped waiting for the previous one.
+    fn begin(&mut self, (now, timing): (Instant, &Timing), number: u64) -> bool {
+        let is_new = !std::mem::replace(&mut self.has_all_counts, true);
+        if is_new && self.responsiveness(now, timing) != Responsiveness::Prompt {
+            self.unconfirmed_since = self.unconfirmed_since.map(|_| now);
+        }
+        self.began_with = if is_new { number } else { self.began_with };
+        is_new
+    }
+
+    /// Classifies the shard by how long it has kept this node waiting. A subscription waits for only half of the
+    /// request timeout, so that it is confirmed before its deadline.
+    fn responsiveness(&self, now: Instant, timing: &Timing) -> Responsiveness {
+        let has_passed = |since: Option<Instant>, span| since.is_some_and(|at| at + span <= now);
+        let group = Millis(timing.request.0 / 2);
+        if has_passed(self.lost_since, lost_timeout(timing)) {
+            Responsiveness::Lost
+        } else if has_passed(self.lost_since, group)
+            || has_passed(self.unconfirmed_since, group)
+            || flawed(Flaw::ConfirmsByOwnLog)
+        {
+            Responsiveness::Slow
+        } else {
+            Responsiveness::Prompt
+        }
+    }
+
+    /// Whether other leaders have kept reaching this shard for a whole timeout. A short period does not count, because
+    /// they may notice later that a leader is gone, and find the next one sooner.
+    fn is_alive(&self, now: Instant, timing: &Timing) -> bool {
+        self.seen.is_some_and(|(since, last)| {
+            since + lost_timeout(timing) <= last && is_recent(last, (now, timing))
+        })
+    }
+}
+
+fn lost_timeout(timing: &Timing) -> Millis {
+    timing.request.max(Millis(SILENCES_UNTIL_LOST * timing.silence.0))
+}
+
+/// Whether an answer received at `at` is recent enough to belong to one of the last two queries.
+fn is_recent(at: Instant, (now, timing): (Instant, &Timing)) -> bool {
+    now <= at + timing.silence + timing.silence
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const OTHER: ShardId = ShardId(1);
+
+    /// Returns streams that have received the other shard's messages up to entry 7, and have then treated that shard as
+    /// removed.
+    fn after_an_end(counts: &mut Subscriptions) -> IncomingStreams {
+        let mut incoming = IncomingStreams {
+            number: Some(1),
+            listed: [OTHER].into(),
+            ..IncomingStreams::default()
+        };
+        incoming.follow_list(&ShardLinks::default(), counts);
+        incoming.merge.on_reached(OTHER, Index(7));
+        incoming.listed.clear();
+        incoming.follow_list(&ShardLinks::default(), counts);
+        incoming.merge.on_confirmed(OTHER, counts.last_number());
+        assert_eq!(incoming.merge.next(None), None);
+        incoming.follow_list(&ShardLinks::default(), counts);
+        assert!(!incoming.needs(OTHER) && !incoming.merge.has_gap);
+        incoming
+    }
+
+    #[test]
+    fn a_shard_that_is_listed_again_is_asked_only_for_what_is_new() {
+        for (flaw, since) in [(None, 7), (Some(Flaw::ListensAgainFromStart), 0)] {
+            base::probe::plant_flaw(flaw);
+            let mut counts = Subscriptions::default();
+            let mut incoming = after_an_end(&mut counts);
+            incoming.listed.insert(OTHER);
+            incoming.follow_list(&ShardLinks::default(), &mut counts);
+            assert_eq!(
+                (incoming.needs(OTHER), incoming.merge.received(OTHER)),
+                (true, Index(since))
+            );
+        }
+    }
+
+    #[test]
+    fn a_shard_that_has_owned_slots_after_its_end_is_listened_to_again() {
+        let mut incoming = after_an_end(&mut Subscriptions::default());
+        let given_at = |last| Succession { from: (OTHER, Index(last)), at: Index(20) };
+        incoming.on_succession(ShardId::FIRST, given_at(7));
+        assert!(!incoming.needs(OTHER));
+        incoming.on_succession(ShardId::FIRST, given_at(8));
+        assert_eq!((incoming.needs(OTHER), incoming.merge.received(OTHER)), (true, Index(7)));
+    }
+}

@@ -1,0 +1,15 @@
+//! Pub/Sub and client-side caching across shards (`docs/protocol.md#messages-between-shards`).
+//!
+//! | module | what it owns |
+//! |---|---|
+//! | `message` | the wire format |
+//! | `outgoing` | on a leader: the nodes to which it streams messages and invalidations |
+//! | `incoming` | the shards from which this node gets messages |
+//! | `merge` | those messages, until they are delivered |
+//! | `tracking` | the keys that other shards track for this node's caching clients |
+
+pub(super) mod incoming;
+pub(super) mod merge;
+pub(super) mod message;
+pub(super) mod outgoing;
+pub(super) mod tracking;

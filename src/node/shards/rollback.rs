@@ -1,0 +1,217 @@
+//! What a node does about a shard that has been rolled back to older data, its own or another one (S11).
+//!
+//! A leader [compares](super::rollback_check) its layout whenever it receives slot owners or a plan. A node *reminds* a
+//! member that it has dialed if that lacks the plan: it sends the plan in an invitation to become the first shard,
+//! which no cluster accepts.
+
+use super::{
+    message::{Question, State},
+    rollback_check::Comparison,
+    rollback_state::REMINDER_LIFE,
+    shard_link::ShardLink,
+    state::Shards,
+};
+use crate::strong::{Certainty, Engine, Rollback, Turn, unverified};
+use base::{
+    members::MemberAddress,
+    probe::{Flaw, flawed},
+    shards::{Layout, Owners, Phase, Plan, Shard, ShardId},
+    time::Instant,
+};
+use std::collections::BTreeMap;
+
+/// On the node that dialed the link.
+impl Shards {
+    /// Checks a received state for a rollback, before the shard link gets it. Returns whether to remind its sender
+    /// afterwards.
+    pub(super) fn check_state(&mut self, now: Instant, shard: ShardId, state: &mut State) -> bool {
+        let (me, Some(plan)) = (self.me(), &self.plan) else { return false };
+        // With an outdated plan this node might mistake a new cluster for a shard that was removed.
+        let is_current = shard == ShardId::FIRST
+            || self
+                .shard_links
+                .get(&ShardId::FIRST)
+                .is_some_and(|first| first.reported_holding().is_some());
+        let Some(shard_link) = self.shard_links.get_mut(&shard) else { return false };
+        let has_forgotten = state.role.cluster == 0
+            && is_current
+            && plan.get(me).is_some_and(|own| own.id != shard)
+            && plan.get(shard).is_some_and(|listed| is_listed(listed, &state.members))
+            && shard_link.lost_for(now) >= Some(self.timing.request);
+        if state.role.hosts.is_some() {
+            shard_link.finding.setback =
+                has_forgotten.then_some(Rollback::Forgotten).or(state.role.setback);
+        }
+        // A member without a leader may also have no peer from which it could learn of the shards (S8).
+        let may_not_know =
+            state.role.leader.is_none() || shard_link.finding.setback == Some(Rollback::Forgotten);
+        if !has_forgotten || !may_not_know {
+            return false;
+        }
+        // Each member must get the reminder, so hide the leader to keep the link to this follower.
+        state.role.leader = None;
+        shard_link.finding.reminded_at + self.timing.silence <= now
+    }
+
+    pub(super) fn remind(&mut self, now: Instant, shard: ShardId) {
+        if let Some((shard_link, plan)) = self.shard_links.get_mut(&shard).zip(self.plan.clone()) {
+            shard_link.finding.reminded_at = now;
+            shard_link.ask(&Question::Invite { id: ShardId::FIRST, plan });
+        }
+    }
+
+    /// Checks the slot ownership that a shard has just reported for a rollback. `leads` is whether this node leads its
+    /// own shard.
+    pub(super) fn check_holding(&mut self, now: Instant, shard: ShardId, leads: bool) {
+        self.review.is_due = true;
+        let Some((number, reported)) =
+            self.shard_links.get(&shard).and_then(ShardLink::reported_holding)
+        else {
+            return;
+        };
+        let has_old_plan = self.plan.as_ref().is_some_and(|plan| *number < plan.number);
+        let is_ahead = |known: &Owners, reported: &Owners| {
+            let mut own = known.runs().filter(|(_, owner)| owner.shard == shard);
+            own.any(|(run, owner)| reported.within(&run).any(|(_, of)| of.epoch < owner.epoch))
+        };
+        // Rebuild the ownership hints. The shard may assign those epochs again, and hints that are in no log would win
+        // over them.
+        if is_ahead(&self.owners, &reported.owners)
+            || is_ahead(&self.level_owners, &reported.levels.owners)
+        {
+            let first = Owners::first(self.owners.slots());
+            (self.owners, self.level_owners) = (first.clone(), first);
+            let reported = self
+                .shard_links
+                .values()
+                .filter_map(|shard_link| Some(&shard_link.holding.as_ref()?.1));
+            for holding in reported.chain(self.layout.as_ref().map(|own| &own.holding)) {
+                self.owners.merge(&holding.owners);
+                self.level_owners.merge(&holding.levels.owners);
+            }
+        }
+        // Two shards with different plans would move slots back and forth.
+        let passes_on = leads && !flawed(Flaw::KeepsPlanToItself);
+        if has_old_plan && (shard == ShardId::FIRST || passes_on) {
+            self.remind(now, shard);
+        }
+    }
+}
+
+/// On the node that accepted the link.
+impl Shards {
+    /// Handles a reminder of the plan. `own` is the last layout in this node's log.
+    pub(super) fn on_reminder(&mut self, now: Instant, plan: Plan, own: Option<&Layout>) {
+        match own {
+            Some(own) if own.plan.cluster == plan.cluster => self.on_plan(now, &plan),
+            None if plan.targets.slots() == self.owners.slots() => {
+                self.review.reminder = Some((now, plan));
+            }
+            Some(_) | None => {}
+        }
+    }
+
+    /// Whether running shards list this node's address `own` as a member of a shard, although its log has no layout.
+    pub(crate) fn is_reminded(
+        &mut self,
+        now: Instant,
+        own: &MemberAddress,
+        has_layout: bool,
+    ) -> bool {
+        self.review.reminder.take_if(|(at, _)| has_layout || *at + REMINDER_LIFE <= now);
+        let mut listed = self.review.reminder.iter().flat_map(|(_, plan)| &plan.shards);
+        listed.any(|shard| shard.members.contains(own)) && !flawed(Flaw::IgnoresReminders)
+    }
+
+    /// Handles SHARDS RECOVER at the leader.
+    pub(crate) fn accept(&mut self, setback: Option<Rollback>) {
+        (self.review.accepted, self.review.is_due, self.is_dirty) = (setback, true, true);
+    }
+
+    pub(crate) fn is_review_due(&mut self, strong: &Engine) -> bool {
+        self.review.accepted.take_if(|accepted| Some(*accepted) != strong.rollback());
+        strong.serving_term().is_some()
+            && (self.review.is_due || strong.rollback() == Some(Rollback::Unverified))
+    }
+
+    /// On a leader, compares the layout with the other shards and logs any resulting change. `own` is the state of this
+    /// node.
+    pub(crate) fn review(&mut self, own: &State, strong: &mut Engine, turn: &mut Turn<'_>) {
+        let (now, mut has_orphans) = (turn.now.mono, None);
+        strong.review_layout(turn, |layout, certainty| {
+            let accepted = self.review.accepted.take();
+            self.review.is_due = false;
+            let Some(layout) = layout else {
+                return self.as_reminded(own).filter(|_| accepted == Some(Rollback::Forgotten));
+            };
+            let comparison = self.comparison(now, layout);
+            let orphans = comparison.with_orphans().filter(|_| !flawed(Flaw::HidesOrphans));
+            has_orphans = Some(orphans.is_some());
+            match certainty {
+                Certainty::Verified if comparison.is_behind() => {
+                    tracing::error!(
+                        "this shard has gone back to older data: others know later owners or plans"
+                    );
+                    Some(unverified(layout.clone()))
+                }
+                Certainty::Verified => {
+                    orphans.filter(|_| accepted == Some(Rollback::Orphans)).inspect(|_| {
+                        tracing::warn!(
+                            "this shard serves the slots that it has lost, without their keys"
+                        );
+                    })
+                }
+                Certainty::Synced if !comparison.is_behind() => Some(layout.clone()),
+                Certainty::Synced | Certainty::Unverified => {
+                    let next = comparison.corrected(accepted == Some(Rollback::Unverified))?;
+                    let given_up = layout.served().without(&next.served()).len();
+                    tracing::info!(
+                        given_up,
+                        "this shard has compared its slots with the others, and serves"
+                    );
+                    Some(next)
+                }
+            }
+        });
+        has_orphans.into_iter().for_each(|has_orphans| strong.set_orphans(has_orphans));
+    }
+
+    /// Returns the first layout for a cluster that has forgotten that it is a shard, based on the last reminder.
+    fn as_reminded(&self, own: &State) -> Option<Layout> {
+        let (_, plan) = self.review.reminder.as_ref()?;
+        let listed = plan.shards.iter().find(|listed| is_listed(listed, &own.members))?;
+        Some(unverified(Layout::new(listed.id, listed.token, plan.clone())))
+    }
+
+    fn comparison<'a>(&'a self, now: Instant, layout: &'a Layout) -> Comparison<'a> {
+        let newer = self.plan.as_ref().filter(|received| received.number > layout.plan.number);
+        let plan = newer.unwrap_or(&layout.plan);
+        let (mut reported, mut is_complete) = (BTreeMap::new(), true);
+        for shard in plan.shards.iter().filter(|shard| shard.id != layout.me) {
+            let shard_link = self.shard_links.get(&shard.id);
+            if let Some((number, holding)) = shard_link.and_then(ShardLink::reported_holding) {
+                reported.insert(shard.id, holding);
+                is_complete &= *number <= plan.number;
+            } else {
+                // A joining cluster that stays unreachable may never have agreed to be a shard.
+                is_complete &= shard.phase == Phase::Joining
+                    && shard_link.and_then(|shard_link| shard_link.lost_for(now))
+                        >= Some(self.timing.request);
+            }
+        }
+        Comparison {
+            layout,
+            plan,
+            known: [&self.owners, &self.level_owners],
+            reported,
+            is_complete,
+        }
+    }
+}
+
+/// Whether a shard has joined, and has exactly these members.
+fn is_listed(shard: &Shard, members: &[MemberAddress]) -> bool {
+    shard.phase != Phase::Joining
+        && shard.members.len() == members.len()
+        && members.iter().all(|member| shard.members.contains(member))
+}

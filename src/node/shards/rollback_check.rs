@@ -1,0 +1,161 @@
+//! Compares a leader's layout with what the other shards have reported, to detect a rollback (S11). Unless a log has
+//! been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later plan than the
+//! first shard.
+
+use base::{
+    probe::{Flaw, flawed},
+    shards::{Holding, Layout, Owner, Owners, Plan, ShardId, SlotSet, Slots},
+};
+use std::collections::BTreeMap;
+
+#[derive(Debug)]
+pub(super) struct Comparison<'a> {
+    pub(super) layout: &'a Layout,
+    /// The newest known plan, and the newest known owners for each [`DatabaseGroup`].
+    pub(super) plan: &'a Plan,
+    pub(super) known: [&'a Owners; 2],
+    /// The slot ownership that the leader of each other shard has reported.
+    pub(super) reported: BTreeMap<ShardId, &'a Holding>,
+    /// Whether all shards of the plan have reported, and none uses a later plan.
+    pub(super) is_complete: bool,
+}
+
+/// A group of databases with its own slot owners: the strong databases, or databases 1 and 2 (`Levels`).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum DatabaseGroup {
+    Strong,
+    Levels,
+}
+
+/// Slots that the log assigns to its own shard, their epoch in the log, and their later owner.
+type Overtaken = (Slots, u32, Owner);
+
+impl DatabaseGroup {
+    const BOTH: [Self; 2] = [Self::Strong, Self::Levels];
+
+    const fn of(self, holding: &Holding) -> &Owners {
+        match self {
+            Self::Strong => &holding.owners,
+            Self::Levels => &holding.levels.owners,
+        }
+    }
+
+    /// Sets the owner of these slots, and ends any release or move that overlaps them.
+    fn set(self, holding: &mut Holding, slots: &Slots, owner: Owner) {
+        let overlaps = |other: &Slots| other.start < slots.end && slots.start < other.end;
+        match self {
+            Self::Strong => {
+                holding.released.take_if(|release| overlaps(&release.slots));
+                holding.owners.set(slots, owner);
+            }
+            Self::Levels => {
+                holding.levels.moving.take_if(|moving| overlaps(&moving.slots));
+                holding.levels.owners.set(slots, owner);
+            }
+        }
+    }
+}
+
+impl Comparison<'_> {
+    /// Whether the log lacks something that this shard once committed.
+    pub(super) fn is_behind(&self) -> bool {
+        let Layout { me, holding, plan, .. } = self.layout;
+        let is_served = |(slots, ..): &Overtaken| !slots.clone().all(|at| holding.has_released(at));
+        let has_old_slots = self.overtaken(DatabaseGroup::Strong).iter().any(is_served)
+            || !self.overtaken(DatabaseGroup::Levels).is_empty();
+        let has_old_plan = *me == ShardId::FIRST && plan.number < self.plan.number;
+        (has_old_slots || has_old_plan) && !flawed(Flaw::IgnoresLaterOwners)
+    }
+
+    /// Returns the layout without the slots that other shards have come to own. Returns `None` while another shard may
+    /// still claim a slot, or if no shard owns a slot that this one gave away, unless an operator `accepts` that.
+    pub(super) fn corrected(&self, accepts: bool) -> Option<Layout> {
+        (self.is_complete || accepts).then_some(())?;
+        let mut next = Layout { plan: self.plan.clone(), ..self.layout.clone() };
+        for group in DatabaseGroup::BOTH {
+            for (slots, epoch, later) in self.overtaken(group) {
+                group.set(&mut next.holding, &slots, later);
+                let is_silent = self.plan.get(later.shard).is_some()
+                    && !self.reported.contains_key(&later.shard);
+                if later.shard == next.me || is_silent || flawed(Flaw::DropsUnclaimed) {
+                    continue;
+                }
+                // This shard has the only remaining keys of these slots.
+                for kept in self.unclaimed(group, slots, epoch).ranges() {
+                    accepts.then_some(())?;
+                    group.set(&mut next.holding, kept, after(later, next.me));
+                }
+            }
+        }
+        Some(next)
+    }
+
+    /// Returns the layout with the orphaned slots added, or `None` if there are none. These are the slots that this
+    /// shard took and then lost in a rollback, and the slots of its share whose last known owner was removed.
+    pub(super) fn with_orphans(&self) -> Option<Layout> {
+        let (Layout { me, holding, .. }, mut next) = (self.layout, None::<Layout>);
+        let is_removed = |shard| shard < self.plan.next_id() && self.plan.get(shard).is_none();
+        for group in DatabaseGroup::BOTH {
+            for (run, last) in self.known[group as usize].runs() {
+                let (slots, owner) = match last.shard {
+                    shard if shard == *me => (SlotSet::of(run), last),
+                    shard if self.is_complete && is_removed(shard) => {
+                        let share = self.plan.targets.slots_of(*me);
+                        (share.among(&SlotSet::of(run)), after(last, *me))
+                    }
+                    _ => continue,
+                };
+                let moving =
+                    holding.levels.moving.iter().filter(|_| group == DatabaseGroup::Levels);
+                let had = slots.ranges().iter().flat_map(|run| group.of(holding).within(run));
+                let had = had.filter(|(_, own)| own.shard == *me || own.epoch > last.epoch);
+                let lacking = slots.without(&had.map(|(run, _)| run).collect());
+                let lacking = lacking.without(&moving.map(|moving| moving.slots.clone()).collect());
+                for run in lacking.ranges() {
+                    for orphans in self.unclaimed(group, run.clone(), 0).ranges() {
+                        let next = next.get_or_insert_with(|| self.layout.clone());
+                        group.set(&mut next.holding, orphans, owner);
+                    }
+                }
+            }
+        }
+        next
+    }
+
+    fn overtaken(&self, group: DatabaseGroup) -> Vec<Overtaken> {
+        let (Layout { me, holding, .. }, mut all) = (self.layout, Vec::new());
+        for (run, own) in group.of(holding).runs().filter(|(_, own)| own.shard == *me) {
+            for (slots, known) in self.known[group as usize].within(&run) {
+                if known.epoch > own.epoch {
+                    all.push((slots, own.epoch, known));
+                    continue;
+                }
+                // After a rollback this shard aborted a move that it had completed, so both shards own the slots in the
+                // same epoch.
+                for (slots, Owner { shard, .. }) in self.plan.targets.within(&slots) {
+                    let reported =
+                        self.reported.get(&shard).map(|reported| group.of(reported).within(&slots));
+                    let same = reported
+                        .into_iter()
+                        .flatten()
+                        .filter(|(_, of)| *of == Owner { shard, ..own });
+                    all.extend(same.map(|(slots, of)| (slots, own.epoch, after(of, shard))));
+                }
+            }
+        }
+        all
+    }
+
+    /// Returns those of `slots` that no other shard reports owning in `epoch` or a later one.
+    fn unclaimed(&self, group: DatabaseGroup, slots: Slots, epoch: u32) -> SlotSet {
+        self.reported.iter().fold(SlotSet::of(slots.clone()), |left, (shard, holding)| {
+            let all = group.of(holding).within(&slots);
+            let claimed = all.filter(|(_, owner)| owner.shard == *shard && owner.epoch >= epoch);
+            left.without(&claimed.map(|(run, _)| run).collect())
+        })
+    }
+}
+
+const fn after(last: Owner, shard: ShardId) -> Owner {
+    Owner { shard, epoch: last.epoch + 1 }
+}

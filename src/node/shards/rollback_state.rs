@@ -1,0 +1,38 @@
+//! A node's state about shards that have been rolled back to older data (S11).
+
+use crate::strong::Rollback;
+use base::{
+    shards::Plan,
+    time::{Instant, Millis},
+};
+
+/// How long a reminder (see `rollback`) stays valid. The reminding node dials each member again well within this time.
+pub(super) const REMINDER_LIFE: Millis = Millis(30_000);
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct Review {
+    /// Whether new owners or plans were received since this node last compared its layout.
+    pub(super) is_due: bool,
+    /// The rollback in spite of which an operator has told this leader to continue.
+    pub(super) accepted: Option<Rollback>,
+    /// When the last reminder came from a cluster that this node's log does not know, and the plan in it.
+    pub(super) reminder: Option<(Instant, Plan)>,
+}
+
+/// What this node has found out about a rollback of the shard at the other end of a shard link.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Finding {
+    /// The kind of rollback, according to the last leader that was reached.
+    pub(super) setback: Option<Rollback>,
+    pub(super) reminded_at: Instant,
+}
+
+impl Finding {
+    /// Returns the kind of rollback, unless that information is outdated.
+    pub(super) fn setback(&self, now: Instant, has_leader: bool) -> Option<Rollback> {
+        self.setback.filter(|setback| match setback {
+            Rollback::Forgotten => now < self.reminded_at + REMINDER_LIFE,
+            Rollback::Orphans | Rollback::Unverified => has_leader,
+        })
+    }
+}

@@ -1,0 +1,119 @@
+//! Chooses the shard for a request, based on the slot owners known to this node. These are only hints: a shard that
+//! does not serve a slot refuses the request, and never forwards it (S2).
+
+use super::shard_link::ShardLink;
+use base::{
+    shards::{Owners, ShardId, SlotSet},
+    time::{Instant, Millis},
+};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Destination {
+    /// The leader of this shard is reachable.
+    To(ShardId),
+    /// The request must wait for this shard.
+    Waiting(ShardId),
+    /// This shard has had no reachable leader for as long as a request may wait.
+    Down(ShardId),
+}
+
+#[derive(Debug)]
+pub(super) struct RoutingTable<'a> {
+    pub(super) now: Instant,
+    pub(super) timeout: Millis,
+    pub(super) owners: &'a Owners,
+    pub(super) shard_links: &'a BTreeMap<ShardId, ShardLink>,
+    /// This node's shard.
+    pub(super) me: ShardId,
+}
+
+impl RoutingTable<'_> {
+    pub(super) fn to_shard(&self, shard: ShardId) -> Destination {
+        match self.shard_links.get(&shard).map(|shard_link| shard_link.lost_for(self.now)) {
+            Some(None) => Destination::To(shard),
+            Some(Some(lost)) if lost >= self.timeout => Destination::Down(shard),
+            Some(Some(_)) | None => Destination::Waiting(shard),
+        }
+    }
+
+    /// Returns the error for a request that a shard has not executed.
+    pub(super) fn refusal(&self, shard: ShardId, may_write: bool) -> String {
+        let outcome = if may_write { "not written" } else { "nothing read" };
+        match rollback_cause(self.now, self.shard_links, shard) {
+            Some(cause) => format!("NOREPLICAS {cause}; SHARDS says what to do; {outcome}"),
+            None => unreached(shard, may_write),
+        }
+    }
+
+    /// Routes a request without keys to this node's shard, or to the first shard if this one has been removed.
+    pub(super) fn to_any(&self) -> Destination {
+        self.to_shard(if self.shard_links.contains_key(&self.me) {
+            self.me
+        } else {
+            ShardId::FIRST
+        })
+    }
+
+    /// Routes a request without keys that may publish. If this node's shard has no slots it may be about to be removed,
+    /// so the request goes to the first shard.
+    pub(super) fn to_publisher(&self) -> Destination {
+        let holding =
+            self.shard_links.get(&self.me).and_then(|shard_link| shard_link.holding.as_ref());
+        let is_empty = holding.is_some_and(|(_, holding)| holding.served(self.me).is_empty());
+        if is_empty { self.to_shard(ShardId::FIRST) } else { self.to_any() }
+    }
+
+    #[inline]
+    pub(super) fn to_slot(&self, slot: u32) -> Destination {
+        let owner = self.owners.of(slot);
+        let holding =
+            self.shard_links.get(&owner.shard).and_then(|shard_link| shard_link.holding.as_ref());
+        let release = holding.and_then(|(_, holding)| holding.released.as_ref());
+        let release = release
+            .filter(|release| release.slots.contains(&slot) && release.to.epoch > owner.epoch);
+        match (self.to_shard(owner.shard), release.map(|release| self.to_shard(release.to.shard))) {
+            (Destination::To(_), Some(Destination::To(next))) => Destination::Waiting(next),
+            (Destination::To(_), Some(destination)) | (destination, _) => destination,
+        }
+    }
+
+    pub(super) fn to_slots(&self, slots: &SlotSet) -> BTreeMap<Destination, SlotSet> {
+        let mut shares = BTreeMap::<Destination, SlotSet>::new();
+        for (run, owner) in slots.ranges().iter().flat_map(|slots| self.owners.within(slots)) {
+            let holding = self
+                .shard_links
+                .get(&owner.shard)
+                .and_then(|shard_link| shard_link.holding.as_ref());
+            let released = holding.and_then(|(_, holding)| holding.released.as_ref());
+            let cuts = released.iter().flat_map(|release| [release.slots.start, release.slots.end]);
+            let mut start = run.start;
+            for end in cuts.filter(|cut| run.contains(cut)).chain([run.end]) {
+                if start < end {
+                    shares.entry(self.to_slot(start)).or_default().push(start..end);
+                }
+                start = end;
+            }
+        }
+        shares
+    }
+}
+
+/// Returns the explanation for a client whose request a shard does not serve, if a rollback is the cause.
+pub(super) fn rollback_cause(
+    now: Instant,
+    shard_links: &BTreeMap<ShardId, ShardLink>,
+    shard: ShardId,
+) -> Option<String> {
+    // The last known owner of an orphaned slot may have been removed, so check all shards then.
+    let is_intended = |id: &ShardId| *id == shard || !shard_links.contains_key(&shard);
+    let mut all = shard_links.iter().filter(|(id, _)| is_intended(id));
+    all.find_map(|(id, shard_link)| Some(shard_link.setback(now)?.cause(*id)))
+}
+
+pub(super) fn unreached(shard: ShardId, may_write: bool) -> String {
+    let outcome = if may_write { "not written" } else { "nothing read" };
+    format!(
+        "NOREPLICAS shard {shard} has no leader that this node reaches; SHARDS shows its members; {outcome}"
+    )
+}

@@ -1,0 +1,132 @@
+//! The shard links of a node, one for each shard. A turn looks only at those that were changed or are due, so what a
+//! relayed request costs does not grow with the number of shards.
+
+use super::shard_link::{LinkEvent, ShardLink};
+use crate::LinkId;
+use base::{limits::Timing, shards::ShardId, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
+    ops::Deref,
+};
+
+#[derive(Clone, Debug, Default, Hash)]
+pub(super) struct ShardLinks {
+    all: BTreeMap<ShardId, ShardLink>,
+    /// The shard links that were changed. Only these can have events, new output or an earlier timer.
+    changed: BTreeSet<ShardId>,
+    /// When each shard link must next run its timers, indexed by shard and by time.
+    due: BTreeMap<ShardId, Instant>,
+    timers: BTreeSet<(Instant, ShardId)>,
+}
+
+impl Deref for ShardLinks {
+    type Target = BTreeMap<ShardId, ShardLink>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.all
+    }
+}
+
+/// Mutable access, which marks the shard links as changed.
+impl ShardLinks {
+    pub(super) fn get_mut(&mut self, shard: &ShardId) -> Option<&mut ShardLink> {
+        self.all.get_mut(shard).inspect(|_| _ = self.changed.insert(*shard))
+    }
+
+    pub(super) fn entry(&mut self, shard: ShardId) -> Entry<'_, ShardId, ShardLink> {
+        self.changed.insert(shard);
+        self.all.entry(shard)
+    }
+
+    pub(super) fn values_mut(&mut self) -> impl Iterator<Item = &mut ShardLink> {
+        self.changed.extend(self.all.keys());
+        self.all.values_mut()
+    }
+
+    pub(super) fn retain(&mut self, stays: impl FnMut(&ShardId, &mut ShardLink) -> bool) {
+        self.changed.extend(self.all.keys());
+        self.all.retain(stays);
+    }
+}
+
+/// Work in each turn.
+impl ShardLinks {
+    pub(super) fn due_at(&self) -> Option<Instant> {
+        self.timers.first().map(|(at, _)| *at)
+    }
+
+    pub(super) fn run_timers(&mut self, now: Instant, timing: &Timing) {
+        let due = self.timers.iter().take_while(|(at, _)| *at <= now);
+        self.changed.extend(due.map(|(_, shard)| shard));
+        for shard in &self.changed {
+            let next = self.all.get_mut(shard).map(|shard_link| shard_link.run_timers(now, timing));
+            let before = match next {
+                Some(at) => self.due.insert(*shard, at),
+                None => self.due.remove(shard),
+            };
+            if before != next {
+                before.into_iter().for_each(|at| _ = self.timers.remove(&(at, *shard)));
+                self.timers.extend(next.map(|at| (at, *shard)));
+            }
+        }
+    }
+
+    pub(super) fn take_events(&mut self) -> Vec<(ShardId, LinkEvent)> {
+        let mut all = Vec::new();
+        for shard in &self.changed {
+            let events = self.all.get_mut(shard).into_iter().flat_map(ShardLink::take_events);
+            all.extend(events.map(|event| (*shard, event)));
+        }
+        all
+    }
+
+    /// Calls `on_output` with each link that has output. Must come right after [`ShardLinks::run_timers`].
+    pub(super) fn end_turn(&mut self, mut on_output: impl FnMut(LinkId)) {
+        self.changed.retain(|shard| {
+            let Some(shard_link) = self.all.get(shard) else { return false };
+            shard_link
+                .link()
+                .filter(|_| !shard_link.output().is_empty())
+                .into_iter()
+                .for_each(&mut on_output);
+            shard_link.has_events()
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use base::members::MemberAddress;
+
+    #[test]
+    fn a_turn_runs_only_the_relays_that_were_changed_or_are_due() {
+        let (timing, now, mut shard_links) =
+            (Timing::DEFAULT, Instant::ZERO, ShardLinks::default());
+        let turn = |shard_links: &mut ShardLinks, now| {
+            shard_links.run_timers(now, &timing);
+            let (run, events) = (shard_links.changed.len(), shard_links.take_events());
+            shard_links.end_turn(|_| unreachable!("there is no link"));
+            (run, Vec::from_iter(events.into_iter().map(|(shard, _)| shard.0)))
+        };
+        (0..100).for_each(|shard| {
+            _ = shard_links.entry(ShardId(shard)).or_insert_with(|| ShardLink::new(now))
+        });
+        assert_eq!(
+            [turn(&mut shard_links, now), turn(&mut shard_links, now)],
+            [(100, vec![]), (0, vec![])]
+        );
+
+        // The other shard links look for an address again after a heartbeat. This shard link gets an address, and dials
+        // it.
+        let listed = &mut shard_links.get_mut(&ShardId(7)).unwrap().search.listed;
+        listed.push(MemberAddress::parse("localhost:1").unwrap());
+        assert_eq!(turn(&mut shard_links, now), (1, vec![]));
+        assert_eq!(shard_links.due_at(), Some(now + timing.heartbeat));
+        assert_eq!(turn(&mut shard_links, now + timing.heartbeat), (100, vec![7]));
+
+        shard_links.retain(|shard, _| shard.0 == 7);
+        turn(&mut shard_links, now + timing.heartbeat);
+        assert_eq!(shard_links.due_at(), Some(now + timing.heartbeat + timing.silence));
+    }
+}

@@ -1,0 +1,141 @@
+//! A request that several shards execute, each for its share of the keys: how it is split, and how the replies are
+//! merged.
+
+use base::{
+    proto::{Args, reply::ReplyWriter},
+    rng::Rng,
+    shards::SlotSet,
+};
+use data::{
+    command::{Spec, op::Answer},
+    tx::parse_reply,
+};
+
+const PARTLY_WRITTEN: &str =
+    "INDOUBT some shards have carried out their part of this write, and others may not have: ";
+
+/// The keys or slots that one shard gets, or those that are still unanswered.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Share {
+    /// Positions of the keys among the arguments of the request, in ascending order.
+    Keys(Vec<usize>),
+    Slots(SlotSet),
+}
+
+#[derive(Clone, Debug, Hash)]
+pub(super) struct SplitRequest {
+    pub(super) left: Share,
+    merged: Merged,
+    /// The error of the first share that failed. An `INDOUBT` error replaces it.
+    error: Option<String>,
+    has_answer: bool,
+    /// Bytes of the replies so far.
+    pub(super) size: usize,
+}
+
+#[derive(Clone, Debug, Hash)]
+enum Merged {
+    /// RANDOMKEY: the key that each shard has picked.
+    RandomKeys(Vec<Vec<u8>>),
+    /// KEYS: the keys from all shards.
+    Names(Vec<Vec<u8>>),
+    Ok,
+    Sum(i64),
+    /// MGET: one value for each key.
+    Values(Vec<Answer<'static>>),
+}
+
+/// Returns the distance in arguments from one key of a request to the next.
+pub(super) fn step(called: &Spec) -> usize {
+    called.keys.first().map_or(1, |keys| keys.step.max(1))
+}
+
+impl SplitRequest {
+    /// Creates the state for a request that names its keys, or else covers all `slots` slots.
+    pub(super) fn new(called: &Spec, args: Args<'_>, slots: u32) -> Self {
+        let left = match called.keys {
+            [] => Share::Slots(SlotSet::of(0..slots)),
+            _ => Share::Keys((1..args.len()).step_by(step(called)).collect()),
+        };
+        let merged = match called.name {
+            "flushall" | "flushdb" | "mset" => Merged::Ok,
+            "keys" => Merged::Names(Vec::new()),
+            "mget" => Merged::Values(vec![Answer::Nil; args.len() - 1]),
+            "randomkey" => Merged::RandomKeys(Vec::new()),
+            _ => Merged::Sum(0),
+        };
+        Self { left, merged, error: None, has_answer: false, size: 0 }
+    }
+
+    pub(super) const fn is_done(&self) -> bool {
+        match &self.left {
+            Share::Keys(keys) => keys.is_empty(),
+            Share::Slots(slots) => slots.is_empty(),
+        }
+    }
+
+    /// Merges a shard's reply, which is in RESP.
+    pub(super) fn on_reply(&mut self, share: &Share, mut reply: &[u8]) {
+        self.size += reply.len();
+        let name =
+            |answer| if let Answer::Bulk(name) = answer { Some(Vec::from(name)) } else { None };
+        match (parse_reply(&mut reply), &mut self.merged, share) {
+            (Some(Answer::Error(error)), ..) => return self.on_failed(share, &error),
+            (Some(key), Merged::RandomKeys(all), _) => all.extend(name(key)),
+            (Some(Answer::List(names)), Merged::Names(all), _) => {
+                all.extend(names.into_iter().filter_map(name))
+            }
+            (Some(Answer::Ok), Merged::Ok, _) => {}
+            (Some(Answer::Integer(count)), Merged::Sum(sum), _) => *sum = sum.saturating_add(count),
+            (Some(Answer::List(values)), Merged::Values(all), Share::Keys(keys))
+                if values.len() == keys.len() =>
+            {
+                keys.iter().zip(values).for_each(|(place, value)| all[place - 1] = value);
+            }
+            _ => return self.on_failed(share, "ERR the reply of a shard can't be read"),
+        }
+        self.has_answer = true;
+        self.remove_share(share);
+    }
+
+    pub(super) fn on_failed(&mut self, share: &Share, error: &str) {
+        if self.error.is_none() || error.starts_with("INDOUBT") {
+            self.error = Some(error.to_owned());
+        }
+        self.remove_share(share);
+    }
+
+    fn remove_share(&mut self, share: &Share) {
+        match (&mut self.left, share) {
+            (Share::Keys(left), Share::Keys(keys)) => {
+                left.retain(|place| keys.binary_search(place).is_err())
+            }
+            (Share::Slots(left), Share::Slots(slots)) => *left = left.without(slots),
+            _ => unreachable!("a share is a part of what is left"),
+        }
+    }
+
+    /// Writes the merged reply. `may_write` is whether the request may write.
+    pub(super) fn write(&self, may_write: bool, rng: &mut Rng, reply: &mut ReplyWriter<'_>) {
+        match (&self.error, &self.merged) {
+            (Some(error), _) if may_write && self.has_answer && !error.starts_with("INDOUBT") => {
+                reply.error(format_args!("{PARTLY_WRITTEN}{error}"));
+            }
+            (Some(error), _) => reply.error(error),
+            (None, Merged::RandomKeys(all)) if all.is_empty() => reply.null(),
+            (None, Merged::RandomKeys(all)) => {
+                reply.key(&all[rng.below(all.len() as u64) as usize])
+            }
+            (None, Merged::Names(all)) => {
+                reply.array(all.len());
+                all.iter().for_each(|name| reply.key(name));
+            }
+            (None, Merged::Ok) => reply.ok(),
+            (None, Merged::Sum(sum)) => reply.integer(*sum),
+            (None, Merged::Values(all)) => {
+                reply.array(all.len());
+                all.iter().for_each(|value| value.write(reply));
+            }
+        }
+    }
+}
