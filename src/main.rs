@@ -21,8 +21,8 @@
 //! ```
 //!
 //! A request runs to its end within one turn. If that takes long, the keepalive thread (`os/network/keepalive/`) sends
-//! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/busy.rs`). The reactor also
-//! lends the node a clock, which it reads to stop a script or a transaction at `script-timeout`.
+//! [`node::Busy`] frames, and the nodes postpone their elections and deadlines (`node/handlers/busy.rs`). The reactor
+//! also lends the node a clock, which it reads to stop a script or a transaction at `script-timeout`.
 //!
 //! # The path of a SET in a strong database
 //!
@@ -50,14 +50,14 @@
 //! 3. The record goes into this node's [store](data::store), the next batch of its log (`node/replica/`), and the
 //!    outbox of each peer (`node/peers/outbox.rs`). `Node::refill` (`node/peers/outbound.rs`) moves it into the link.
 //! 4. At the peer `Node::on_record` (`node/peers/inbound.rs`) merges it into the replica. When the log has it,
-//!    `Node::handle_durable` (`node/durable.rs`) sends one acknowledgement for all records so far.
+//!    `Node::handle_durable` (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
 //! 5. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each write that
-//!    waits for a majority (`node/inflight.rs`).
+//!    waits for a majority (`node/quorum/inflight.rs`).
 //! 6. The answer is complete when the log has the record, in database 1 the logs of a majority. `node/deliver.rs`
 //!    gives it to the client at the end of a turn.
 //!
 //! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
-//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/membership.rs` follow.
+//! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs` follow.
 //!
 //! # Crates
 //!

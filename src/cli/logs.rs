@@ -38,8 +38,18 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. In a filter, `quorate` matches all whose name begins with it.
-const LOG_TARGETS: [&str; 7] =
-    ["mio", "quorate", "quorate_data", "quorate_log", "quorate_node", "quorate_os", "rustyline"];
+const LOG_TARGETS: [&str; 10] = [
+    "mio",
+    "quorate",
+    "quorate_cluster",
+    "quorate_data",
+    "quorate_log",
+    "quorate_net",
+    "quorate_node",
+    "quorate_os",
+    "quorate_strong",
+    "rustyline",
+];
 /// Aliases that let a filter name each part of the binary as a module of `quorate`: the alias and the real path.
 const MODULE_ALIASES: [(&str, &str); 7] = [
     ("quorate::config", "quorate_os::config"),

@@ -23,9 +23,6 @@ use std::{collections::VecDeque, fmt, ops::Range};
 
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-pub use crate::strong::{
-    BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, Keys, MalformedPart, Piece, Replay,
-};
 use base::{
     probe::{Mutant, planted},
     record::{Db, Version},
@@ -33,6 +30,9 @@ use base::{
 };
 use data::store::{PageCursor, Store};
 use log::Entry;
+pub use strong::{
+    BackupReader, BackupWriter, CHANGE_SIZE_MAX, ChangeCounts, Keys, MalformedPart, Piece, Replay,
+};
 
 /// A range ends with the slot in which the first node has returned this many bytes. Each node may send up to one page
 /// beyond the end of the range, which is discarded.

@@ -6,10 +6,10 @@ use crate::{
     membership::Membership,
     peers::Peers,
     replica::{Replica, removal::Removal},
-    strong::Engine,
 };
 use base::record::{Db, NodeId};
 use cluster::Cluster;
+use strong::Engine;
 
 /// A read-only view of the components of a node that the checks inspect.
 #[derive(Clone, Copy, Debug)]

@@ -7,7 +7,7 @@
 use crate::{
     LinkId,
     conn::Ticket,
-    directory::{Directory, Mode},
+    ports::directory::{Directory, Mode},
 };
 use base::{
     limits::Timing,

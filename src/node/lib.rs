@@ -6,24 +6,8 @@
 //! ends each turn: it collects bytes for links, batches for the log and [`Action`]s. The same inputs in the same order
 //! always give the same outputs.
 //!
-//! A [`Node`] consists of components that own their state. The node itself only routes between them, in these files:
-//!
-//! | file | routes |
-//! |---|---|
-//! | `node` | the inputs and outputs of a driver |
-//! | `serving` | client input, which the folder `commands` executes |
-//! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
-//! | `discovery` | queries on the sentinel port and the cluster port |
-//! | `leadership` | operator requests to transfer the leadership |
-//! | `dispatch` | frames from peers ([`wire`]) |
-//! | `events` | the handshake, the heartbeats and the closing of links between members |
-//! | `voting` | the outputs of the cluster, and starting and ceasing to vote |
-//! | `sharding` | the links to other shards |
-//! | `catalog` | the users and scripts that all shards have in common |
-//! | `sharded_levels` | databases 1 and 2 with several shards |
-//! | `renumbering` | changes to which databases the numbers 1 and 2 select |
-//! | `steps` | timers, and the end of a turn |
-//! | `durable` | startup, the log and checkpoints |
+//! A [`Node`] consists of components that own their state. The folder `commands` executes the requests of
+//! clients, and the folder `handlers` passes all other events between the components.
 //!
 //! | component | owns |
 //! |---|---|
@@ -38,9 +22,7 @@
 //! | `shards` | the links to the leaders of all shards, and the requests that are sent there |
 //! | `numbering` | whether databases 1 and 2 are strong |
 //! | `capacity` | memory and disk limits |
-//! | `directory` | how clients reach the members |
-//! | `sentinel` | the port that emulates Redis Sentinel |
-//! | `cluster` | the port that emulates Redis Cluster |
+//! | `ports` | the ports that emulate Redis Sentinel and Redis Cluster, and how clients reach the members |
 //! | `admin` | the node's statistics and status reports |
 //!
 //! [`backup`] merges the data of a cluster's nodes into a backup.
@@ -63,8 +45,8 @@ pub use crate::{
     node::Node,
     numbering::StrongDatabases,
     replica::{checkpoint::ImagePart, hlc_ms},
-    strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender},
 };
+pub use strong::{LogRead, OriginId, RequestId, RequestWatcher, Sender};
 
 pub mod backup;
 pub mod conn;
@@ -74,39 +56,21 @@ pub mod wire;
 mod admin;
 mod busy;
 mod capacity;
-mod catalog;
-mod chains;
 mod claims;
 mod client;
-mod cluster;
 mod commands;
 mod ctx;
-mod directory;
-mod discovery;
-mod dispatch;
 mod driver;
-mod durable;
-mod events;
 mod failover;
-mod inflight;
-mod leadership;
-mod links;
+mod handlers;
 mod membership;
 mod node;
 mod numbering;
 mod peers;
+mod ports;
 mod quorum;
 mod refusal;
-mod relays;
-mod renumbering;
 mod replica;
 mod reply_to;
-mod sentinel;
-mod serving;
 mod setup;
-mod sharded_levels;
-mod sharding;
 mod shards;
-mod steps;
-mod strong;
-mod voting;

@@ -7,22 +7,19 @@ use crate::{
     admin::{Admin, observer::Observer, stats::Stats},
     capacity::Capacity,
     client::{Clients, Input},
-    cluster::ClusterPort,
     ctx::{Ctx, Exchange, exchange},
-    directory::Directory,
     driver::target_of,
     failover::Failover,
     membership::Membership,
     numbering::Numbering,
     peers::Peers,
+    ports::{cluster::ClusterPort, directory::Directory, sentinel::Sentinel},
     quorum::Quorum,
     replica::{
         Replica, catch_up::HorizonParts, checkpoint::Checkpoint, removal::Removal, rounds::Rounds,
     },
-    sentinel::Sentinel,
     setup::{Setup, Stopping},
     shards::{Shards, levels::Levels},
-    strong::Engine,
 };
 use base::{
     members::{ClusterIdentity, Map, Members, Provenance},
@@ -34,6 +31,7 @@ use cluster::Cluster;
 use data::store::Store;
 use net::{Links, Side, Target};
 use raft::Raft;
+use strong::Engine;
 
 /// One member of a cluster. The [`crate`] documentation explains how to drive it.
 #[derive(Clone, Debug, Hash)]

@@ -4,9 +4,10 @@
 
 use std::collections::VecDeque;
 
-use crate::{peers::Peer, strong::Engine};
+use crate::peers::Peer;
 use base::time::{Instant, Millis};
 use raft::Index;
+use strong::Engine;
 
 /// Maximum number of samples. Beyond this, the last sample stands for all later ones.
 const MARKS_MAX: usize = 1024;

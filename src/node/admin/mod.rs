@@ -1,11 +1,10 @@
 //! Monitoring for operators: INFO, STATUS, metrics and HTTP pages, the slow log, latencies, memory and MONITOR.
 
-use crate::{
-    admin::{lag::Lag, load::Measured},
-    peers::Peers,
-    strong::Engine,
-};
+use crate::peers::Peers;
 use base::{limits::Timing, time::Instant};
+use lag::Lag;
+use load::Measured;
+use strong::Engine;
 
 mod can_stop;
 pub(crate) mod cross_slot;

@@ -1,11 +1,9 @@
 //! What STATUS, INFO and the metrics report about shards.
 
-use crate::{
-    admin::{problems::Kind, view::View},
-    shards::Report,
-    strong::Rollback,
-};
+use super::{problems::Kind, view::View};
+use crate::shards::Report;
 use base::shards::{Layout, Phase, Plan, ShardId};
+use strong::Rollback;
 
 impl<'a> View<'a> {
     /// Returns an overview of the shards, or `None` if there is only one.

@@ -1,21 +1,20 @@
 //! The read-only view of a node from which INFO, STATUS, metrics, pages and problems are written.
 
+use super::{observer::Observer, stats::Stats};
 use crate::{
-    admin::{observer::Observer, stats::Stats},
     capacity::Capacity,
-    client::admission::Admission,
-    client::listeners::Listeners,
+    client::{admission::Admission, listeners::Listeners},
     conn::Role,
-    links::Links,
     numbering::Numbering,
     peers::Peers,
     replica::{Replica, checkpoint::Checkpoint, removal::Removal},
     setup::Setup,
     shards::Shards,
-    strong::Engine,
 };
 use base::{members::Members, record::NodeId, time::Now};
 use cluster::Cluster;
+use net::Links;
+use strong::Engine;
 
 /// The parts of a node at one moment.
 pub(crate) struct View<'a> {

@@ -11,12 +11,11 @@ mod unread;
 
 use std::collections::VecDeque;
 
+use super::state::{Caller, Client};
 use crate::{
     Action, LinkId,
     admin::{Admin, slow_log::SlowLogClient, stats::Stats},
-    client::state::{Caller, Client},
     conn::{Connection, Wait},
-    links::Table,
 };
 use base::{
     limits::Limits,
@@ -28,6 +27,7 @@ use data::{
     command::{op::Answer, parameters::Settings},
     tx::Excerpt,
 };
+use net::Table;
 
 /// Maximum number of connections to the HTTP port. Each lasts for one request.
 const FOR_PAGES_MAX: usize = 32;

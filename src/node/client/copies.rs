@@ -1,8 +1,9 @@
 //! What WAIT and REPLICAS consult to learn which members hold a write.
 
-use crate::{peers::Peers, replica::Replica, strong::Engine};
+use crate::{peers::Peers, replica::Replica};
 use base::{limits::Timing, members::Members, time::Now};
 use log::Batch;
+use strong::Engine;
 
 /// This node's replica, and what the node knows about the replicas of other members.
 pub(crate) struct Copies<'a> {

@@ -265,7 +265,7 @@ impl Clients {
         }
     }
 
-    pub(crate) fn census(&self, strong: &crate::strong::Engine) -> ClientCounts {
+    pub(crate) fn census(&self, strong: &::strong::Engine) -> ClientCounts {
         let Self { table, waits, .. } = self;
         ClientCounts {
             open: table.count(),

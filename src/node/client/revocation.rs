@@ -6,11 +6,12 @@
 //! command.
 
 use super::{Clients, connections::Connections};
-use crate::{LinkId, admin::monitor::Monitors, strong::Engine};
+use crate::{LinkId, admin::monitor::Monitors};
 use base::{
     probe::{Flaw, flawed},
     time::Now,
 };
+use strong::Engine;
 
 impl Clients {
     /// Applies changed ACL rules to what clients started earlier: requests, subscriptions and MONITOR.

@@ -2,7 +2,11 @@
 
 use std::ops::Range;
 
-use super::revocation;
+use super::{
+    connections::Connections,
+    revocation,
+    state::{Client, ClientInfo},
+};
 use crate::{
     LinkId,
     admin::{
@@ -11,14 +15,9 @@ use crate::{
         slow_log::{self, SlowLogClient},
         stats::Stats,
     },
-    client::{
-        connections::Connections,
-        state::{Client, ClientInfo},
-    },
     conn::{After, Connection, Note, Ticket},
     refusal::Refusal,
     reply_to::IN_DOUBT,
-    strong::{Batch, Engine, Outcome},
 };
 use base::{
     buffer::OutBuf,
@@ -36,6 +35,7 @@ use data::{
     store::strong::Watch,
     tx::{self, Apart, Replies, Watched},
 };
+use strong::{Batch, Engine, Outcome};
 
 /// Gives a connection the replies of the next finished attempt to run a batch. Returns false if there is none. The
 /// reply to a successful FLUSHALL is not due yet, so its link and ticket are stored in `flush` instead.

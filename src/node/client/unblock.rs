@@ -1,11 +1,9 @@
 //! CLIENT UNBLOCK. Only the leader can unblock a client, so the reply is held back until the blocked client has its own
 //! reply. The next request then finds that client unblocked, as in Redis.
 
-use crate::{
-    LinkId,
-    client::{connections::Connections, state::Caller},
-    strong::Engine,
-};
+use super::{connections::Connections, state::Caller};
+use crate::LinkId;
+use strong::Engine;
 
 /// CLIENT UNBLOCK requests in progress: the caller, and the link of the blocked client. Each counts among its
 /// connection's open requests.

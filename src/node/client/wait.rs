@@ -13,17 +13,12 @@
 //!
 //! For a write that another shard has run, this node knows only that a majority of that shard holds it.
 
-use crate::{
-    LinkId,
-    client::{
-        connections::Connections,
-        copies::Copies,
-        state::{Caller, Wrote},
-    },
-    peers::Peers,
-    replica::group_commit::GroupCommit,
-    strong::{Engine, Replication},
+use super::{
+    connections::Connections,
+    copies::Copies,
+    state::{Caller, Wrote},
 };
+use crate::{LinkId, peers::Peers, replica::group_commit::GroupCommit};
 use base::{
     probe::{Flaw, Mutant, flawed, planted},
     record::NodeId,
@@ -32,6 +27,7 @@ use base::{
 use data::command::op::Answer;
 use log::Batch;
 use raft::{Index, Question};
+use strong::{Engine, Replication};
 
 const NOT_SYNCED: &str = "ERR WAITAOF cannot count other nodes with --fsync everysec, which acknowledges writes \
     before they are on disk; start the nodes with --fsync always";

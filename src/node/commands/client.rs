@@ -7,7 +7,6 @@ use crate::{
     LinkId,
     client::state::Client,
     conn::{Connection, ReplyMode, Tracking, TrackingMode},
-    strong::Unblock,
 };
 use base::{
     proto::{Args, integer},
@@ -18,6 +17,7 @@ use data::command::{
     CommandError::{self, Fixed, Syntax},
     args::{NOT_AN_INTEGER, number, too_many, word},
 };
+use strong::Unblock;
 
 /// Maximum size of a connection's name in bytes, which is more than enough for a fully qualified host name.
 const NAME_SIZE_MAX: usize = 512;

@@ -5,10 +5,12 @@ use super::{
     introspection,
 };
 use crate::{
-    cluster::{Asked, Question, keys::KeysInSlot, public_shard_id},
     conn::Connection,
-    directory::public_id,
     failover::Target,
+    ports::{
+        cluster::{Asked, Question, keys::KeysInSlot, public_shard_id},
+        directory::public_id,
+    },
 };
 use base::{
     proto::{Args, integer},

@@ -7,8 +7,8 @@ use super::{
     replication,
 };
 use crate::{
-    cluster::ClusterPort,
     conn::{Connection, Role},
+    ports::cluster::ClusterPort,
 };
 use base::proto::{Args, Dialect, Style, integer};
 use data::{

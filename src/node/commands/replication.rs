@@ -15,7 +15,7 @@ use super::{
     call::{Call, Outcome, Reply},
     levels,
 };
-use crate::{Node, client::wait::Wanted, conn::Role, directory::Mode};
+use crate::{Node, client::wait::Wanted, conn::Role, ports::directory::Mode};
 use base::{
     proto::{Args, integer},
     record::NodeId,

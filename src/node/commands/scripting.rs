@@ -7,7 +7,6 @@ use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::{
     client::{catalog_writer::Change, scripts::KEPT_SIZE_MAX},
     conn::Connection,
-    strong::protocol18,
 };
 use base::proto::{Args, Stored};
 use data::command::{
@@ -18,6 +17,7 @@ use data::command::{
     script::{self, Hash, NO_FUNCTIONS},
     spec::Run,
 };
+use strong::protocol18;
 
 /// The hash and the text of a script.
 type Resolved = (Hash, Arc<[u8]>);

@@ -14,7 +14,6 @@ use crate::{
     capacity::shortage_for,
     client::entrance::NO_USERS,
     conn::{After, Submission},
-    strong::{Address, Rollback, protocol18},
 };
 use base::{
     proto::{Args, Stored, Style},
@@ -25,6 +24,7 @@ use data::{
     store::PREFETCH_MAX,
     tx::{Context, Watched},
 };
+use strong::{Address, Rollback, protocol18};
 
 /// Bytes that a request counts for in its connection's output limit, in addition to its own size.
 const REQUEST_COST: usize = 64;

@@ -159,7 +159,7 @@ impl Exchange<'_> {
         true
     }
 
-    /// Answers a learner without data that asks for the record of a key: see [`crate::relays`].
+    /// Answers a learner without data that asks for the record of a key: see [`crate::peers::relays`].
     pub(crate) fn on_relay(&mut self, from: NodeId, id: u64, key: &[u8]) {
         let answer = self.replica.store.encoded(Db::EVENTUAL, key).unwrap_or_default();
         // Wait for all writes, not only those of this key, or answers would overtake each other.

@@ -3,20 +3,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{
-    LinkId,
-    client::admission::UsersReports,
-    peers::{
-        clock::Clock,
-        duplicates::Callers,
-        health::HealthReports,
-        log_end::{Logs, PeerLogs},
-        refill::Refill,
-        stream::{SentWatermark, Stream},
-    },
-    relays::Relays,
-    wire::Frame,
-};
+use crate::{LinkId, client::admission::UsersReports, wire::Frame};
 use base::{
     limits::{Limits, Timing},
     members::{Ids, Members, Quorums, Votes},
@@ -24,9 +11,16 @@ use base::{
     rng::Rng,
     time::{Instant, Millis, Now},
 };
+use clock::Clock;
 use data::command::op::Answer;
+use duplicates::Callers;
+use health::HealthReports;
 use log::{Batch, Seq};
+use log_end::{Logs, PeerLogs};
 use net::LinkPair;
+use refill::Refill;
+use relays::Relays;
+use stream::{SentWatermark, Stream};
 
 pub(crate) mod addresses;
 pub(crate) mod clock;
@@ -40,6 +34,7 @@ mod outbound;
 pub(crate) mod outbox;
 pub(crate) mod reach;
 pub(crate) mod refill;
+pub(crate) mod relays;
 pub(crate) mod repair;
 mod service;
 mod stream;
@@ -295,7 +290,7 @@ impl Peers {
             .or_else(|| Some(Answer::Error(self.service.refusal().or(unmet)?.into())))
     }
 
-    /// Asks a voting member for the keys of the [relayed](crate::relays) operations.
+    /// Asks a voting member for the keys of the [relayed](crate::peers::relays) operations.
     pub(crate) fn send_relays(&mut self, rng: &mut Rng) {
         let is_fit = |peer: &&Peer| peer.is_candidate && peer.votes_in_reach();
         let fit = self.iter().filter(is_fit).map(|peer| peer.id);

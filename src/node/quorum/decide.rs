@@ -5,15 +5,15 @@ use std::borrow::Cow;
 
 use xxhash_rust::xxh3::xxh3_64;
 
+use super::{
+    Quorum,
+    inflight::Number,
+    tally::Report,
+    task::{Replicating, Stage, Step, Task},
+};
 use crate::{
     ctx::Ctx,
-    inflight::Number,
     peers::Peer,
-    quorum::{
-        Quorum,
-        tally::Report,
-        task::{Replicating, Stage, Step, Task},
-    },
     replica::Replica,
     reply_to::{ReplyTo, TOO_LATE},
     wire::{self, Frame, Watermark},

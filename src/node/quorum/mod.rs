@@ -21,17 +21,9 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::{
-    chains::Chains,
     ctx::Ctx,
-    inflight::{Inflight, Number},
-    quorum::{
-        questions::Questions,
-        tally::Report,
-        task::{Stage, Task},
-    },
     refusal::Refusal,
     reply_to::{IN_DOUBT, ReplyTo},
-    strong::Deadlines,
     wire::{self, Frame},
 };
 use base::{
@@ -41,11 +33,19 @@ use base::{
     record::{Db, NodeId, Version},
     time::Instant,
 };
+use chains::Chains;
 use data::command::op::{Answer, Op};
+use inflight::{Inflight, Number};
 use log::Batch;
+use questions::Questions;
+use strong::Deadlines;
+use tally::Report;
+use task::{Stage, Task};
 use xxhash_rust::xxh3::xxh3_64;
 
+mod chains;
 mod decide;
+pub(crate) mod inflight;
 mod questions;
 mod serve;
 mod tally;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::inflight::Number;
+use super::inflight::Number;
 use base::{members::Votes, record::NodeId};
 
 /// The open queries. Their number is bounded by the number of turns that pass until a peer answers or its link times

@@ -1,11 +1,11 @@
 //! A task is one operation on one key, or a flush, from its query to its reply. This module does no I/O:
 //! [`Task::next_step`] only returns what to do next.
 
-use crate::{
+use super::{
     inflight::{Number, Replicated},
-    quorum::tally::{Report, Tally},
-    reply_to::ReplyTo,
+    tally::{Report, Tally},
 };
+use crate::reply_to::ReplyTo;
 use base::{
     members::{Quorums, Votes},
     probe::claims::{HEARD, held_by},

@@ -1,7 +1,7 @@
 //! The addresses that shards advertise to clients in cluster mode.
 
 use crate::{
-    cluster::{Peer, Shard},
+    ports::cluster::{Peer, Shard},
     wire::Contact,
 };
 use base::{members::MEMBERS_MAX, record::NodeId};

@@ -9,7 +9,6 @@ use super::{
 };
 use crate::{
     Action, Busy, LinkId,
-    strong::{Engine, OriginId, Response, Sender},
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -20,6 +19,7 @@ use base::{
 };
 use data::store::strong::Tables;
 use net::Target;
+use strong::{Engine, OriginId, Response, Sender};
 
 /// Links.
 impl Shards {

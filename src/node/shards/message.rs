@@ -8,10 +8,7 @@ use super::{
     pubsub::message::{PubSubRequest, PubSubResponse},
     survey::CrossSlotCount,
 };
-use crate::{
-    numbering::Proposal,
-    strong::{BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer},
-};
+use crate::numbering::Proposal;
 use base::{
     limits::RequestLimits,
     members::MemberAddress,
@@ -20,6 +17,7 @@ use base::{
 };
 use net::encoding::{Omitted, Plain, Rest, Trailing};
 use raft::{Index, Term};
+use strong::{BlockProgress, Obstacle, Replication, ReplyList, Response, Rollback, Transfer};
 
 /// Maximum size of a message, chosen to fit the largest reply.
 pub(super) const MESSAGE_SIZE_MAX: usize = RequestLimits::REPLY_SIZE_CEILING + 16 * 1024 * 1024;
@@ -202,12 +200,13 @@ net::codec! {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{shards::listening::Chunk, strong::Interest, wire::Contact};
+    use crate::{shards::pubsub::message::Chunk, wire::Contact};
     use base::{record::NodeId, shards::Layout};
     use data::{
         crossings::Crossings,
         tx::{Lookups, Replies},
     };
+    use strong::Interest;
 
     #[test]
     fn questions_keep_their_bytes() {

@@ -1,7 +1,7 @@
 //! The links that nodes of any shard (*origins*) have dialed to this node, and what each origin has been sent.
 
 use super::message::{Answer, Reach, Role, State};
-use crate::{LinkId, strong::OriginId};
+use crate::LinkId;
 use base::{
     limits::Timing,
     members::MEMBERS_MAX,
@@ -13,6 +13,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+use strong::OriginId;
 
 /// Maximum number of origins: one for each node of the largest cluster.
 const ORIGINS_MAX: usize = SHARDS_MAX * MEMBERS_MAX;

@@ -1,16 +1,14 @@
 //! The reply to SHARDS: the shards and the progress of their slot moves, as known to this node.
 
 use super::{message::State, shard_link::ShardLink};
-use crate::{
-    admin::problems::{Kind, size},
-    strong::{Obstacle, Rollback},
-};
+use crate::admin::problems::{Kind, size};
 use base::{
     shards::{Owner, Owners, Phase, Plan, Shard, ShardId, SlotSet},
     time::{Instant, Millis},
 };
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use strong::{Obstacle, Rollback};
 
 const PROBLEMS_MAX: usize = 16;
 /// Moves count as stalled if no slot has arrived for `STANDSTILL_S` seconds, plus the time that `STANDSTILL_SIZE` bytes

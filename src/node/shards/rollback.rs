@@ -11,7 +11,6 @@ use super::{
     shard_link::ShardLink,
     state::Shards,
 };
-use crate::strong::{Certainty, Engine, Rollback, Turn, unverified};
 use base::{
     members::MemberAddress,
     probe::{Flaw, flawed},
@@ -19,6 +18,7 @@ use base::{
     time::Instant,
 };
 use std::collections::BTreeMap;
+use strong::{Certainty, Engine, Rollback, Turn, unverified};
 
 /// On the node that dialed the link.
 impl Shards {

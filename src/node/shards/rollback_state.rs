@@ -1,10 +1,10 @@
 //! A node's state about shards that have been rolled back to older data (S11).
 
-use crate::strong::Rollback;
 use base::{
     shards::Plan,
     time::{Instant, Millis},
 };
+use strong::Rollback;
 
 /// How long a reminder (see `rollback`) stays valid. The reminding node dials each member again well within this time.
 pub(super) const REMINDER_LIFE: Millis = Millis(30_000);

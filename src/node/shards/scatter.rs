@@ -8,7 +8,6 @@ use super::{
     routing_table::{Destination, RoutingTable, unreached},
     split::{Share, SplitRequest, step},
 };
-use crate::strong::{Batch, Routed};
 use base::{
     buffer::OutBuf,
     probe::{Flaw, flawed},
@@ -19,6 +18,7 @@ use base::{
 };
 use data::tx::{Context, Extent, Lookups, Replies, Requests, Route};
 use std::collections::{BTreeMap, VecDeque};
+use strong::{Batch, Routed};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Scatter {

@@ -8,10 +8,7 @@ use super::{
     message::{LONG_SIZE, Question, State},
     rollback_state::Finding,
 };
-use crate::{
-    LinkId, cluster,
-    strong::{BlockProgress, Deadlines, Response, Rollback, suspect_replies},
-};
+use crate::{LinkId, ports::cluster};
 use base::{
     limits::Timing,
     members::MemberAddress,
@@ -24,6 +21,7 @@ use data::tx::{Replies, Requests};
 use net::{DialStep, Dialer, Link};
 use raft::{Index, Term};
 use std::collections::BTreeMap;
+use strong::{BlockProgress, Deadlines, Response, Rollback, suspect_replies};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct ShardLink {

@@ -16,10 +16,11 @@ use super::{
 use crate::{
     Action, LinkId,
     client::listeners::Trackers,
-    cluster::{self, Topology},
-    directory::{Directory, Mode},
     numbering::Proposal,
-    strong::{Engine, Obstacle, OriginId, Replication},
+    ports::{
+        cluster::{self, Topology},
+        directory::{Directory, Mode},
+    },
 };
 use base::{
     limits::{Limits, Timing},
@@ -30,6 +31,7 @@ use base::{
 };
 use net::{Link, Table};
 use std::{collections::VecDeque, sync::Arc};
+use strong::{Engine, Obstacle, OriginId, Replication};
 
 #[derive(Clone, Debug, Hash)]
 pub(crate) struct Shards {

@@ -4,18 +4,13 @@ use super::{
     message::{Answer, Question, State},
     planner::Planner,
     router::{LocalAddress, Round},
-    routing_table::Ways,
+    routing_table::RoutingTable,
     scatter::Part,
     shard_link::{LinkEvent, ShardLink},
     state::{Outlook, Shards},
     survey::{self, CrossSlotCount},
 };
-use crate::{
-    Action,
-    client::listeners::Trackers,
-    numbering::Proposal,
-    strong::{Engine, Turn},
-};
+use crate::{Action, client::listeners::Trackers, numbering::Proposal};
 use base::{
     members::Votes,
     record::NodeId,
@@ -26,11 +21,12 @@ use base::{
 use data::{crossings::Crossings, store::strong::Tables};
 use net::Target;
 use std::sync::Arc;
+use strong::{Engine, Turn};
 
 /// Borrows what chooses the shard for a request, and leaves the router free to be changed.
-macro_rules! ways {
+macro_rules! routing {
     ($shards:ident, $now:ident) => {
-        Ways {
+        RoutingTable {
             now: $now,
             timeout: $shards.timing.request,
             owners: &$shards.owners,
@@ -148,8 +144,8 @@ impl Shards {
                     self.router.retry_stalled();
                 }
                 LinkEvent::Said { client, number, said } => {
-                    let ways = &ways!(self, now);
-                    self.router.on_response(ways, strong, client, shard, number, said);
+                    let routing = &routing!(self, now);
+                    self.router.on_response(routing, strong, client, shard, number, said);
                 }
             }
         }
@@ -247,12 +243,12 @@ impl Shards {
         strong: &mut Engine,
         rng: &mut Rng,
     ) {
-        let ways = &ways!(self, now);
-        let overdue = self.router.run_timers(ways, strong);
+        let routing = &routing!(self, now);
+        let overdue = self.router.run_timers(routing, strong);
         self.cancel(overdue);
         while let Some(client) = self.router.poll_runnable(strong) {
-            let ways = &ways!(self, now);
-            match self.router.begin_round(ways, strong, client, reached, rng) {
+            let routing = &routing!(self, now);
+            match self.router.begin_round(routing, strong, client, reached, rng) {
                 Round::Nothing => {}
                 Round::Parts(parts) => {
                     let (me, Some(routed)) = (self.me(), strong.routed(client, now)) else {

@@ -30,7 +30,6 @@ use crate::{
     LinkId,
     conn::{Done, Ticket, Tracking},
     shards::{IncomingStreams, OtherShards},
-    strong::{Address, CommittedEvent, Engine},
 };
 use base::{
     limits::Timing,
@@ -40,6 +39,7 @@ use base::{
     time::{Earliest, Instant, Now},
 };
 use data::{command::Subscribe, messages::Message};
+use strong::{Address, CommittedEvent, Engine};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Listeners {

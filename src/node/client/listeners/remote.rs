@@ -11,7 +11,6 @@ use super::{
 use crate::{
     client::connections::Connections,
     shards::{Caches, Delivery, IncomingStreams, LostInvalidations, Merge, Outage},
-    strong::{Address, CommittedEvent, Engine, Released, notes_in},
 };
 use base::{
     limits::Timing,
@@ -22,6 +21,7 @@ use base::{
 };
 use data::messages::{Listening, Message, Topic, Topics};
 use std::collections::BTreeSet;
+use strong::{Address, CommittedEvent, Engine, Released, notes_in};
 
 /// Prefix of the channels for keyspace events. Their messages come from the shard of the key, not of the channel.
 const EVENTS: &[u8] = b"__key";

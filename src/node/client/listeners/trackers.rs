@@ -22,7 +22,6 @@ use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Connection, NO_TRACKING_HERE, Tracking, TrackingMode},
-    strong::{Engine, Moment, Notice, Served},
 };
 use base::{
     probe::{Flaw, flawed},
@@ -33,6 +32,7 @@ use data::{
     messages,
     store::strong::{Change, StrongDb},
 };
+use strong::{Engine, Moment, Notice, Served};
 
 /// Maximum bytes of tracked keys, counting `ITEM_COST` more for each reader of each key. Beyond that some keys are
 /// invalidated.

@@ -11,7 +11,6 @@ use crate::{
         script_records::Text,
     },
     shards::{message::Answer as Said, origins::Origins},
-    strong::OriginId,
 };
 use base::{
     limits::Timing,
@@ -24,6 +23,7 @@ use data::{
     tx::NEEDS_UPGRADE,
 };
 use std::collections::BTreeMap;
+use strong::OriginId;
 
 /// Maximum number of changes that wait to be confirmed. A connection has at most one at a time.
 const CHANGES_MAX: usize = 10_000;

@@ -2,10 +2,10 @@
 
 use crate::{
     capacity::Capacity, client::connections::Connections, ctx::Ctx, quorum::Quorum, shards::Shards,
-    strong::Engine,
 };
 use base::members::Members;
 use data::command::parameters::Settings;
+use strong::Engine;
 
 pub(crate) struct LevelsContext<'a> {
     pub(crate) ctx: Ctx<'a>,

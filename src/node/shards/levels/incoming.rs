@@ -8,7 +8,6 @@ use super::{
     message::{Answer, Progress, Value},
     walk::{Walk, digest_of},
 };
-use crate::strong::{Obstacle, OriginId};
 use base::{
     probe::{Flaw, flawed},
     record::fields::Fields,
@@ -18,6 +17,7 @@ use base::{
 };
 use log::Batch;
 use net::encoding::{Encoding, Plain};
+use strong::{Obstacle, OriginId};
 
 #[derive(Clone, Debug, Hash)]
 pub(super) struct IncomingMove {

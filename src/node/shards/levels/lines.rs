@@ -2,11 +2,9 @@
 //! relay has had. If it has changed, what was sent may have been lost.
 
 use super::message::{Answer, Question};
-use crate::{
-    shards::{Shards, message, routing_table::rollback_cause},
-    strong::OriginId,
-};
+use crate::shards::{Shards, message, routing_table::rollback_cause};
 use base::{shards::ShardId, time::Instant};
+use strong::OriginId;
 
 impl Shards {
     /// Returns the line to a shard, whichever member it leads to.

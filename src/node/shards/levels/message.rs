@@ -1,6 +1,5 @@
 //! Messages between shards about databases 1 and 2.
 
-use crate::strong::{Obstacle, OriginId};
 use base::{
     proto::{Style, reply::error_code},
     record::{Db, NodeId, VALUE_SIZE_MAX},
@@ -10,6 +9,7 @@ use base::{
 use data::command::op::{self, Action, Expiry, KeptOp, Op, Refusal, TimeForm, Unit};
 use net::encoding::{Counted, Flagged, Long, Plain, Repeated, Rest, Short, Utf8};
 use std::borrow::Cow;
+use strong::{Obstacle, OriginId};
 
 /// Maximum number of tasks in one part.
 pub(super) const TASKS_MAX: usize = 256;

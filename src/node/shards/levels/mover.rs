@@ -12,7 +12,6 @@ use super::{
     outgoing::OutgoingMove,
     walk::{LEVELS, Walk},
 };
-use crate::strong::{Engine, Obstacle, OriginId};
 use base::{
     probe::{Flaw, flawed},
     record::Version,
@@ -23,6 +22,7 @@ use base::{
 use data::store::Store;
 use raft::Term;
 use std::collections::BTreeMap;
+use strong::{Engine, Obstacle, OriginId};
 
 /// A move takes no more slots once their values fill about this many messages, because requests wait for the whole
 /// move.

@@ -8,13 +8,13 @@ use super::{
     message::{Progress, Question, Step, Value},
     walk::Walk,
 };
-use crate::strong::Obstacle;
 use base::{
     probe::{Flaw, flawed},
     shards::Move,
     time::{Instant, Millis},
 };
 use raft::Term;
+use strong::Obstacle;
 
 /// Number of messages that may be sent beyond what the other shard has logged.
 const WINDOW: usize = 4;

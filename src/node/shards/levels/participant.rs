@@ -8,7 +8,7 @@ use super::{
     message::{Question, Step},
     walk::{LEVELS, Walk, digest_of},
 };
-use crate::{inflight::Number, peers::Peer};
+use crate::{peers::Peer, quorum::inflight::Number};
 use base::{
     probe::{Flaw, flawed},
     record::NodeId,

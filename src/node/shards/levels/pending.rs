@@ -15,7 +15,6 @@ use crate::{
     LinkId,
     refusal::Refusal,
     reply_to::{ReplyTo, TOO_LATE},
-    strong::Rollback,
 };
 use base::{
     limits::Timing,
@@ -27,6 +26,7 @@ use base::{
 };
 use data::command::op::{Answer, KeptOp};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use strong::Rollback;
 
 /// The pause after a round in which nothing was answered.
 const RETRY: Millis = Millis(5);

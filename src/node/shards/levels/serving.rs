@@ -6,9 +6,7 @@ use super::{
     gate::Gate,
     message::{Outcome, Part, PartResult, Task},
 };
-use crate::{
-    capacity, client::local, ctx::Ctx, replica::keyspace::Scan, reply_to::ReplyTo, strong::OriginId,
-};
+use crate::{capacity, client::local, ctx::Ctx, replica::keyspace::Scan, reply_to::ReplyTo};
 use base::{
     probe::{Flaw, flawed},
     record::{Db, Version},
@@ -22,6 +20,7 @@ use data::{
 };
 use log::Batch;
 use std::collections::BTreeMap;
+use strong::OriginId;
 
 /// After scanning this many records, a key count takes on no further slot: about a millisecond of work.
 const COUNTED_MAX: usize = 16 * 1024;

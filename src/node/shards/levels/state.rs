@@ -10,7 +10,7 @@ use super::{
     pending::{Job, PendingRequests},
     serving::{Requester, ServedParts},
 };
-use crate::{LinkId, reply_to::ReplyTo, strong::Obstacle};
+use crate::{LinkId, reply_to::ReplyTo};
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
@@ -21,6 +21,7 @@ use base::{
 };
 use data::command::op::{self, Op};
 use std::sync::Arc;
+use strong::Obstacle;
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Levels {

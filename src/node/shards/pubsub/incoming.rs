@@ -8,10 +8,7 @@ use super::{
     merge::{Merge, Responsiveness},
     message::{Chunk, PubSubRequest},
 };
-use crate::{
-    shards::{message::Question, shard_links::ShardLinks},
-    strong::{Released, Subscriptions, Succession, notes_in},
-};
+use crate::shards::{message::Question, shard_links::ShardLinks};
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
@@ -21,6 +18,7 @@ use base::{
 use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use strong::{Released, Subscriptions, Succession, notes_in};
 
 /// Number of failure-detection timeouts that a failover may take, until all nodes have found the next leader.
 const SILENCES_UNTIL_LOST: u64 = 4;

@@ -10,7 +10,6 @@
 //! to, so a new subscriber would get those messages with holes. If they wait for a previous owner, and that owner's log
 //! waits for the confirmation, that log proceeds without it. So no two logs wait for each other.
 
-use crate::strong::{Released, Succession};
 use base::{
     probe::{Flaw, flawed},
     shards::ShardId,
@@ -18,6 +17,7 @@ use base::{
 use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, VecDeque};
+use strong::{Released, Succession};
 
 /// Maximum bytes of queued messages. Beyond this all are dropped, which counts as a gap.
 const SIZE_MAX: usize = 128 * 1024 * 1024;
@@ -286,8 +286,8 @@ impl ShardQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::strong::notes_in;
     use data::messages::Topic;
+    use strong::notes_in;
 
     const A: ShardId = ShardId(0);
     const B: ShardId = ShardId(1);

@@ -1,10 +1,10 @@
 //! Messages between a node with subscribers or caching clients and the leader of another shard
 //! (`docs/protocol.md#messages-between-shards`). They use the kinds 20 to 29 of [`crate::shards::message`].
 
-use crate::strong::Interest;
 use base::shards::ShardId;
 use net::encoding::Rest;
 use raft::{Index, Term};
+use strong::Interest;
 
 /// No shard has this number.
 const NO_SHARD: ShardId = ShardId(u16::MAX);
@@ -29,7 +29,7 @@ net::messages! {
     #[derive(Clone, Debug)]
     pub(in crate::shards) enum PubSubResponse {
         20 Chunk(chunk: Chunk),
-        /// A serial number, and encoded [`crate::strong::Notice`]s.
+        /// A serial number, and encoded [`strong::Notice`]s.
         22 Notices(serial: u64, notices: Vec<u8> as Rest),
         /// The leader of this shard is reachable. If it is not, `PubSubRequest::Reaches` gets no answer.
         21 Reached(shard: ShardId),

@@ -3,10 +3,7 @@
 //! sends its subscriptions again, with the entry to resume from.
 
 use super::message::{Chunk, PubSubResponse};
-use crate::{
-    shards::{message::Answer, origins::Origins},
-    strong::{Engine, OriginId},
-};
+use crate::shards::{message::Answer, origins::Origins};
 use base::{
     limits::Timing,
     probe::{Flaw, flawed},
@@ -18,6 +15,7 @@ use data::{
 };
 use raft::{Index, Round, Term};
 use std::collections::{BTreeMap, VecDeque};
+use strong::{Engine, OriginId};
 
 /// Maximum bytes of the backlog that a turn scans for one listener.
 const CHUNK_SIZE_MAX: usize = 256 * 1024;

@@ -7,7 +7,6 @@ use crate::{
     LinkId,
     client::listeners::Trackers,
     shards::{message::Question, shard_link::ShardLink, shard_links::ShardLinks},
-    strong::{Interest, Notice},
 };
 use base::{
     probe::{Flaw, flawed},
@@ -15,6 +14,7 @@ use base::{
 };
 use data::{command::Spec, tx::Requests};
 use std::collections::{BTreeMap, BTreeSet};
+use strong::{Interest, Notice};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Caches {

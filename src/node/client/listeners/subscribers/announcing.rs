@@ -8,7 +8,6 @@ use crate::{
         listeners::announced::{Announced, Held, Names},
         state::Caller,
     },
-    strong::{Released, Subscriptions},
 };
 use base::{
     buffer::OutBuf,
@@ -18,6 +17,7 @@ use base::{
     time::{Instant, Now},
 };
 use data::{command::Subscribe, messages::Topic};
+use strong::{Released, Subscriptions};
 
 impl Subscribers {
     /// Makes all shards count the new subscriptions of a transaction, unless they already do. Returns whether EXEC must

@@ -17,7 +17,6 @@ use crate::{
     LinkId,
     client::{connections::Connections, state::Caller},
     conn::{Done, Ticket},
-    strong::{Address, OriginId, Subscriptions},
 };
 use base::{
     buffer::OutBuf,
@@ -30,6 +29,7 @@ use data::{
     command::Subscribe,
     messages::{Fit, Message, Place, Topic, Topics},
 };
+use strong::{Address, OriginId, Subscriptions};
 
 /// Maximum bytes for the subscriptions of one client: about 500,000 short names.
 const CLIENT_SIZE_MAX: usize = 48 * 1024 * 1024;

@@ -3,7 +3,7 @@
 use std::{net::Ipv4Addr, ops::RangeInclusive};
 
 use super::{Peer, Question, Report, Shard, Topology};
-use crate::{directory::public_id, wire::Contact};
+use crate::{ports::directory::public_id, wire::Contact};
 use base::{
     buffer::OutBuf,
     members::MemberAddress,

@@ -15,11 +15,9 @@ use crate::{
     commands::Call,
     conn::{Role, Ticket, Wait},
     ctx::Ctx,
-    directory::Mode,
     peers::hangup::Hangup,
+    ports::{directory::Mode, sentinel::Credentials},
     reply_to::ReplyTo,
-    sentinel::Credentials,
-    strong::Unblock,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -30,6 +28,7 @@ use base::{
 };
 use data::command::op::Answer;
 use data::{acl::Passwords, command::parameters::Settings, store::strong::StrongDb};
+use strong::Unblock;
 
 /// Connections to the sentinel port, which need no login, may use at most the client limit divided by this number.
 const SENTINEL_SHARE: usize = 4;

@@ -12,9 +12,9 @@ use crate::{
         clock,
         hangup::Hangup,
         health::{Condition, Health},
+        relays::Relay,
     },
     refusal::Refusal,
-    relays::Relay,
     reply_to::ReplyTo,
 };
 use base::{

@@ -7,11 +7,10 @@
 use crate::{
     LinkId, Node,
     ctx::{ctx, exchange},
-    directory::{ClientPort, Mode},
     peers::{Peer, hangup::Hangup, inbound::prefetch},
+    ports::directory::{ClientPort, Mode},
     quorum::Quorum,
     replica::{Refused, horizon::Round, is_possible, rounds::Rounds, watermark::Watermark},
-    strong::Notification,
     wire::{
         self, Frame, answers, horizon, identities, membership, notices, opening, questions, stream,
     },
@@ -25,6 +24,7 @@ use base::{
 use cluster::{NotVoting, Report};
 use data::store::strong::StrongDb;
 use net::Side;
+use strong::Notification;
 
 impl Node {
     /// Parses and handles bytes received on a link to a peer, whichever side dialed it.
@@ -234,7 +234,7 @@ impl Node {
         Ok(())
     }
 
-    /// See [`crate::strong::Engine::handle_frame`].
+    /// See [`strong::Engine::handle_frame`].
     fn on_strong(
         &mut self,
         now: Now,

@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 
 use hashbrown::{HashTable, hash_table::Entry};
 
-use crate::inflight::Number;
+use super::inflight::Number;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Chains {

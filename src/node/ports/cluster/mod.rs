@@ -17,12 +17,11 @@
 //!
 //! This module knows nothing of Raft and peers: the node passes it an [`Outlook`] and its [`Directory`].
 
-use crate::{
-    LinkId,
-    conn::Ticket,
+use super::{
     directory::{Directory, Mode},
     sentinel::{Outlook, Watch},
 };
+use crate::{LinkId, conn::Ticket};
 use base::{limits::Timing, members::Members, record::NodeId, time::Instant};
 pub(crate) use report::{Question, Report};
 pub(crate) use topology::{Peer, Shard, Topology, public_shard_id};

@@ -9,7 +9,7 @@
 use std::net::IpAddr;
 
 use super::watch::{Event, Outlook, Watch};
-use crate::directory::{Directory, Mode, public_id};
+use crate::ports::directory::{Directory, Mode, public_id};
 use base::{
     members::Members,
     proto::{Args, reply::ReplyWriter},

@@ -6,12 +6,14 @@
 use crate::{
     ClusterOptions, LinkId, Node, SentinelOptions,
     client::accounts::GUESS_PAUSE,
-    cluster::{Asked, ClusterPort, Report, Topology},
     conn::Connection,
-    directory::{ClientPort, Mode},
     failover::Failure,
     peers::{Peer, Service},
-    sentinel::{Outlook, Sentinel},
+    ports::{
+        cluster::{Asked, ClusterPort, Report, Topology},
+        directory::{ClientPort, Mode},
+        sentinel::{Outlook, Sentinel},
+    },
 };
 use base::{
     record::NodeId,

@@ -6,7 +6,6 @@ use crate::{
     driver::target_of,
     numbering::Proposal,
     shards::{Outlook, Shards},
-    strong::{Engine, OriginId},
     wire::Frame,
 };
 use base::{
@@ -18,6 +17,7 @@ use base::{
 };
 use data::{crossings::Crossings, store::strong::Tables};
 use net::Target;
+use strong::{Engine, OriginId};
 
 const NOT_THE_LEADER: &str =
     "ERR this node does not lead its shard; send SHARDS RECOVER to the one that does";

@@ -9,7 +9,6 @@ use crate::{
     ctx::{ctx, exchange},
     peers::{OldTableMerged, Service, timers::Due},
     refusal::Refusal,
-    strong::{Engine, Turn, protocol18},
     wire::Frame,
 };
 use base::{
@@ -25,6 +24,7 @@ use data::command::{
 };
 use net::Target;
 use raft::Mark;
+use strong::{Engine, Turn, protocol18};
 
 /// Maximum number of slots of the old (pre-Raft) table that one turn drops.
 const SLOTS_PER_TURN: u32 = 32;

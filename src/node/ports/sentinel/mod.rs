@@ -15,10 +15,12 @@
 
 use std::{collections::VecDeque, net::IpAddr};
 
-use crate::{Action, LinkId, Proof, directory::Directory, links::Table};
+use super::directory::Directory;
+use crate::{Action, LinkId, Proof};
 use base::{limits::Timing, members::Members, proto::Workspace, record::NodeId, time::Instant};
 pub(crate) use credentials::Credentials;
 use credentials::Guard;
+use net::Table;
 use report::Report;
 use session::{BeginFailover, Session};
 pub(crate) use watch::{Outlook, Watch};

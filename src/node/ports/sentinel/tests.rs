@@ -7,7 +7,7 @@ use proptest::prelude::{any, prop};
 use super::{Credentials, Outlook, Sentinel};
 use crate::{
     Action, LinkId,
-    directory::{ClientPort, Directory, Mode},
+    ports::directory::{ClientPort, Directory, Mode},
 };
 use base::{
     limits::Timing,

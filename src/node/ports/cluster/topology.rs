@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::{directory::public_id, wire::Contact};
+use crate::{ports::directory::public_id, wire::Contact};
 use base::record::NodeId;
 
 #[derive(Clone, Debug)]

@@ -1,9 +1,9 @@
 //! Feeds [`Numbering`](crate::numbering::Numbering) with what the node learns, and applies its value to the
 //! connections and the log.
 
+use super::catalog::catalog_writer;
 use crate::{
     Found, Node, StrongDatabases,
-    catalog::catalog_writer,
     client::{admission::Stage, catalog_writer::Change, state::Caller},
     numbering::{self, Contents, INITIAL_KEY, Proposal},
 };

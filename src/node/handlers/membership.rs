@@ -1,0 +1,432 @@
+//! A node's part in membership changes (`docs/reconfiguration.md`). The crate `cluster` decides their steps.
+//!
+//! The node that receives a command keeps suggesting the next configuration (a `Map`) to the leader. The leader appends
+//! it to the log, and every node adopts it once it is committed. Members then report their progress, until the leader
+//! can propose the next step.
+
+use crate::{
+    Action, LinkId, Node,
+    admin::problems::size,
+    capacity,
+    conn::Ticket,
+    ctx::{ctx, exchange},
+    membership::Request,
+    peers::{Peer, Service},
+};
+use base::{
+    members::{Change, Map, Member, MemberAddress, Members, Stage, Votes},
+    probe::{Hook, reached},
+    record::{Ballot, Db, NodeId, Record},
+    time::Now,
+};
+use cluster::{NotVoting, Objection, Pending, Report};
+use log::{Batch, Entry};
+use net::wire::{Frame, PROTOCOL_NEWEST};
+use raft::Mark;
+use serde_json::{Value, json};
+
+const IN_DOUBT: &str =
+    "INDOUBT no majority has confirmed the change in time; it may still be made. Ask again";
+
+/// Commands that change the membership, and nodes that ask to join.
+impl Node {
+    /// Queues a client's request for a change. `place` identifies the reply.
+    pub(crate) fn begin_change(&mut self, now: Now, place: (LinkId, Ticket), change: Change) {
+        let until = now.mono + self.setup.timing.request;
+        self.membership.requests.push(Request { place, change, until, is_suggested: false });
+        self.membership.due_at = Some(now.mono);
+    }
+
+    /// Advances the membership changes that are in progress. That is due again after each heartbeat, so that lost
+    /// messages are repeated.
+    pub(crate) fn run_membership(&mut self, now: Now) {
+        if self.membership.due_at.is_some_and(|due_at| due_at <= now.mono) {
+            self.membership.due_at = Some(now.mono + self.setup.timing.heartbeat);
+            for mut request in std::mem::take(&mut self.membership.requests) {
+                let Some(outcome) = self.advance_request(now, &mut request) else {
+                    self.membership.requests.push(request);
+                    continue;
+                };
+                self.reply(request.place.0, request.place.1, |reply| match outcome {
+                    Ok(()) => reply.ok(),
+                    Err(error) => reply.error(error),
+                });
+            }
+            self.advance_change(now);
+        }
+        if self
+            .membership
+            .unsaved
+            .take_if(|batch| self.replica.group_commit.is_durable(*batch))
+            .is_some()
+        {
+            self.actions.push_back(Action::SaveMap);
+        }
+    }
+
+    /// Responds to a node that asks for the configuration and, if `add` is set, to be added to it. Such a node repeats
+    /// its request until the configuration lists it.
+    pub(crate) fn on_join(&mut self, link: LinkId, add: bool, address: MemberAddress) {
+        let planned =
+            if add { self.cluster.plan_join(address, &self.change_progress()) } else { Ok(None) };
+        let delay = match &planned {
+            Ok(Some(next)) => {
+                self.strong.suggest(next);
+                ""
+            }
+            Ok(None) => "",
+            Err(Objection::Unavailable(why)) => why,
+            Err(Objection::Refused(why)) => {
+                return self
+                    .links
+                    .send_last(link, &Frame::Refuse { incarnation: 0, reason: why.as_bytes() });
+            }
+        };
+        let from = self.members.me();
+        let (address, map) = (self.members.address(from).to_string(), &self.members.map().encode());
+        self.links.send_last(
+            link,
+            &Frame::Joined { from, address: address.as_bytes(), delay: delay.as_bytes(), map },
+        );
+    }
+
+    /// Takes the next step for a request. Returns its outcome once it has one.
+    fn advance_request(&mut self, now: Now, request: &mut Request) -> Option<Result<(), String>> {
+        let is_late = request.until <= now.mono;
+        match self.cluster.plan(&request.change, &self.change_progress()) {
+            Ok(None) if self.membership.unsaved.is_none() || is_late => return Some(Ok(())),
+            _ if is_late && request.is_suggested => return Some(Err(IN_DOUBT.to_owned())),
+            Err(Objection::Refused(why)) if !request.is_suggested => {
+                return Some(Err(format!("ERR {why}")));
+            }
+            Err(Objection::Unavailable(why)) if is_late => {
+                return Some(Err(format!("NOREPLICAS {why}")));
+            }
+            // A rescue needs no majority.
+            Ok(Some(map)) if map.stage == Stage::Rescued => self.adopt(now, map),
+            Ok(Some(map)) => {
+                request.is_suggested = true;
+                self.strong.suggest(&map);
+            }
+            Ok(None) | Err(_) => {}
+        }
+        None
+    }
+
+    /// Suggests the next step of the current change, or stops the periodic checks if nothing is left to do.
+    fn advance_change(&mut self, now: Now) {
+        let (is_listed, progress) = (!self.is_removed(), self.change_progress());
+        if is_listed && matches!(self.cluster.pending(&progress), Some(Pending::Away(_))) {
+            self.membership.since = now.mono;
+        }
+        if is_listed && !self.cluster.is_settled() {
+            if let Some(map) = self.cluster.next_map(&progress) {
+                self.strong.suggest(&map);
+            }
+        } else if self.membership.requests.is_empty() && self.membership.unsaved.is_none() {
+            self.membership.due_at = None;
+        }
+    }
+}
+
+/// Adopting a chosen configuration (M2, M3, M10, M11).
+impl Node {
+    /// Handles a configuration that the driver has obtained from a member that it discovered.
+    pub fn handle_map(&mut self, now: Now, map: Map) {
+        if self.misses_members() && !self.cluster.is_foreign(&map) {
+            self.adopt(now, map);
+        }
+    }
+
+    /// Handles a report that a member is at `address`. The report is ignored if there is a link with that member.
+    pub fn handle_address(&mut self, now: Now, member: NodeId, address: &MemberAddress) {
+        if self.peers.on_address(now, &mut self.members, member, address) {
+            self.actions.push_back(Action::SetMembers);
+        }
+    }
+
+    /// At startup, switches to the newest configuration in the data directory.
+    pub(crate) fn resume_map(&mut self, now: Now) {
+        if self.map().epoch > self.members.map().epoch {
+            self.membership.unsaved = Some(Batch::default());
+        }
+        if self.cluster.has_proposal() {
+            self.membership.due_at = Some(now.mono);
+        }
+        if let Some(members) =
+            self.members.under(self.map().clone()).filter(|members| !members.map().is_first())
+        {
+            self.set_members(now, members);
+        }
+        self.stopping.stops = self.is_removed();
+        self.update_service();
+    }
+
+    /// Adopts a chosen configuration, unless this node already has it or a newer one.
+    pub(crate) fn adopt(&mut self, now: Now, map: Map) {
+        if map.epoch <= self.map().epoch {
+            return;
+        }
+        self.strong.learn_map(&map);
+        self.announce_map(now, &map);
+        let Some(members) = self.peers.members_under(&self.members, &map) else {
+            return self.leave(now, map);
+        };
+        let removed: Vec<NodeId> =
+            self.members.peers().filter(|id| map.get(*id).is_none()).collect();
+        if self.cluster.distrusts_removed(&map) {
+            self.drop_records_of(&removed);
+        }
+        removed.into_iter().for_each(|id| self.part_from(now, id));
+        let merges = map.stage == Stage::Rescued && self.cluster.is_bootstrapped();
+        if merges {
+            self.stop_voting(now, NotVoting::Requested);
+        }
+        self.set_members(now, members);
+        if merges {
+            self.fetch_lost_data(now, true);
+        } else if !self.votes() {
+            // What peers sent for the recovery under another configuration may not be enough under this one (M8).
+            for (id, incarnation, link) in self.peers.sessions() {
+                self.close_all(now, link);
+                self.on_restarted(id, incarnation);
+            }
+        }
+    }
+
+    /// Logs a newer configuration, and sends it to all peers. Nothing is sent until it is synced (M2).
+    fn announce_map(&mut self, now: Now, map: &Map) {
+        let all = map
+            .members
+            .iter()
+            .map(|member| format!("{} {} {}", member.id, member.name, member.state()));
+        tracing::info!(epoch = map.epoch, stage = ?map.stage, "members: {}", all.collect::<Vec<_>>().join(", "));
+        reached(Hook::MapAdopted);
+        match map.stage {
+            Stage::Joint => reached(Hook::MapJoint),
+            Stage::Rescued => reached(Hook::MapRescued),
+            Stage::Steady => {}
+        }
+        let bytes = map.encode();
+        self.replica
+            .group_commit
+            .log_before_talking(&Entry::Map { ballot: Ballot::NONE, map: &bytes });
+        self.membership.unsaved = Some(self.replica.group_commit.gathering());
+        self.send_frames(now);
+        exchange!(self, now).send_to_all(&Frame::Map { map: &bytes });
+    }
+
+    /// Drops the records written by removed members, if this node may have copied from them (M11). The current members
+    /// resend those of the records that they have.
+    fn drop_records_of(&mut self, removed: &[NodeId]) {
+        self.replica.watermarks.forget_donor_among(removed);
+        if !self.cluster.is_new_and_has_met(removed) {
+            return;
+        }
+        let is_theirs = |user: Record<'_>| removed.contains(&user.version.node());
+        if self.replica.store.records(Db::USERS).any(is_theirs) {
+            self.clients.accounts.admission.begin_again();
+        }
+        // Drop the GC watermark first, or the removed records below it would count as deleted.
+        self.replica.lose(false);
+        self.replica.remove_versions_of(removed);
+    }
+
+    fn set_members(&mut self, now: Now, members: Members) {
+        self.membership.since = now.mono;
+        self.membership.due_at = Some(now.mono);
+        self.peers.set_members(&members, &self.setup.limits, now);
+        self.replica.watermarks.set_members(members.ids().collect(), members.map().next_id);
+        self.rounds.on_links_changed(now, &self.setup.timing);
+        self.admin.stats.forget_lags();
+        self.with_cluster(now, |cluster, _, rng| cluster.set_members(&members, rng));
+        self.quorum.set_members(&mut ctx!(self, now), &members);
+        self.members = members;
+        self.update_service();
+        self.maybe_refilled();
+        self.actions.push_back(Action::SetMembers);
+    }
+
+    /// Adopts a configuration that does not list this node.
+    fn leave(&mut self, now: Now, map: Map) {
+        self.quorum.stop_voting();
+        self.with_cluster(now, |cluster, _, _| cluster.handle_removed(map));
+        Vec::from_iter(self.members.peers()).into_iter().for_each(|id| self.part_from(now, id));
+        self.membership.due_at = Some(now.mono);
+        self.update_service();
+        self.stopping.stops = true;
+    }
+}
+
+/// The progress of a membership change.
+pub(crate) struct Progress {
+    pub(crate) text: String,
+    /// How much of the data the learners have copied. `None` unless they are copying.
+    percent: Option<u64>,
+    seconds_left: Option<u64>,
+}
+
+/// What the cluster needs to know.
+impl Node {
+    /// Returns the report that this node sends with its response to a heartbeat.
+    pub(crate) fn own_report(&self) -> Report {
+        let (own, leaves) = (self.members.own(), self.peers.service == Service::Leaving);
+        let has_all = |peer: &&Peer| {
+            peer.votes_in_reach()
+                && peer.stream.is_caught_up()
+                && !(leaves && peer.stream.outbox.len() > 0)
+        };
+        let holders: Votes =
+            self.peers.iter().filter(has_all).map(|peer| peer.id).chain([own.id]).collect();
+        let joining = self.members.map().those(Member::joins).collect();
+        let is_replicated = self.peers.quorums.is_met(holders) && holders.includes(joining);
+        // The others refuse some records of a node that is behind the horizon, and it has yet to save those to a file.
+        let is_complete =
+            (self.votes() || !(own.is_voter || own.stays())) && !self.replica.horizon.is_behind();
+        let is_idle = self.under_way().0 + self.clients.background.load().0 == 0;
+        Report {
+            is_synced: is_replicated && is_complete && (!leaves || is_idle),
+            bytes: capacity::counted(&self.replica.store),
+        }
+    }
+
+    fn change_progress(&self) -> cluster::Progress {
+        let lagging = self
+            .raft()
+            .followers()
+            .filter(|(_, matched, mark)| *mark != Mark::None || matched.0 == 0);
+        cluster::Progress {
+            is_synced: self.own_report().is_synced,
+            is_leader: self.raft().leads().is_some(),
+            lagging: lagging.map(|(member, ..)| member).collect(),
+            finds_no_leader: self.strong.finds_no_leader(),
+        }
+    }
+}
+
+/// The MEMBERS command.
+impl Node {
+    /// The reply to MEMBERS.
+    #[must_use]
+    pub fn list_members(&self, now: Now) -> String {
+        let map = self.members.map();
+        let width =
+            map.members.iter().map(|member| member.name.len()).fold("address".len(), usize::max);
+        let row = |[id, name, state, votes, link, protocol]: [&str; 6]| {
+            format!("{id:<4} {name:<width$}  {state:<7}  {votes:<5}  {link:<11}  {protocol}\n")
+        };
+        let (reached, count, needed) = self.peers.tally(self.votes());
+        let mut text =
+            format!("epoch {}: {reached} of {count} nodes vote, {needed} needed\n", map.epoch);
+        text += &row(["id", "address", "state", "votes", "link", "protocol"]);
+        for member in &map.members {
+            let votes = if self.has_vote(member) { "yes" } else { "no" };
+            let protocol = self
+                .protocol_of(member.id)
+                .map_or_else(|| "-".to_owned(), |version| version.to_string());
+            text += &row([
+                &member.id.0.to_string(),
+                &member.name,
+                member.state(),
+                votes,
+                self.link_to(member),
+                &protocol,
+            ]);
+        }
+        text + &self
+            .progress(now)
+            .map(|progress| format!("change: {}\n", progress.text))
+            .unwrap_or_default()
+    }
+
+    pub(crate) fn list_members_json(&self, now: Now) -> String {
+        let map = self.members.map();
+        let members = map.members.iter().map(|member| {
+            json!({
+                "id": member.id.0,
+                "address": member.name,
+                "state": member.state(),
+                "votes": self.has_vote(member),
+                "link": self.link_to(member),
+                "protocol": self.protocol_of(member.id),
+            })
+        });
+        let change = self.progress(now).map(|Progress { text, percent, seconds_left }| {
+            let joint = map.stage == Stage::Joint;
+            json!({ "text": text, "joint": joint, "percent": percent, "seconds_left": seconds_left })
+        });
+        let (members, coordinator) =
+            (members.collect::<Value>(), self.raft().leader().map(|id| id.0));
+        format!(
+            "{}\n",
+            json!({ "epoch": map.epoch, "coordinator": coordinator, "members": members, "change": change })
+        )
+    }
+
+    /// Returns the newest protocol version that a member supports, if this node has ever received its hello.
+    fn protocol_of(&self, member: NodeId) -> Option<u64> {
+        if member == self.members.me() {
+            return Some(PROTOCOL_NEWEST.into());
+        }
+        self.cluster.protocol_of(member)
+    }
+
+    fn has_vote(&self, member: &Member) -> bool {
+        let voting = self.peers.voting().among(self.peers.quorums.voters());
+        voting.contains(member.id) && (member.id != self.members.me() || self.votes())
+    }
+
+    fn link_to(&self, member: &Member) -> &'static str {
+        match member.id {
+            id if id == self.members.me() => "this node",
+            id if self.peers.in_reach().contains(id) => "up",
+            _ => "unreachable",
+        }
+    }
+
+    fn names_of(&self, members: Votes) -> String {
+        members.iter(self.peers.ids).map(|id| self.members.name(id)).collect::<Vec<_>>().join(", ")
+    }
+
+    pub(crate) fn progress(&self, now: Now) -> Option<Progress> {
+        let map = self.members.map();
+        let text = match self.cluster.pending(&self.change_progress()) {
+            _ if map.stage == Stage::Rescued => {
+                "merging the disks of the rescued members".to_owned()
+            }
+            _ if !map.is_changing() => return None,
+            Some(Pending::Copying(learners)) => return Some(self.copy_progress(now, learners)),
+            Some(Pending::Away(members)) => {
+                format!(
+                    "waiting for {}; start what is down, or take the change back: members stop",
+                    self.names_of(members)
+                )
+            }
+            Some(Pending::Passes(members)) => {
+                format!("syncing databases 1 and 2 from {}", self.names_of(members))
+            }
+            None => "choosing the next map".to_owned(),
+        };
+        Some(Progress { text, percent: None, seconds_left: None })
+    }
+
+    /// Returns the progress of the learner that has copied the least data.
+    fn copy_progress(&self, now: Now, learners: Votes) -> Progress {
+        let others =
+            self.members.peers().filter_map(|id| Some((id, self.cluster.peer(id)?.report()?)));
+        let reports = Vec::from_iter(others.chain([(self.members.me(), self.own_report())]));
+        let all = reports.iter().map(|(_, report)| report.bytes).max().unwrap_or_default();
+        let copied =
+            reports.iter().filter(|(id, _)| learners.contains(*id)).map(|(_, report)| report.bytes);
+        let copied = copied.min().unwrap_or_default();
+        let rate = copied.saturating_mul(1000) / now.mono.since(self.membership.since).0.max(1);
+        let (percent, seconds_left) =
+            (copied.saturating_mul(100) / all.max(1), (all - copied).checked_div(rate));
+        let left = seconds_left
+            .map(|left| format!(", {}/s, about {left} s left", size(rate)))
+            .unwrap_or_default();
+        let text =
+            format!("copying {} to {}: {percent} %{left}", size(all), self.names_of(learners));
+        Progress { text, percent: Some(percent), seconds_left }
+    }
+}

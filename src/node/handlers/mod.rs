@@ -1,0 +1,32 @@
+//! The methods of [`Node`](crate::Node) that pass events between its components. They own no state.
+//!
+//! | module | handles |
+//! |---|---|
+//! | `clients` | client input, which the folder `commands` executes |
+//! | `ports` | queries on the sentinel port and the cluster port |
+//! | `links` | links between members: their opening, handshake and closing, and peers that restart |
+//! | `frames` | all other frames on those links |
+//! | `voting` | the steps by which this node starts and stops voting |
+//! | `membership` | membership changes |
+//! | `failover` | operator requests to transfer the leadership |
+//! | `numbering` | changes to which databases the numbers 1 and 2 select |
+//! | `shards`, `sharded_levels` | the links to other shards, for the strong databases and for databases 1 and 2 |
+//! | `catalog` | the users and scripts that all shards have in common |
+//! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
+//! | `disk` | startup, the log and checkpoints |
+//! | `end_of_turn` | timers, and the work at the end of a turn |
+
+mod busy;
+pub(crate) mod catalog;
+mod clients;
+mod disk;
+mod end_of_turn;
+mod failover;
+mod frames;
+mod links;
+mod membership;
+mod numbering;
+mod ports;
+mod sharded_levels;
+mod shards;
+mod voting;
