@@ -27,34 +27,32 @@
 //! # The path of a SET in a strong database
 //!
 //! 1. `os/reactor.rs` reads the socket and calls [`node::Node::handle_bytes`].
-//! 2. [`node::conn::Connection`] parses the request ([`base::proto`]), finds its [command](data::command), and
-//!    checks the user and the room in memory and on disk (`node/capacity/`). `node/conn/strong.rs` hands it to the
-//!    client's session (`strong/client/session.rs`), which keeps it until it is answered.
-//! 3. At the end of the turn `Engine::serve` (`strong/engine/requests.rs`) takes it. A follower forwards it to the
-//! leader. 4. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the
-//! table,
+//! 2. [`node::conn::Connection`] parses the request ([`base::proto`]). `node/commands/dispatch.rs` finds the row of its
+//!    [command](data::command) and checks the user. A server command, such as INFO, is a function in that folder.
+//! 3. `node/commands/strong.rs` checks the room in memory and on disk, and submits the request to the engine, which
+//!    keeps it in the client's session (`strong/client/session.rs`) until it is answered.
+//! 4. At the end of the turn `strong/engine/requests.rs` takes it. A follower forwards it to the leader.
+//! 5. The leader calls the command's function (`data/command/run/`) with a [`data::tx::Tx`]. That changes the table,
 //!    keeps the undo, and adds the change to the entry of this turn.
-//! 5. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
-//!    majority has it on disk. Followers then apply its changes (`strong/replication/applied.rs`). A large entry
-//!    is split into pieces, which are committed together.
-//! 6. `strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the
-//! entry.
-//!    If the cluster makes no progress, `strong/deadlines.rs` decides when the request fails.
+//! 6. Raft sends the entry to the followers while the leader writes it to its own [`log`]. It is committed when a
+//!    majority has it on disk. Followers then apply its changes (`strong/replication/applied.rs`). A large entry is
+//!    split into pieces, which are committed together.
+//! 7. `strong/client/attempts.rs` releases the reply. A follower finds the reply to what it forwarded in the entry. If
+//!    the cluster makes no progress, `strong/deadlines.rs` decides when the request fails.
 //!
 //! # The path of a SET in databases 1 and 2
 //!
-//! 1. The connection gives it to `Executor::op` (`node/client/operations.rs`). In database 2 it can take the shorter
-//!    way of `node/conn/direct.rs` to `Executor::direct_op`.
+//! 1. `node/commands/dispatch.rs` passes the request to `node/commands/levels/`.
 //! 2. Database 1: `Quorum::submit` asks a majority for versions first. Database 2: `node/client/local.rs` assigns a
 //!    version from this node's clock.
 //! 3. The record goes into this node's [store](data::store), the next batch of its log (`node/replica/`), and the
-//!    outbox of each peer (`node/peers/outbox.rs`). `Node::refill` (`node/peers/outbound.rs`) moves it into the link.
-//! 4. At the peer `Node::on_record` (`node/peers/inbound.rs`) merges it into the replica. When the log has it,
-//!    `Node::handle_durable` (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
-//! 5. `Node::on_ack` (`node/peers/outbound.rs`) drops them from the outbox, and counts a vote for each write that
-//!    waits for a majority (`node/quorum/inflight.rs`).
-//! 6. The answer is complete when the log has the record, in database 1 the logs of a majority. `node/deliver.rs`
-//!    gives it to the client at the end of a turn.
+//!    outbox of each peer (`node/peers/outbox.rs`). `node/peers/outbound.rs` moves it into the link.
+//! 4. At the peer `node/peers/inbound.rs` merges it into the replica. When the log has it, `Node::handle_durable`
+//!    (`node/handlers/disk.rs`) sends one acknowledgement for all records so far.
+//! 5. `node/peers/outbound.rs` drops the acknowledged records from the outbox, and `node/quorum/inflight.rs` counts a
+//!    vote for each write that waits for a majority.
+//! 6. The answer is complete when the log has the record, in database 1 the logs of a majority.
+//!    `node/handlers/clients.rs` gives it to the client at the end of a turn.
 //!
 //! `docs/protocol.md` is the specification. Comments cite its invariants and rules by number (I3, L7), and the
 //! rules of `docs/reconfiguration.md` (M2), which `cluster/changes.rs` and `node/handlers/membership.rs` follow.
@@ -96,7 +94,8 @@
 //! | busy | of a node: alive, but in a turn that has lasted longer than a heartbeat |
 //! | shard | a cluster with a log of its own, which owns some of the slots of a larger one |
 //! | layout, plan | what a shard has logged about shards; the list of them, and where each slot should be |
-//! | guest, relay | a node that has a link to the leader of some shard; its end of that link |
+//! | origin, serving node | a node that relays its clients' requests to a shard; the member that executes them |
+//! | catalog | the users and settings that all shards share, as the first shard has logged them |
 //! | mark | of a member: it may have lost what it acknowledged, so its answers don't count |
 //! | slot | one of 16,384 groups of keys, as in Redis Cluster: the unit of digests, repair and shards |
 //! | version | the order of a key's writes: (base plus term, number) or (hybrid logical clock, node, incarnation) |
@@ -105,7 +104,7 @@
 //! | voter, learner | a member that majorities count; one that they don't count yet |
 //! | incarnation | one run of a node, from start to stop |
 //! | identity | of a cluster: what tells it from another one with the same founders |
-//! | displaced | of a node: its directory may be the wrong one, so it serves no data |
+//! | fenced | of a node: its directory may be the wrong one, so it serves no data |
 //! | stream | the writes of databases 1 and 2 that a node sends to a peer, in order, over any number of links |
 //! | session | the life of a stream: it ends when a peer restarts or falls too far behind |
 //! | session, in `strong/` | the requests of one client that are not answered yet |

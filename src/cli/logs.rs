@@ -38,13 +38,12 @@ const LEVELS: [(&str, &str); 8] = [
     ("warning", "warn"),
 ];
 /// The crates that log. In a filter, `quorate` matches all whose name begins with it.
-const LOG_TARGETS: [&str; 10] = [
+const LOG_TARGETS: [&str; 9] = [
     "mio",
     "quorate",
     "quorate_cluster",
     "quorate_data",
     "quorate_log",
-    "quorate_net",
     "quorate_node",
     "quorate_os",
     "quorate_strong",
@@ -225,7 +224,18 @@ fn translate_filter(spec: &str) -> Result<String, String> {
             level_of(part).or_else(|error| check_target(part).map(str::to_owned).map_err(|_| error))
         }
     });
+    let parts = parts.map(|part| part.map(with_crates_of_node));
     Ok(parts.collect::<Result<Vec<String>, String>>()?.join(","))
+}
+
+/// Extends a directive for the whole node to the crates of its components.
+fn with_crates_of_node(directive: String) -> String {
+    match directive.strip_prefix("quorate_node") {
+        Some(level) if level.is_empty() || level.starts_with('=') => {
+            format!("{directive},quorate_cluster{level},quorate_strong{level}")
+        }
+        Some(_) | None => directive,
+    }
 }
 
 fn level_of(word: &str) -> Result<String, String> {
@@ -262,7 +272,10 @@ mod tests {
             ("verbose", "debug"),
             ("nothing", "off"),
             ("quorate=Notice, warn,", "quorate=info,warn"),
-            ("quorate::node=trace", "quorate_node=trace"),
+            (
+                "quorate::node=trace",
+                "quorate_node=trace,quorate_cluster=trace,quorate_strong=trace",
+            ),
             ("quorate::tls::own=off,quorate_os=info", "quorate_os::tls::own=off,quorate_os=info"),
             ("quorate", "quorate"),
             ("quorate[node{name=a,b}]=debug", "quorate[node{name=a,b}]=debug"),

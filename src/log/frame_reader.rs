@@ -53,7 +53,7 @@ pub(super) enum Search {
     /// There is no frame in the rest of the file.
     Nothing,
     /// The search was abandoned, because too many bytes look like frames.
-    SearchAbandoned,
+    Abandoned,
 }
 
 impl<F> FrameReader<F> {
@@ -261,7 +261,7 @@ impl<F> FrameReader<F> {
         }
         match budget.checked_sub(head.size as u64) {
             Some(left) => *budget = left,
-            None => return Ok(Some(Search::SearchAbandoned)),
+            None => return Ok(Some(Search::Abandoned)),
         }
         if !self.is_intact(disk, at, &head)? {
             return Ok(None);

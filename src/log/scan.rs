@@ -478,7 +478,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
             }
             match reader.search(self.disk, seq)? {
                 Search::Nothing => break,
-                Search::SearchAbandoned => whole = true,
+                Search::Abandoned => whole = true,
                 Search::Found => {
                     while let Step::Frame(head) = reader.step(self.disk)? {
                         whole |= seq <= head.mark;
@@ -498,7 +498,7 @@ impl<D: Disk> Scanner<'_, '_, D> {
         reader: &mut FrameReader<D::File>,
     ) -> Result<bool, DiskError> {
         let found = reader.search_resumable(self.disk)?;
-        if found == Search::SearchAbandoned {
+        if found == Search::Abandoned {
             self.find(kind, first, reader.at(), reader.next(), Fault::SearchAbandoned);
         }
         Ok(found == Search::Found)

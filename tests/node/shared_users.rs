@@ -6,7 +6,7 @@ use crate::{shards::Shards, three::holds_but_not_with};
 use base::{
     probe::Flaw,
     record::{NodeId, Version},
-    shards::Roster,
+    shards::Catalog,
     time::Millis,
 };
 
@@ -256,7 +256,7 @@ fn a_member_that_has_heard_less_brings_no_user_back() {
         let mut shards = Shards::new(2);
         let leader = shards.leader(1);
         let [informed, late] = [1, 2].map(|ahead| 3 + (leader + ahead) % 3);
-        // Its record of the roster wins over the later ones of the others.
+        // Its record of the catalog wins over the later ones of the others.
         shards.0.set_clock(late, 10_000);
         part(&mut shards, late..late + 1, SECOND);
         assert_eq!(shards.ask(0, "ACL SETUSER ann on >a"), "+OK");
@@ -279,10 +279,10 @@ fn a_member_that_has_heard_less_brings_no_user_back() {
 #[test]
 fn a_leader_that_has_missed_a_deletion_does_not_undo_it() {
     holds_but_not_with(Flaw::RevivesUsers, || {
-        let (mut roster, at) = (Roster::default(), |hlc| Version::at(hlc, NodeId(0), 1));
-        roster.merge(b"ann", at(6), None);
-        roster.merge(b"ann", at(5), Some(b"on"));
-        roster.value(b"ann").is_none()
+        let (mut catalog, at) = (Catalog::default(), |hlc| Version::at(hlc, NodeId(0), 1));
+        catalog.merge(b"ann", at(6), None);
+        catalog.merge(b"ann", at(5), Some(b"on"));
+        catalog.value(b"ann").is_none()
     });
     for steps in 0..12 {
         let mut shards = Shards::new(2);

@@ -12,13 +12,6 @@ impl Cluster {
         self.hosts[node].clocks.wall_offset_ms = offset_ms;
     }
 
-    /// Sets the origin of the monotonic clock of a node that is down, and makes both its clocks run fast by `gain_ppm`.
-    pub fn set_drift(&mut self, node: usize, origin_us: u64, gain_ppm: u64) {
-        let host = &mut self.hosts[node];
-        assert!(host.node.is_none(), "node {node} is up");
-        (host.clocks.origin_us, host.clocks.gain_ppm) = (origin_us, gain_ppm);
-    }
-
     pub(super) fn now(&self, node: usize) -> Now {
         self.hosts[node].clocks.read(self.mono)
     }
@@ -38,12 +31,6 @@ impl Cluster {
     pub fn join(&mut self, node: usize, map: Map, address: &MemberAddress) {
         self.hosts[node].endpoint.joined =
             Some(Members::joining(map, address).expect("it is listed"));
-        self.start(node);
-    }
-
-    /// Starts a node that is down with an empty disk, as the initial member that originally had this index.
-    pub fn found(&mut self, node: usize) {
-        self.hosts[node].endpoint = Endpoint::of_founder(node);
         self.start(node);
     }
 

@@ -37,18 +37,13 @@ impl Cluster {
 
     /// When the next timer of any node is due.
     pub fn next_timer(&self) -> Option<Instant> {
-        let due = |host: &Host| Some(host.clocks.time_of(host.node.as_ref()?.poll_timeout()?));
+        let due = |host: &Host| host.node.as_ref()?.poll_timeout();
         self.hosts.iter().filter_map(due).min()
     }
 
     /// Returns each direction of each link between nodes, with its sender and its receiver.
     pub fn wires(&self) -> impl Iterator<Item = (Wire, usize, usize)> {
         self.pipes.iter().filter_map(|(end, pipe)| Some((Wire(*end), end.node()?, pipe.to.node()?)))
-    }
-
-    /// Breaks one link. Bytes in flight are lost.
-    pub fn cut_wire(&mut self, Wire(end): Wire) {
-        self.cut_link(end);
     }
 
     /// Breaks a client's connection. Bytes in flight are lost.

@@ -245,7 +245,8 @@ mod tests {
         let mut replies = Replies::default();
         replies.lookups = Lookups { hits: 2, misses: 3 };
         replies.push(b"+OK\r\n");
-        let chunk = Chunk { after: Index(1), last: Index(2), heard: 3, notes: b"notes".to_vec() };
+        let chunk =
+            Chunk { after: Index(1), last: Index(2), confirmed: 3, notes: b"notes".to_vec() };
         let samples = [
             Answer::State(State::default()),
             Answer::Holding(1, Layout::new(ShardId::FIRST, 2, Plan::first(3, 16)).holding),

@@ -120,8 +120,9 @@ impl Parameters<'_> {
                     Ok(())
                 }
                 // The current value is always accepted.
-                _ if value.eq_ignore_ascii_case(self.value(parameter).as_bytes()) => Ok(()),
+                _ if value == self.value(parameter).as_bytes() => Ok(()),
                 Parameter::Setting(spec) => spec.set(&mut settings, value),
+                _ if value.eq_ignore_ascii_case(self.value(parameter).as_bytes()) => Ok(()),
                 Parameter::Fixed(_) | Parameter::Immutable(_) | Parameter::Password => {
                     Err(IMMUTABLE.into())
                 }
@@ -257,6 +258,17 @@ mod tests {
         };
         let names = ["hz", "list-max-listpack-size", "slowlog-max-len", "maxclients"];
         assert_eq!(names.map(shown), ["20", "4", "0", "7"]);
+    }
+
+    #[test]
+    fn a_value_that_differs_only_in_case_is_set() {
+        let (mut settings, mut tuning) = (Settings::new(&Limits::DEFAULT, true), Tuning::default());
+        let address = SocketAddr::from(([127, 0, 0, 1], 6379));
+        let mut parameters = Parameters { settings: &mut settings, tuning: &mut tuning, address };
+        for letters in ["xE", "xe"] {
+            assert_eq!(set(&mut parameters, &format!("notify-keyspace-events {letters}")), Ok(()));
+            assert_eq!(parameters.settings.events.to_string(), letters);
+        }
     }
 
     #[test]

@@ -58,7 +58,7 @@ struct Member {
 impl Member {
     fn new(at: usize) -> Self {
         let all = Vec::from_iter((0..SIZE).map(|at| format!("127.0.0.1:{}", 7000 + at)));
-        let members = Members::form(&all[at], &all).unwrap();
+        let members = Members::form(&all[at], &all).expect("a valid test cluster");
         let engine = Engine::new(&members, Limits::DEFAULT, Timing::DEFAULT);
         Self { engine, store: Store::new(SLOTS, 1, 1), disk: Vec::new() }
     }
@@ -85,7 +85,9 @@ impl Cluster {
     }
 
     pub(crate) fn leader(&self) -> usize {
-        (0..SIZE).find(|at| Some(*at) != self.isolated && self.engine(*at).takes_writes()).unwrap()
+        (0..SIZE)
+            .find(|at| Some(*at) != self.isolated && self.engine(*at).takes_writes())
+            .expect("a valid test cluster")
     }
 
     pub(crate) fn follower(&self) -> usize {
@@ -108,7 +110,9 @@ impl Cluster {
         self.run(2);
         let Member { engine, disk, .. } = std::mem::replace(&mut self.members[at], Member::new(at));
         let (member, mut rest) = (&mut self.members[at], &disk[..]);
-        while let Some(log::Entry::Strong(part)) = log::Entry::split_first(&mut rest).unwrap() {
+        while let Some(log::Entry::Strong(part)) =
+            log::Entry::split_first(&mut rest).expect("a valid test cluster")
+        {
             member.engine.recover(part, &mut member.store.strong);
         }
         member.disk = disk;
@@ -118,7 +122,7 @@ impl Cluster {
     /// Submits a pipeline, whose requests are separated by semicolons.
     pub(crate) fn submit(&mut self, at: usize, client: u32, pipeline: &str) {
         for args in parse(pipeline).iter() {
-            let called = Spec::of(args).unwrap();
+            let called = Spec::of(args).expect("a valid test cluster");
             let request = Submission {
                 called,
                 args,
@@ -139,7 +143,9 @@ impl Cluster {
     /// Relays a pipeline from [`ORIGIN`] as its batch `number`.
     pub(crate) fn relay(&mut self, at: usize, number: u64, pipeline: &str) {
         let (mut requests, mut bytes) = (Requests::new(CONTEXT), Vec::new());
-        parse(pipeline).iter().for_each(|args| requests.push(Spec::of(args).unwrap(), args));
+        parse(pipeline)
+            .iter()
+            .for_each(|args| requests.push(Spec::of(args).expect("a valid test cluster"), args));
         requests.encode(0, &mut bytes);
         let block = requests.called(0).blocks.then_some(BlockProgress {
             ms: 0,
@@ -259,7 +265,7 @@ impl Cluster {
                 self.with(to.index(), |engine, turn| {
                     engine.handle_frame(turn, sender, (is_last, part))
                 })
-                .unwrap();
+                .expect("a valid test cluster");
                 rest = &rest[consumed..];
             }
         }
