@@ -29,6 +29,7 @@ pub mod wire;
 
 mod congestion;
 mod dial;
+mod frame_error;
 mod link;
 mod macros;
 mod members;

@@ -6,7 +6,7 @@
 
 use std::borrow::Cow;
 
-use crate::wire::FrameError;
+use crate::frame_error::FrameError;
 use base::{
     buffer::OutBuf,
     time::{Instant, Millis},

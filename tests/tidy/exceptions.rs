@@ -3,9 +3,6 @@
 
 use std::collections::BTreeMap;
 
-/// Whether an exception that is larger than its offence fails the check too, so that the lists stay exact.
-const MUST_BE_EXACT: bool = false;
-
 /// Types whose methods are in more than three files, with the number of those files.
 pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("sim/explore: World", 4),
@@ -17,9 +14,7 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
     ("src/data: Requests", 4),
     ("src/data: Store", 4),
     ("src/data: Tx", 6),
-    ("src/node: Connection", 15),
     ("src/node: Exchange", 4),
-    ("src/node: Executor", 10),
     ("src/node: Node", 15),
     ("src/node: Peers", 5),
     ("src/node: Shards", 6),
@@ -29,7 +24,7 @@ pub(super) const SCATTERED_TYPES: &[(&str, usize)] = &[
 
 /// Crates whose top-level modules import each other, with the number of modules in such cycles.
 pub(super) const FOLDER_CYCLES: &[(&str, usize)] =
-    &[("sim/src", 6), ("src/data", 5), ("src/node", 18)];
+    &[("sim/src", 6), ("src/data", 5), ("src/node", 8)];
 
 /// Top-level modules whose files import each other, with the number of files in such cycles. A cycle that spans
 /// several is listed under its crate.
@@ -41,13 +36,13 @@ pub(super) const FILE_CYCLES: &[(&str, usize)] = &[
     ("sim/src/oracle", 6),
     ("sim/src/page", 3),
     ("src/data/lua", 10),
-    ("src/node/conn", 9),
+    ("src/node/conn", 4),
 ];
 
-/// Panics unless `allowed` covers all `found` offences. `advice` says how to remove one.
+/// Panics unless `allowed` lists exactly the `found` offences. `advice` says how to remove one.
 #[track_caller]
 pub(super) fn check(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)], advice: &str) {
-    let complaints = complaints(found, allowed, MUST_BE_EXACT);
+    let complaints = complaints(found, allowed);
     assert!(
         complaints.is_empty(),
         "\n{}\n{advice}\nAll offences: {found:?}",
@@ -55,11 +50,7 @@ pub(super) fn check(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)], 
     );
 }
 
-fn complaints(
-    found: &BTreeMap<String, usize>,
-    allowed: &[(&str, usize)],
-    must_be_exact: bool,
-) -> Vec<String> {
+fn complaints(found: &BTreeMap<String, usize>, allowed: &[(&str, usize)]) -> Vec<String> {
     let mut complaints = Vec::new();
     for (name, size) in found {
         let limit =
@@ -70,7 +61,7 @@ fn complaints(
     }
     for (name, limit) in allowed {
         let size = found.get(*name).copied().unwrap_or(0);
-        if must_be_exact && size < *limit {
+        if size < *limit {
             complaints.push(format!("{name}: only {size} now; correct the list in {}", file!()));
         }
     }
@@ -80,10 +71,10 @@ fn complaints(
 #[test]
 fn an_exception_covers_only_its_own_offence() {
     let found = BTreeMap::from([("a".to_owned(), 4)]);
-    let counts = |allowed| [false, true].map(|exact| complaints(&found, allowed, exact).len());
-    assert_eq!(counts(&[("a", 4)]), [0, 0]);
-    assert_eq!(counts(&[]), [1, 1], "new");
-    assert_eq!(counts(&[("a", 3)]), [1, 1], "grown");
-    assert_eq!(counts(&[("a", 5)]), [0, 1], "shrunk");
-    assert_eq!(counts(&[("a", 4), ("b", 4)]), [0, 1], "gone");
+    let counts = |allowed| complaints(&found, allowed).len();
+    assert_eq!(counts(&[("a", 4)]), 0);
+    assert_eq!(counts(&[]), 1, "new");
+    assert_eq!(counts(&[("a", 3)]), 1, "grown");
+    assert_eq!(counts(&[("a", 5)]), 1, "shrunk");
+    assert_eq!(counts(&[("a", 4), ("b", 4)]), 1, "gone");
 }

@@ -378,6 +378,14 @@ impl Drive {
     }
 }
 
+/// Records that the only member has a damaged disk. If even the record that the cluster had formed is lost, the
+/// cluster forms again, which is like a disaster recovery start.
+fn note_loss_of_only_replica(&mut self, id: usize) {
+    self.disaster_loss.on_loss(0);
+    self.disaster_loss.on_disaster_start(self.net.now_us);
+    self.raft_log(id).forget_all();
+}
+
 impl World<'_> {
     /// Starts a node from its disk. Returns `None` if it can't start now.
     pub(super) fn recover(
@@ -431,11 +439,7 @@ impl World<'_> {
                     // The operator reads the error, and starts with `--repair`.
                     self.note_damage(id);
                     if self.hosts.len() == 1 {
-                        // There is no other replica. If even the record that the cluster had formed is lost, the
-                        // cluster forms again, which is like a disaster recovery start.
-                        self.disaster_loss.on_loss(0);
-                        self.disaster_loss.on_disaster_start(self.net.now_us);
-                        self.raft_log(id).forget_all();
+                        self.note_loss_of_only_replica(id);
                     }
                     mode = Mode::Repair { suffix: self.hosts[id].incarnation.to_string() };
                     self.record(id, EventKind::DiskFailed, 1, &[]);

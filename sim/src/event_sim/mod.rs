@@ -220,7 +220,7 @@ impl<'c> World<'c> {
             stuck_since_us: None,
         };
         world.net.recording = recording;
-        restored::restore(case, &mut world.hosts);
+        world.restore_backups();
         (0..config.nodes).for_each(|node| world.start(node));
         for (index, fault) in case.faults.iter().enumerate() {
             if let Some(at_ms) = fault.at_ms() {
@@ -231,6 +231,15 @@ impl<'c> World<'c> {
         case.queues.iter().for_each(|connection| _ = world.plan_queue_client(connection));
         case.pubsub.iter().for_each(|connection| _ = world.plan_pubsub_client(connection));
         world
+    }
+
+    /// Restores the backups of the case before any node starts.
+    fn restore_backups(&mut self) {
+        let media = self.hosts.iter_mut().map(|host| &mut host.drive.medium);
+        restored::restore(self.case, &mut Vec::from_iter(media));
+        if !self.case.config.restored.is_empty() {
+            self.hosts.iter_mut().for_each(|host| host.drive.forgotten = restored::INCARNATION);
+        }
     }
 
     /// Runs the case and checks the result.

@@ -3,7 +3,6 @@
 use base::record::{Ballot, Db, NodeId, Record, Version};
 use log::Entry;
 
-use super::host::Host;
 use crate::{case::BackupRecord, node_config::EPOCH_MS};
 use crate::{case::Case, node_config::node_config};
 use log::{Home, Mode, OpenError};
@@ -12,21 +11,18 @@ use memory_disk::MemoryDisk;
 /// The age of the backups.
 const AGE_MS: u64 = 3_600_000;
 /// The incarnation that wrote the data in the backups, on a node of another cluster.
-const INCARNATION: u64 = 1;
+pub(super) const INCARNATION: u64 = 1;
 
-/// Restores the backups of the case before any node starts.
-pub(super) fn restore(case: &Case, hosts: &mut [Host]) {
+/// Writes the backups of the case to the disks. `media` has the disk of each node.
+pub(super) fn restore(case: &Case, media: &mut [&mut MemoryDisk]) {
     for (node, saved) in case.restored() {
         let entries = saved.iter().map(|saved| Entry::Record(record(saved)));
-        let medium = &mut hosts[node].drive.medium;
+        let medium = &mut *media[node];
         if case.config.upgraded {
             write_old_directory(case, node, medium, entries).expect("a healthy disk takes a log");
             continue;
         }
         memory_disk::backup(medium, entries).expect("a healthy disk without data takes a backup");
-    }
-    if !case.config.restored.is_empty() {
-        hosts.iter_mut().for_each(|host| host.drive.forgotten = INCARNATION);
     }
 }
 

@@ -3,9 +3,10 @@
 //! Each line has the syntax of [`messages!`](crate::messages). Each group of the table is also a pattern, as in
 //! `match frame { .., answers!() => .. }`, which matches every frame of the group.
 
-use super::{FRAME_HEAD, FrameError, FrameStep, MAGIC};
+use super::{FRAME_HEAD, MAGIC};
 use crate::{
     encoding::{self, Body, Encoding, Plain, Rest, Short},
+    frame_error::FrameError,
     link::{read_message, write_message},
 };
 use base::record::{Db, NodeId, Version};
@@ -260,6 +261,21 @@ crate::messages! {
         /// [`marks`](super::marks).
         pub row: &'a [u8] as Rest,
     }
+}
+
+/// What [`Frame::next`] finds at the front of a buffer.
+#[derive(Debug, PartialEq, Eq)]
+pub enum FrameStep<'a> {
+    /// A frame of `consumed` bytes.
+    Complete {
+        frame: Frame<'a>,
+        consumed: usize,
+    },
+    /// The buffer must contain at least `need` bytes before the frame can be read.
+    Incomplete {
+        need: usize,
+    },
+    Broken(FrameError),
 }
 
 impl<'a> Frame<'a> {

@@ -22,17 +22,17 @@ mod contact;
 mod frames;
 mod greeting;
 mod lists;
-mod step;
 
 pub use contact::Contact;
 pub use frames::{Frame, Hello, Watermark, Welcome};
 
+pub use crate::frame_error::FrameError;
+pub use frames::FrameStep;
 pub use greeting::{Greeting, PROTOCOL, PROTOCOL_NEWEST, PROTOCOL_OLDEST, PROTOCOL_PREVIOUS};
 pub use lists::{
     bit, directory_ids, incarnations, keys, marks, offers, push_directory_id, push_incarnation,
     push_key, push_mark, push_offer, push_record, push_state, records, set_bit, states,
 };
-pub use step::{FrameError, FrameStep};
 
 /// The first bytes of a hello's body.
 pub const MAGIC: [u8; 8] = *b"quorate\x01";

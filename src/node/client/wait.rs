@@ -161,7 +161,10 @@ impl Waiting {
         let (count, can_grow) = self.count(copies.peers, copies.strong, copies.members.quorum());
         let late = self.until.is_some_and(|until| until <= copies.now.mono);
         let enough = count >= self.replicas || !can_grow;
-        let is_here = |local: LocalWait| matches!(local.holds, LocalCondition::Batch(batch) if copies.is_durable(batch));
+        let is_here = |local: LocalWait| match local.holds {
+            LocalCondition::Batch(batch) => copies.is_durable(batch),
+            _ => false,
+        };
         let waits = self.local.is_some_and(|local| {
             local.needed && local.holds != LocalCondition::Perhaps && !is_here(local)
         });

@@ -339,13 +339,7 @@ impl Node {
                     cluster.handle_disaster_start(from, nonce, directory_ids, rng)
                 });
             }
-            Frame::Recover { nonce } => {
-                let incarnation =
-                    self.peers.get(from).map_or(0, |peer| peer.stream.cursor.incarnation);
-                self.with_cluster(now, |cluster, _, _| {
-                    cluster.handle_recover(from, incarnation, nonce)
-                });
-            }
+            Frame::Recover { nonce } => self.on_recover(now, from, nonce),
             Frame::Relay { id, key } => exchange!(self, now).on_relay(from, id, key),
             Frame::Query { id, db: Db::QUORUM, keys } => quorum.on_query(ctx, from, id, keys)?,
             Frame::QueryFull { id, db: Db::QUORUM, keys } => {
@@ -369,6 +363,29 @@ impl Node {
         Ok(())
     }
 
+    /// Handles a peer's announcement that it has lost data and is recovering.
+    fn on_recover(&mut self, now: Now, from: NodeId, nonce: u64) {
+        let incarnation = self.peers.get(from).map_or(0, |peer| peer.stream.cursor.incarnation);
+        self.with_cluster(now, |cluster, _, _| cluster.handle_recover(from, incarnation, nonce));
+    }
+
+    /// Handles a peer's response to a repair request. `bits` marks the digests that differ.
+    fn on_differ(
+        &mut self,
+        now: Now,
+        link: LinkId,
+        from: NodeId,
+        db: Db,
+        bits: &[u8],
+    ) -> Result<(), Hangup> {
+        if exchange!(self, now).on_differ(link, from, db, bits)? {
+            let (_, ctx, parts) = &mut self.rounds(now);
+            parts.on_cleaned_by(ctx, from);
+        }
+        self.links.mark_dirty(link);
+        Ok(())
+    }
+
     /// Handles a peer's response, on the link that this node dialed.
     fn on_answer(
         &mut self,
@@ -386,13 +403,8 @@ impl Node {
             }
             Frame::Pong { asked_ms, wall_ms } => self.on_pong(now, from, asked_ms, wall_ms),
             Frame::Differ { db, flushed, bits } => {
-                let mut ctx = exchange!(self, now);
-                ctx.on_flushed_at(db, flushed)?;
-                if ctx.on_differ(link, from, db, bits)? {
-                    let (_, ctx, parts) = &mut self.rounds(now);
-                    parts.on_cleaned_by(ctx, from);
-                }
-                self.links.mark_dirty(link);
+                exchange!(self, now).on_flushed_at(db, flushed)?;
+                self.on_differ(now, link, from, db, bits)?;
             }
             Frame::Want { bits, dead } => {
                 let dead = exchange!(self, now).on_want(link, from, bits, dead)?;

@@ -5,6 +5,7 @@ use super::{
     message::{Answer, LONG_SIZE, MESSAGE_SIZE_MAX, Question, State},
     pubsub::message::{PubSubRequest, PubSubResponse},
     report::{Pace, slots_left},
+    shard_link::ShardLink,
     state::{End, Shards},
 };
 use crate::{
@@ -289,17 +290,14 @@ impl Shards {
         mut answer: Answer,
         strong: &mut Engine,
     ) {
-        let is_intended =
-            self.shard_links.get(&shard).is_some_and(|shard_link| shard_link.link() == Some(link));
+        if self.shard_links.get(&shard).and_then(ShardLink::link) != Some(link) {
+            return;
+        }
         let reminds = match &mut answer {
-            Answer::State(state) if is_intended => self.check_state(now, shard, state),
+            Answer::State(state) => self.check_state(now, shard, state),
             _ => false,
         };
-        let Some(shard_link) =
-            self.shard_links.get_mut(&shard).filter(|shard_link| shard_link.link() == Some(link))
-        else {
-            return;
-        };
+        let Some(shard_link) = self.shard_links.get_mut(&shard) else { return };
         let Some(plan) = &self.plan else { return };
         self.is_dirty = true;
         match answer {

@@ -26,8 +26,8 @@ const OTHER_DATABASES: &str =
     "it differs in --strong-databases; start its nodes with --strong-databases auto";
 const TOO_MANY_USERS: &str =
     "with several shards the rules of all users may take 1 MiB; delete some users";
-const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their network, \
-    or end SHARDS ADD with YES";
+const NO_COUNTS: &str = "not all members of shard 0 have told whether requests need several slots; check their \
+    network, or end SHARDS ADD with YES";
 
 pub(super) struct Planner<'a> {
     pub(super) now: Instant,

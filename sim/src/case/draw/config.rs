@@ -79,12 +79,7 @@ impl Config {
         let turn_us = draw_turn_us(seed, latency_ms.1);
         let slowest_ms = latency_ms.1 + slow_link.map_or(0, |link| link.2) + turn_us.div_ceil(1000);
         let timing = draw_timing(seed, nodes, (loses_nodes, plan.scenario.is_some()), slowest_ms);
-        let disks = match plan.scenario {
-            Some(scenario) => scenario.disks(),
-            None if plan.alone => Disks::SLOW,
-            None if plan.outages => outages::disks(seed),
-            None => Disks::draw(seed),
-        };
+        let disks = draw_disks(seed, plan);
         // In most cases the cluster bootstraps and elects a leader before the first fault.
         let formed_ms = 8 * slowest_ms + 4 * disks.batch_us.1 / 1000 + 400;
         let start_ms = if chance.percent(85) { formed_ms } else { 200 };
@@ -149,6 +144,15 @@ impl Config {
             *offset_ms = clock.by_ms;
             self.timing.skew_max = Millis(clock.skew_max_ms);
         }
+    }
+}
+
+fn draw_disks(seed: u64, plan: &Plan) -> Disks {
+    match plan.scenario {
+        Some(scenario) => scenario.disks(),
+        None if plan.alone => Disks::SLOW,
+        None if plan.outages => outages::disks(seed),
+        None => Disks::draw(seed),
     }
 }
 

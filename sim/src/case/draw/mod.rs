@@ -70,13 +70,7 @@ impl Case {
         let may_be_absent = suits_any_case && !brief::is_drawn(seed);
         let mut faults =
             faults.faults(seed, &Config { nodes: config.nodes.max(least), ..config.clone() });
-        faults.retain(|fault| {
-            let hooked = match fault.when {
-                When::OnNth { node, .. } => Some(node),
-                When::At(_) | When::OnStep { .. } => None,
-            };
-            fault.kind.nodes().into_iter().chain(hooked).all(|node| node < config.nodes)
-        });
+        faults.retain(|fault| concerns_only(fault, config.nodes));
         let is_slowed = may_be_absent && long_work::replace_faults(seed, &mut config, &mut faults);
         let (sound, may_be_absent) = (sound || is_slowed, may_be_absent && !is_slowed);
         let has_absences = may_be_absent && absences::add(seed, &mut config, &mut faults);
@@ -132,6 +126,15 @@ impl Case {
         case.shrink_pieces();
         case
     }
+}
+
+/// Whether a fault names only the first `nodes` nodes.
+fn concerns_only(fault: &super::Fault, nodes: usize) -> bool {
+    let hooked = match fault.when {
+        When::OnNth { node, .. } => Some(node),
+        When::At(_) | When::OnStep { .. } => None,
+    };
+    fault.kind.nodes().into_iter().chain(hooked).all(|node| node < nodes)
 }
 
 /// Makes some of the slowest disks hang for so long that their nodes detect it.

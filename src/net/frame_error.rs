@@ -1,22 +1,6 @@
-//! What [`Frame::next`] finds at the front of a buffer.
+//! The errors of reading a frame or another message from a link.
 
 use std::fmt;
-
-use super::Frame;
-
-#[derive(Debug, PartialEq, Eq)]
-pub enum FrameStep<'a> {
-    /// A frame of `consumed` bytes.
-    Complete {
-        frame: Frame<'a>,
-        consumed: usize,
-    },
-    /// The buffer must contain at least `need` bytes before the frame can be read.
-    Incomplete {
-        need: usize,
-    },
-    Broken(FrameError),
-}
 
 /// Why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
