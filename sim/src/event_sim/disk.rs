@@ -378,14 +378,6 @@ impl Drive {
     }
 }
 
-/// Records that the only member has a damaged disk. If even the record that the cluster had formed is lost, the
-/// cluster forms again, which is like a disaster recovery start.
-fn note_loss_of_only_replica(&mut self, id: usize) {
-    self.disaster_loss.on_loss(0);
-    self.disaster_loss.on_disaster_start(self.net.now_us);
-    self.raft_log(id).forget_all();
-}
-
 impl World<'_> {
     /// Starts a node from its disk. Returns `None` if it can't start now.
     pub(super) fn recover(
@@ -456,6 +448,14 @@ impl World<'_> {
                 }
             }
         }
+    }
+
+    /// Records that the only member has a damaged disk. If even the record that the cluster had formed is lost, the
+    /// cluster forms again, which is like a disaster recovery start.
+    fn note_loss_of_only_replica(&mut self, id: usize) {
+        self.disaster_loss.on_loss(0);
+        self.disaster_loss.on_disaster_start(self.net.now_us);
+        self.raft_log(id).forget_all();
     }
 
     fn new_node(&self, id: usize, config: NodeConfig) -> Box<Node> {

@@ -129,7 +129,7 @@ impl Case {
 }
 
 /// Whether a fault names only the first `nodes` nodes.
-fn concerns_only(fault: &super::Fault, nodes: usize) -> bool {
+fn concerns_only(fault: &Fault, nodes: usize) -> bool {
     let hooked = match fault.when {
         When::OnNth { node, .. } => Some(node),
         When::At(_) | When::OnStep { .. } => None,
