@@ -215,10 +215,6 @@ fn server_commands_check_their_arguments() {
         ("WAIT 01 0", "ERR value is not an integer or out of range"),
         ("WAIT 1 1.5", "ERR timeout is not an integer or out of range"),
         ("WAIT 1 -1", "ERR timeout is negative"),
-        (
-            &format!("REPLICAS {}", "k".repeat(65_536)),
-            "ERR the key has 65536 bytes; the limit is 65535",
-        ),
         ("WAITAOF 2 0 0", "ERR value is out of range, value must between 0 and 1"),
         ("WAITAOF 1 -1 0", "ERR value is out of range, must be positive"),
         ("DEBUG SLEEP 60.001", "ERR DEBUG SLEEP takes at most 60 seconds"),
@@ -241,4 +237,6 @@ fn server_commands_check_their_arguments() {
     ] {
         check_error(line, "ERR syntax error", "ERR syntax error; try HELP");
     }
+    talk.send(&format!("*2\r\n$8\r\nREPLICAS\r\n$65536\r\n{}\r\n", "k".repeat(65_536)));
+    assert_eq!(talk.read(), "-ERR the key has 65536 bytes; the limit is 65535\r\n");
 }
