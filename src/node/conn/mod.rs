@@ -404,7 +404,7 @@ impl Connection {
         self.replies.unread() > limits.output_pause
     }
 
-    /// Pauses the connection, so that no request starts until [`Connection::resume`].
+    /// Pauses the connection, so that no request starts until [`Input::Resume`].
     pub fn defer(&mut self) {
         if !self.closing {
             self.paused.get_or_insert(Pause { size: usize::MAX, places: usize::MAX });

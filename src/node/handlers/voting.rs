@@ -1,4 +1,4 @@
-//! Connects the [`Cluster`](cluster::Cluster), which decides whether this node votes, with the links, the log and the
+//! Connects the [`Cluster`], which decides whether this node votes, with the links, the log and the
 //! databases. This module owns no state.
 
 use crate::{
