@@ -7,9 +7,8 @@ use base::time::Instant;
 use data::command::op::Answer;
 
 /// The reply to a write whose outcome is unknown.
-pub(crate) const IN_DOUBT: Answer<'static> = Answer::Error(Cow::Borrowed(
-    "INDOUBT the write may or may not take effect; read before you retry",
-));
+pub(crate) const IN_DOUBT: &str =
+    "INDOUBT the write may or may not take effect; read before you retry";
 /// The reply to a relayed write that missed its deadline, so that its client may already have received INDOUBT.
 pub(crate) const TOO_LATE: Answer<'static> =
     Answer::Error(Cow::Borrowed("NOREPLICAS no majority answered in time; not written"));

@@ -1,5 +1,5 @@
-//! Operations that need no other node take a short way if they come as arrays, and the general one if they come as
-//! lines. Nobody can tell the two apart.
+//! Pipelined requests to the strong databases are taken in runs if they come as arrays, and one by one if they come as
+//! lines. Clients see no difference.
 
 use base::{rng::Rng, time::Millis};
 use harness::cluster::{Cluster, Setup};

@@ -7,7 +7,7 @@ use super::op::errors::TOO_LONG;
 use base::proto::{Style, reply::ReplyWriter};
 use base::{
     proto::{Args, typed},
-    record::{Db, KEY_SIZE_MAX},
+    record::KEY_SIZE_MAX,
 };
 
 /// Maximum number of bytes of the client's input that an error message quotes, as in Redis.
@@ -26,8 +26,7 @@ pub enum CommandError<'a> {
     ChangesSize {
         limit: usize,
     },
-    /// SELECT of a database that does not exist. Holds the error message.
-    Database(&'static str),
+
     /// An expiry that is out of range, or not above zero where it must be.
     ExpireTime {
         name: &'static str,
@@ -35,6 +34,10 @@ pub enum CommandError<'a> {
     Fixed(&'static str),
     KeySize {
         size: usize,
+    },
+    /// A command that reads before it writes, in database 1 or 2. `name` is in capital letters.
+    NeedsStrong {
+        name: &'static str,
     },
     /// A longitude and a latitude, at least one of which is out of range.
     OffTheMap(f64, f64),
@@ -44,6 +47,8 @@ pub enum CommandError<'a> {
     },
     /// An unknown option of SET, or options that exclude each other.
     SetSyntax,
+    /// A command on a type that databases 1 and 2 don't have.
+    StringsOnly,
     /// Too many arguments for a subcommand. Redis detects this only when it executes the request.
     SubcommandForm {
         /// The command in capital letters.
@@ -70,14 +75,13 @@ pub enum CommandError<'a> {
     Words(&'static [&'static str; 3], &'a [u8], &'a [u8]),
 }
 
-pub(super) const STRINGS_ONLY: &str = "ERR this command needs a strong database: databases 1 and 2 keep strings \
-    only, and write without reading; use 0 or 3 to 15, or run quorate strong-databases all";
+const USE_STRONG: &str = "use 0 or 3 to 15, or run quorate strong-databases all";
 
 impl<'a> CommandError<'a> {
-    /// Whether the command is for a type that databases 1 and 2 don't have.
+    /// Whether the command was refused only because the database is not strong.
     #[must_use]
-    pub fn needs_strong_database(&self) -> bool {
-        matches!(self, Self::Fixed(STRINGS_ONLY))
+    pub const fn needs_strong_database(&self) -> bool {
+        matches!(self, Self::NeedsStrong { .. } | Self::StringsOnly)
     }
 
     /// Writes the error as a reply. In the plain-text style, advice is added.
@@ -87,6 +91,13 @@ impl<'a> CommandError<'a> {
             Style::Plain => reply.error(self.for_people()),
             Style::Resp | Style::Resp3 => reply.error(self),
         }
+    }
+
+    /// Returns the text that [`CommandError::write`] writes in this style.
+    #[cold]
+    #[must_use]
+    pub fn in_style(self, style: Style) -> String {
+        if style == Style::Plain { self.for_people().to_string() } else { self.to_string() }
     }
 
     /// Returns a wrapper that displays the error with advice.
@@ -112,11 +123,15 @@ impl fmt::Display for CommandError<'_> {
  nothing written"
                 )
             }
-            Self::Database(text) | Self::Fixed(text) => f.write_str(text),
+            Self::Fixed(text) => f.write_str(text),
             Self::ExpireTime { name } => write!(f, "ERR invalid expire time in '{name}' command"),
             Self::KeySize { size } => {
                 write!(f, "ERR the key has {size} bytes; the limit is {KEY_SIZE_MAX}")
             }
+            Self::NeedsStrong { name } => write!(
+                f,
+                "ERR {name} reads before it writes and needs the strong database (SELECT 0); {USE_STRONG}"
+            ),
             Self::OffTheMap(longitude, latitude) => {
                 write!(f, "ERR invalid longitude,latitude pair {longitude:.6},{latitude:.6}")
             }
@@ -126,6 +141,11 @@ impl fmt::Display for CommandError<'_> {
                  nothing written"
             ),
             Self::SetSyntax | Self::Syntax => f.write_str("ERR syntax error"),
+            Self::StringsOnly => write!(
+                f,
+                "ERR this command needs a strong database: databases 1 and 2 keep strings only, and write without \
+                 reading; {USE_STRONG}"
+            ),
             Self::SubcommandForm { command, subcommand } => {
                 let text = "unknown subcommand or wrong number of arguments for";
                 write!(f, "ERR {text} '{}'. Try {command} HELP.", quoted(subcommand))
@@ -157,10 +177,7 @@ impl fmt::Display for ForPeople<'_> {
         let error = &self.0;
         match error {
             CommandError::Arity { usage, .. } => write!(f, "{error}; usage: {usage}"),
-            CommandError::Database(_) => {
-                let names = Db::ALL.map(|db| format!("{} ({})", db.number(), db.name()));
-                write!(f, "{error}; databases are {}", names.join(", "))
-            }
+
             CommandError::SetSyntax => {
                 let usage = "SET key value [NX|XX|IFEQ v|IFNE v] [GET] [EX seconds]";
                 write!(f, "{error}; usage: {usage}; put a value with spaces in quotes")

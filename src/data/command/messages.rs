@@ -8,7 +8,7 @@ use super::{
     parse::{optional_word, word},
     request::Subscribe,
     run::words::Done,
-    spec::{Group, Parsed, Run::Function, Spec, specs},
+    spec::{Group, Run::Function, Spec, specs},
     time_limit::TimeLimit,
 };
 use crate::{
@@ -28,7 +28,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "UNSUBSCRIBE [channel ...]" "Stop receiving the messages of these channels, or of all";
     "publish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "PUBLISH channel message" "Send a message, and return how many subscribers of all nodes get it"
-        in_log => Function(|tx, a, reply| publish(Topic::Channel, tx, a, reply));
+        => Function(|tx, a, reply| publish(Topic::Channel, tx, a, reply));
     "psubscribe" -2 Messages [] "pubsub noscript loading stale" "pubsub"
         "PSUBSCRIBE pattern [pattern ...]" "Receive the messages of the channels that match";
     "punsubscribe" -1 Messages [] "pubsub noscript loading stale" "pubsub"
@@ -39,7 +39,7 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "SUNSUBSCRIBE [channel ...]" "Stop receiving the messages of these shard channels, or of all";
     "spublish" 3 Messages [] "pubsub loading stale fast" "pubsub"
         "SPUBLISH channel message" "Send a message to a shard channel, and return how many subscribers get it"
-        in_log => Function(|tx, a, reply| publish(Topic::Shard, tx, a, reply));
+        => Function(|tx, a, reply| publish(Topic::Shard, tx, a, reply));
     "pubsub" -2 Messages [] "" ""
         "PUBSUB CHANNELS|NUMSUB|NUMPAT|..." "Show the subscriptions of all nodes";
 };
@@ -47,21 +47,21 @@ pub(super) const ROWS: &[Spec] = &specs! {
 pub(super) const SUBCOMMANDS: &[Spec] = &specs! {
     "pubsub|channels" -2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB CHANNELS [pattern]" "List the channels that have subscribers"
-        in_log => Function(|tx, a, reply| channels(Topic::Channel, tx, a, reply));
+        => Function(|tx, a, reply| channels(Topic::Channel, tx, a, reply));
     "pubsub|help" 2 Messages [] "loading stale" ""
         "PUBSUB HELP" "Print this help";
     "pubsub|numpat" 2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB NUMPAT" "Count the patterns that have subscribers"
-        in_log => Function(patterns);
+        => Function(patterns);
     "pubsub|numsub" -2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB NUMSUB [channel ...]" "Count the subscribers of each channel"
-        in_log => Function(|tx, a, reply| subscribers(Topic::Channel, tx, a, reply));
+        => Function(|tx, a, reply| subscribers(Topic::Channel, tx, a, reply));
     "pubsub|shardchannels" -2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB SHARDCHANNELS [pattern]" "List the shard channels that have subscribers"
-        in_log => Function(|tx, a, reply| channels(Topic::Shard, tx, a, reply));
+        => Function(|tx, a, reply| channels(Topic::Shard, tx, a, reply));
     "pubsub|shardnumsub" -2 Messages [] "pubsub loading stale" "pubsub"
         "PUBSUB SHARDNUMSUB [channel ...]" "Count the subscribers of each shard channel"
-        in_log => Function(|tx, a, reply| subscribers(Topic::Shard, tx, a, reply));
+        => Function(|tx, a, reply| subscribers(Topic::Shard, tx, a, reply));
 };
 
 impl<'a> Subscribe<'a> {
@@ -110,11 +110,6 @@ impl Spec {
 
 /// The parser of the commands that go through the Raft log. Only a transaction in database 1 or 2 calls it, so it
 /// always fails.
-const fn in_log<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Err(Fixed(
-        "ERR a transaction with PUBLISH or PUBSUB needs a strong database; SELECT 0 before MULTI",
-    ))
-}
 
 const fn checked(topic: Topic, name: &[u8]) -> Result<&[u8], CommandError<'_>> {
     match topic {

@@ -1,8 +1,8 @@
 //! Commands: the [`table`] that describes all of them, and the functions that run those on keys.
 //!
-//! In the strong databases a command is executed by its function in `run` or `types`. In databases 1 and 2 it is parsed
-//! into a [`Command`] and translated into operations ([`op`]), which the node executes. The server commands, which
-//! concern a connection or the node, have their functions in the node.
+//! A command on keys is executed by its function in `run` or `types`. In databases 1 and 2 that function performs
+//! operations on single keys ([`op`]). The server commands, which concern a connection or the node, have their
+//! functions in the node.
 
 pub mod about;
 pub mod client_memory;
@@ -34,8 +34,10 @@ pub(crate) mod types;
 
 pub use self::{
     error::{CommandError, ForPeople},
-    parse::server::{ScanOptions, records_cursor, scan_options, snapshot_slots},
-    request::{Command, Eval, Script, Subscribe},
+    parse::server::{
+        ScanOptions, check_flush, memory_usage_key, records_cursor, scan_options, snapshot_slots,
+    },
+    request::{Eval, Script, Subscribe},
     run::databases::Selected,
     spec::Spec,
     types::dump::convert::value_of,
@@ -51,6 +53,3 @@ pub mod args {
         },
     };
 }
-
-#[cfg(test)]
-mod tests;

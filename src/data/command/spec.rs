@@ -1,16 +1,11 @@
 //! The entry of a command or subcommand in the command table.
 
-use super::{error::CommandError, request::Command};
+use super::error::CommandError;
 use crate::tx::Tx;
 use base::proto::reply::ReplyWriter;
 use base::proto::{Args, integer};
 
-pub(super) type Parsed<'a> = Result<Command<'a>, CommandError<'a>>;
-/// A function that parses a request for database 1 or 2, after the arity check.
-pub(super) type Parse = for<'a> fn(&'static Spec, Args<'a>) -> Parsed<'a>;
-
-/// A function that executes a command in the strong databases. If it returns an error, it has changed no data and
-/// written no reply.
+/// A function that executes a command. If it returns an error, it has changed no data and written no reply.
 pub type Function =
     for<'a> fn(&mut Tx<'_>, Args<'a>, &mut ReplyWriter<'_>) -> Result<(), CommandError<'a>>;
 
@@ -18,7 +13,7 @@ pub type Function =
 /// them.
 pub(super) type FindKeys = fn(Args<'_>) -> Vec<(usize, Access)>;
 
-/// How a command runs in the strong databases.
+/// How the databases run a command.
 #[derive(Clone, Copy, Debug)]
 pub enum Run {
     Function(Function),
@@ -49,8 +44,9 @@ pub struct Spec {
     /// The command's syntax, as HELP shows it.
     pub usage: &'static str,
     pub summary: &'static str,
-    pub(super) parse: Parse,
     pub run: Run,
+    /// Whether databases 1 and 2 run the command too, in those of its forms that don't read before they write.
+    pub is_leaderless: bool,
     /// Whether the command can change a key, publish a message or change the plan of shards.
     pub may_write: bool,
     /// Whether the command is for a type that only the strong databases have.
@@ -205,16 +201,6 @@ const fn contains(text: &str, word: &str) -> bool {
     same == word.len()
 }
 
-/// The parser for commands on types other than strings. It always fails, because databases 1 and 2 store only strings.
-pub(super) const fn strings_only<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Err(CommandError::Fixed(super::error::STRINGS_ONLY))
-}
-
-/// The parser for commands that databases 1 and 2 never run. Only a transaction calls it.
-pub(super) const fn not_in_levels<'a>(_: &'static Spec, _: Args<'a>) -> Parsed<'a> {
-    Err(CommandError::Fixed("ERR Command not allowed inside a transaction"))
-}
-
 /// Concatenates the rows of several tables.
 pub(super) const fn joined<const N: usize>(first: &[Spec], more: &[&[Spec]]) -> [Spec; N] {
     let (mut all, mut at, mut table) = ([first[0]; N], 0, 0);
@@ -232,7 +218,6 @@ pub(super) const fn count(tables: &[&[Spec]]) -> usize {
 }
 
 impl Spec {
-    #[expect(clippy::too_many_arguments, reason = "the columns of the table")]
     pub(super) const fn new(
         name: &'static str,
         arity: i8,
@@ -241,7 +226,6 @@ impl Spec {
         (flags, categories): (&'static str, &'static str),
         usage: &'static str,
         summary: &'static str,
-        parse: Parse,
     ) -> Self {
         let (mut end, bytes) = (0, usage.as_bytes());
         while end < bytes.len() && bytes[end] != b' ' {
@@ -259,8 +243,8 @@ impl Spec {
             categories,
             usage,
             summary,
-            parse,
             run: Run::Never,
+            is_leaderless: false,
             may_write: matches!(flags.as_bytes(), [b'w', b'r', ..]),
             blocks: contains(flags, "blocking"),
             needs_types: false,
@@ -295,6 +279,10 @@ impl Spec {
             self.name.as_bytes(),
             b"del" | b"exists" | b"mget" | b"mset" | b"touch" | b"unlink"
         )
+    }
+
+    pub(super) const fn leaderless(self) -> Self {
+        Self { is_leaderless: true, ..self }
     }
 
     pub(super) const fn needing_types(self) -> Self {
@@ -482,15 +470,13 @@ impl Spec {
 /// - name, arity, group; its keys as first, last, step and access ([`Keys`]); flags and categories
 ///   of Redis;
 /// - usage and summary;
-/// - its parser for databases 1 and 2, and after `=>` how the strong databases run it. A server command has neither.
+/// - `leaderless` if databases 1 and 2 run it too, and after `=>` how it is run. A server command has no such line.
 macro_rules! specs {
-    (@parser) => { $crate::command::spec::not_in_levels };
-    (@parser $parse:expr) => { $parse };
     ($(
         $name:literal $arity:literal $group:ident
         [$($first:literal $last:literal $step:literal $access:ident),*]
         $flags:literal $categories:literal
-        $usage:literal $summary:literal $($parse:expr)? $(=> $run:expr)?;
+        $usage:literal $summary:literal $($option:ident)? $(=> $run:expr)?;
     )*) => {
         [$(Spec::new(
             $name,
@@ -500,8 +486,7 @@ macro_rules! specs {
             ($flags, $categories),
             $usage,
             $summary,
-            specs!(@parser $($parse)?),
-        )$(.running($run))?),*]
+        )$(.$option())?$(.running($run))?),*]
     };
 }
 pub(super) use specs;
@@ -516,7 +501,7 @@ macro_rules! rows {
         $flags:literal $categories:literal
         $usage:literal $summary:literal $($function:expr $(, $find:expr)?)?;
     )*) => {{
-        use $crate::command::spec::{Access, Group, Keys, Run, Spec, strings_only};
+        use $crate::command::spec::{Access, Group, Keys, Run, Spec};
         &[$(Spec::new(
             $name,
             $arity,
@@ -527,7 +512,6 @@ macro_rules! rows {
             ($flags, $categories),
             $usage,
             $summary,
-            strings_only,
         ).needing_types()$(.running(Run::Function($function))$(.finding_keys($find))?)?),*]
     }};
 }

@@ -2,7 +2,6 @@
 
 use super::{
     op::{Action, Refusal},
-    parse::{key, server},
     run::{self, keys::read},
     spec::{Access, Group, Keys, Run::Function, Spec, specs},
 };
@@ -186,27 +185,25 @@ pub(super) const ROWS: &[Spec] = &specs! {
         "MEMORY STATS" "Show what uses memory on this node";
     "memory|usage" -3 Server [2 0 1 Look] "readonly" ""
         "MEMORY USAGE key [SAMPLES n]" "Return the bytes that a key uses in this node's copy"
-        |_, a| server::memory_usage(a) => Function(run::keys::memory_usage);
+        => Function(run::keys::memory_usage);
     "module|help" 2 Server [] "loading stale" ""
         "MODULE HELP" "Print this help";
     "module|list" 2 Server [] "admin noscript" ""
         "MODULE LIST" "Return an empty list: there are no modules";
     "object|encoding" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT ENCODING key" "Show how Redis would store the value"
-        |s, a| key(s, a, Action::Encoding) => Function(|t, a, r| read(t, a.from(1), Action::Encoding, r));
+        leaderless => Function(|t, a, r| read(t, a.from(1), Action::Encoding, r));
     "object|freq" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT FREQ key" "Return an error: access frequencies are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::Frequency))
-        => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::Frequency), r));
+        leaderless => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::Frequency), r));
     "object|help" 2 Data [] "loading stale" "keyspace"
         "OBJECT HELP" "Print this help";
     "object|idletime" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT IDLETIME key" "Return an error: access times are not recorded"
-        |s, a| key(s, a, Action::Refused(Refusal::IdleTime))
-        => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::IdleTime), r));
+        leaderless => Function(|t, a, r| read(t, a.from(1), Action::Refused(Refusal::IdleTime), r));
     "object|refcount" 3 Data [2 0 1 Look] "readonly" "keyspace"
         "OBJECT REFCOUNT key" "Return how many references Redis would hold to the value"
-        |s, a| key(s, a, Action::RefCount) => Function(|t, a, r| read(t, a.from(1), Action::RefCount, r));
+        leaderless => Function(|t, a, r| read(t, a.from(1), Action::RefCount, r));
     "script|debug" 3 Data [] "noscript" "scripting"
         "SCRIPT DEBUG YES|SYNC|NO" "Accept NO only: there is no debugger";
     "script|exists" -3 Data [] "noscript" "scripting"

@@ -5,29 +5,18 @@ use super::{
     error::CommandError,
     lookup::Index,
     messages,
-    op::{Action, Op},
-    parse::{
-        arity, at_most_one, checked_key, expiry, key, keys, number, server, several, strings,
-        strong, value, word,
-    },
-    request::{Command, Eval},
+    op::Action,
+    parse::{arity, expiry, keys, strings},
     run::{self, keys::read},
     script, shards,
     spec::{
-        Access, Group, Keys, Parsed,
+        Access, Group, Keys,
         Run::{self, Function, Inside},
         Spec, count, joined, specs,
     },
     subcommands, types,
 };
-use base::{
-    proto::Args,
-    record::{STRONG_VALUE_SIZE_MAX, VALUE_SIZE_MAX},
-};
-
-const BETWEEN_LEVELS: CommandError<'static> = CommandError::Fixed(
-    "ERR this needs two strong databases; use 0 or 3 to 15, or run quorate strong-databases all",
-);
+use base::{proto::Args, record::STRONG_VALUE_SIZE_MAX};
 
 const NO_FUNCTIONS: CommandError<'static> = CommandError::Fixed(script::NO_FUNCTIONS);
 
@@ -43,176 +32,173 @@ pub static TABLE: [Spec; COMMANDS] =
 static SUBCOMMANDS: [Spec; subcommands::ROWS.len() + count(MORE_SUBCOMMANDS)] =
     numbered(joined(subcommands::ROWS, MORE_SUBCOMMANDS), COMMANDS);
 
-/// The commands that all databases either support or reject with a command-specific error.
+/// The commands on strings and keys, and the server commands.
 const ROWS: &[Spec] = &specs! {
     "get" 2 Data [1 0 1 Read] "readonly fast" "string"
         "GET key" "Get the value of a key"
-        |s, a| key(s, a, Action::Get) => Function(run::strings::get);
+        leaderless => Function(run::strings::get);
     "set" -3 Data [1 0 1 Update] "write denyoom" "string"
         "SET key value [options]"
         "Set the value of a key; options: NX XX IFEQ IFNE IFDEQ IFDNE, GET, EX PX EXAT PXAT KEEPTTL"
-        strings::set => Function(run::strings::set);
+        leaderless => Function(run::strings::set);
     "setnx" 3 Data [1 0 1 Insert] "write denyoom fast" "string"
         "SETNX key value" "Set the key only if it does not exist; 1 if set, else 0"
-        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::setnx);
+        => Function(run::strings::setnx);
     "setex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "SETEX key seconds value" "Set the value, and make the key expire after this many seconds"
-        |s, a| strings::set_for(s, a, 1000) => Function(run::strings::setex);
+        leaderless => Function(run::strings::setex);
     "psetex" 4 Data [1 0 1 Overwrite] "write denyoom" "string"
         "PSETEX key milliseconds value" "Set the value, and make the key expire after this many milliseconds"
-        |s, a| strings::set_for(s, a, 1) => Function(run::strings::psetex);
+        leaderless => Function(run::strings::psetex);
     "getset" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "GETSET key value" "Set the value and return the old one"
-        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::getset);
+        => Function(run::strings::getset);
     "getdel" 2 Data [1 0 1 Take] "write fast" "string"
         "GETDEL key" "Delete the key and return its value"
-        |s, a| strong(s, a, ()) => Function(run::strings::getdel);
+        => Function(run::strings::getdel);
     "getex" -2 Data [1 0 1 Update] "write fast" "string"
         "GETEX key [EX|PX|EXAT|PXAT t|PERSIST]" "Return the value and change when the key expires"
-        expiry::get_ex => Function(run::strings::getex);
+        leaderless => Function(run::strings::getex);
     "delex" -2 Data [1 0 1 Delete] "write fast" "string"
         "DELEX key [IFEQ|IFNE v|IFDEQ|IFDNE h]" "Delete the key if its value or digest matches; 1 if deleted, else 0"
-        strings::del_ex => Function(run::strings::delex);
+        leaderless => Function(run::strings::delex);
     "digest" 2 Data [1 0 1 Read] "readonly fast" "string"
         "DIGEST key" "Return the XXH3 hash of the value, as IFDEQ and IFDNE take it"
-        |s, a| key(s, a, Action::Digest) => Function(|t, a, r| read(t, a, Action::Digest, r));
+        leaderless => Function(|t, a, r| read(t, a, Action::Digest, r));
     "mget" -2 Data [1 -1 1 Read] "readonly fast" "string"
         "MGET key [key ...]" "Get the values of several keys"
-        |_, a| Ok(Command::MGet { keys: keys(a)? }) => Function(run::strings::mget);
+        leaderless => Function(run::strings::mget);
     "mset" -3 Data [1 -1 2 Overwrite] "write denyoom" "string"
         "MSET key value [key value ...]" "Set several keys; atomically in a strong database"
-        |_, a| Ok(Command::MSet { pairs: strings::pairs(a, VALUE_SIZE_MAX)? }) => Function(run::strings::mset);
+        leaderless => Function(run::strings::mset);
     "msetnx" -3 Data [1 -1 2 Insert] "write denyoom" "string"
         "MSETNX key value [key value ...]" "Set several keys atomically if none of them exists; 1 if set, else 0"
-        |s, a| strong(s, a, strings::pairs(a, VALUE_SIZE_MAX)?) => Function(run::strings::msetnx);
+        => Function(run::strings::msetnx);
     "incr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCR key" "Add 1 to a number and return the sum"
-        |s, a| strong(s, a, ()) => Function(run::strings::incr);
+        => Function(run::strings::incr);
     "decr" 2 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECR key" "Subtract 1 from a number and return the result"
-        |s, a| strong(s, a, ()) => Function(run::strings::decr);
+        => Function(run::strings::decr);
     "incrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBY key number" "Add to a number and return the sum"
-        |s, a| strong(s, a, number(a, 2)?) => Function(run::strings::incrby);
+        => Function(run::strings::incrby);
     "decrby" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "DECRBY key number" "Subtract from a number and return the result"
-        |s, a| strong(s, a, strings::decrement(a)?) => Function(run::strings::decrby);
+        => Function(run::strings::decrby);
     "incrbyfloat" 3 Data [1 0 1 Update] "write denyoom fast" "string"
         "INCRBYFLOAT key number" "Add to a decimal number and return the sum"
-        |s, a| strong(s, a, strings::float(a)?) => Function(run::strings::incrbyfloat);
+        => Function(run::strings::incrbyfloat);
     "append" 3 Data [1 0 1 Append] "write denyoom fast" "string"
         "APPEND key value" "Append to the value and return its new length"
-        |s, a| strong(s, a, value(a, 2)?) => Function(run::strings::append);
+        => Function(run::strings::append);
     "strlen" 2 Data [1 0 1 Look] "readonly fast" "string"
         "STRLEN key" "Return the length of the value in bytes"
-        |s, a| key(s, a, Action::Strlen) => Function(|t, a, r| read(t, a, Action::Strlen, r));
+        leaderless => Function(|t, a, r| read(t, a, Action::Strlen, r));
     "getrange" 4 Data [1 0 1 Read] "readonly" "string"
         "GETRANGE key start end" "Return part of the value, both ends included; -1 is the last byte"
-        |s, a| key(s, a, strings::range(a)?)
-        => Function(|t, a, r| read(t, a, strings::range(a)?, r));
+        leaderless => Function(|t, a, r| read(t, a, strings::range(a)?, r));
     "substr" 4 Data [1 0 1 Read] "readonly" "string"
         "SUBSTR key start end" "Same as GETRANGE"
-        |s, a| key(s, a, strings::range(a)?)
-        => Function(|t, a, r| read(t, a, strings::range(a)?, r));
+        leaderless => Function(|t, a, r| read(t, a, strings::range(a)?, r));
     "setrange" 4 Data [1 0 1 Change] "write denyoom" "string"
         "SETRANGE key offset value" "Overwrite part of the value and return its new length"
-        strings::set_range => Function(run::strings::setrange);
+        leaderless => Function(run::strings::setrange);
     "getbit" 3 Data [1 0 1 Read] "readonly fast" "bitmap"
         "GETBIT key offset" "Return one bit of the value"
-        |s, a| key(s, a, strings::get_bit(a)?)
-        => Function(|t, a, r| read(t, a, strings::get_bit(a)?, r));
+        leaderless => Function(|t, a, r| read(t, a, strings::get_bit(a)?, r));
     "setbit" 4 Data [1 0 1 Update] "write denyoom" "bitmap"
         "SETBIT key offset 0|1" "Set or clear one bit and return its old value"
-        |s, a| strong(s, a, strings::set_bit_options(a, VALUE_SIZE_MAX)?) => Function(run::bits::setbit);
+        => Function(run::bits::setbit);
     "bitcount" -2 Data [1 0 1 Read] "readonly" "bitmap"
         "BITCOUNT key [start end [BYTE|BIT]]" "Count the bits that are set"
-        |s, a| key(s, a, strings::bit_count(a)?) => Function(|t, a, r| read(t, a, strings::bit_count(a)?, r));
+        leaderless => Function(|t, a, r| read(t, a, strings::bit_count(a)?, r));
     "lcs" -3 Data [1 1 1 Read] "readonly" "string"
         "LCS key key [LEN|IDX] [MINMATCHLEN n] ..." "Find the longest common subsequence of two values"
-        |_, a| several::lcs(a) => Function(run::strings::lcs);
+        leaderless => Function(run::strings::lcs);
     "rename" 3 Data [1 0 1 Take, 2 0 1 Overwrite] "write" "keyspace"
         "RENAME key newkey" "Rename a key; an existing newkey is overwritten"
-        several::rename => Function(run::keys::rename);
+        => Function(run::keys::rename);
     "renamenx" 3 Data [1 0 1 Take, 2 0 1 Insert] "write fast" "keyspace"
         "RENAMENX key newkey" "Rename a key only if newkey does not exist; 1 if renamed, else 0"
-        several::rename => Function(run::keys::renamenx);
+        => Function(run::keys::renamenx);
     "copy" -3 Data [1 0 1 Read, 2 0 1 Overwrite] "write denyoom" "keyspace"
         "COPY source destination [DB n] [REPLACE]" "Copy the value to another key; 1 if copied, else 0"
-        several::copy => Function(run::keys::copy);
+        => Function(run::keys::copy);
     "move" 3 Data [1 0 1 Take] "write fast" "keyspace"
         "MOVE key db" "Move a key to another strong database; 1 if moved, else 0"
-        |_, _| Err(BETWEEN_LEVELS) => Function(run::keys::move_key);
+        => Function(run::keys::move_key);
     "swapdb" 3 Data [] "write fast" "keyspace dangerous"
         "SWAPDB db db" "Swap the keys of two strong databases"
-        |_, _| Err(BETWEEN_LEVELS) => Function(run::databases::swapdb);
+        => Function(run::databases::swapdb);
     "del" -2 Data [1 -1 1 Delete] "write" "keyspace"
         "DEL key [key ...]" "Delete keys and return how many existed"
-        |_, a| Ok(Command::Del { keys: keys(a)? }) => Function(run::keys::del);
+        leaderless => Function(run::keys::del);
     "unlink" -2 Data [1 -1 1 Delete] "write fast" "keyspace"
         "UNLINK key [key ...]" "Same as DEL"
-        |_, a| Ok(Command::Del { keys: keys(a)? }) => Function(run::keys::del);
+        leaderless => Function(run::keys::del);
     "exists" -2 Data [1 -1 1 Look] "readonly fast" "keyspace"
         "EXISTS key [key ...]" "Count how many of the keys exist"
-        |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
+        leaderless => Function(run::keys::exists);
     "touch" -2 Data [1 -1 1 Look] "readonly fast" "keyspace"
         "TOUCH key [key ...]" "Same as EXISTS"
-        |_, a| Ok(Command::Exists { keys: keys(a)? }) => Function(run::keys::exists);
+        leaderless => Function(run::keys::exists);
     "type" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "TYPE key" "Return string, hash, list, set, zset or stream; none if there is no key"
-        |s, a| key(s, a, Action::Type) => Function(|t, a, r| read(t, a, Action::Type, r));
+        leaderless => Function(|t, a, r| read(t, a, Action::Type, r));
     "object" -2 Data [] "" ""
         "OBJECT ENCODING key" "Show how Redis would store the value";
     "expire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIRE key seconds [NX|XX|GT|LT]" "Make a key expire after this many seconds; 1 if set, else 0"
-        |s, a| expiry::expire(s, a, 1000, false) => Function(run::expiry::expire::<1000, false>);
+        => Function(run::expiry::expire::<1000, false>);
     "pexpire" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIRE key milliseconds [NX|XX|GT|LT]" "Make a key expire after this many milliseconds; 1 if set, else 0"
-        |s, a| expiry::expire(s, a, 1, false) => Function(run::expiry::expire::<1, false>);
+        => Function(run::expiry::expire::<1, false>);
     "expireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "EXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in seconds; 1 if set, else 0"
-        |s, a| expiry::expire(s, a, 1000, true) => Function(run::expiry::expire::<1000, true>);
+        => Function(run::expiry::expire::<1000, true>);
     "pexpireat" -3 Data [1 0 1 Change] "write fast" "keyspace"
         "PEXPIREAT key time [NX|XX|GT|LT]" "Make a key expire at this Unix time in milliseconds; 1 if set, else 0"
-        |s, a| expiry::expire(s, a, 1, true) => Function(run::expiry::expire::<1, true>);
+        => Function(run::expiry::expire::<1, true>);
     "ttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "TTL key" "Return the seconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, false)) => Function(|t, a, r| read(t, a, expiry::ttl(false, false), r));
+        leaderless => Function(|t, a, r| read(t, a, expiry::ttl(false, false), r));
     "pttl" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PTTL key" "Return the milliseconds until a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(true, false)) => Function(|t, a, r| read(t, a, expiry::ttl(true, false), r));
+        leaderless => Function(|t, a, r| read(t, a, expiry::ttl(true, false), r));
     "expiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "EXPIRETIME key" "Return the Unix time in seconds at which a key expires; -1 never, -2 no such key"
-        |s, a| key(s, a, expiry::ttl(false, true)) => Function(|t, a, r| read(t, a, expiry::ttl(false, true), r));
+        leaderless => Function(|t, a, r| read(t, a, expiry::ttl(false, true), r));
     "pexpiretime" 2 Data [1 0 1 Read] "readonly fast" "keyspace"
         "PEXPIRETIME key" "Return the same time in milliseconds"
-        |s, a| key(s, a, expiry::ttl(true, true)) => Function(|t, a, r| read(t, a, expiry::ttl(true, true), r));
+        leaderless => Function(|t, a, r| read(t, a, expiry::ttl(true, true), r));
     "persist" 2 Data [1 0 1 Change] "write fast" "keyspace"
         "PERSIST key" "Make a key never expire; 1 if it had an expiry, else 0"
-        |s, a| strong(s, a, ()) => Function(run::expiry::persist);
+        => Function(run::expiry::persist);
     "version" 2 Data [1 0 1 Look] "readonly fast" "keyspace"
         "VERSION key" "Return the version of a key, which rises with every write"
-        |s, a| key(s, a, Action::Version) => Function(|t, a, r| read(t, a, Action::Version, r));
+        leaderless => Function(|t, a, r| read(t, a, Action::Version, r));
     "replicas" 2 Data [1 0 1 Look] "readonly" "keyspace"
         "REPLICAS key" "Show which node holds which version of a key";
     "keys" 2 Data [] "readonly" "keyspace dangerous"
         "KEYS pattern" "List all matching keys in this node's copy"
-        |_, a| Ok(Command::Keys { pattern: word(a, 1) }) => Function(run::keys::keys);
+        => Function(run::keys::keys);
     "scan" -2 Data [] "readonly" "keyspace"
         "SCAN cursor [MATCH p] [COUNT n] [TYPE t]"
         "List some keys in this node's copy, after the cursor for the next call"
-        |_, a| server::scan(a) => Function(run::keys::scan);
+        => Function(run::keys::scan);
     "randomkey" 1 Data [] "readonly" "keyspace"
         "RANDOMKEY" "Return a random key from this node's copy"
-        |_, _| Ok(Command::RandomKey) => Function(run::keys::randomkey);
+        => Function(run::keys::randomkey);
     "dbsize" 1 Data [] "readonly fast" "keyspace"
         "DBSIZE" "Count the keys in the selected database"
-        |_, _| Ok(Command::DbSize) => Function(run::databases::dbsize);
+        => Function(run::databases::dbsize);
     "flushdb" -1 Data [] "write" "keyspace dangerous"
         "FLUSHDB [ASYNC|SYNC]" "Delete all keys in the selected database"
-        |_, a| server::flush(a, Command::FlushDb) => Function(run::databases::flushdb);
+        => Function(run::databases::flushdb);
     "flushall" -1 Data [] "write" "keyspace dangerous"
         "FLUSHALL [ASYNC|SYNC]" "Delete all keys in all databases"
-        |_, a| server::flush(a, Command::FlushAll) => Function(run::databases::flushall);
+        => Function(run::databases::flushall);
     "multi" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "MULTI" "Start a transaction: the next requests are queued until EXEC";
     "exec" 1 Data [] "noscript loading stale skip_slowlog" "transaction"
@@ -224,25 +210,25 @@ const ROWS: &[Spec] = &specs! {
         => Function(run::keys::watch);
     "unwatch" 1 Data [] "noscript loading stale fast allow_busy" "transaction"
         "UNWATCH" "Stop watching keys"
-        |_, _| Ok(Command::Unwatch) => Inside(run::other::unwatch);
+        => Inside(run::other::unwatch);
     "eval" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL script numkeys [key ...] [arg ...]" "Run a Lua script atomically"
-        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
+        => Run::Script;
     "evalsha" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA sha1 numkeys [key ...] [arg ...]" "Run a script by its SHA-1"
-        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
+        => Run::Script;
     "eval_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVAL_RO script numkeys [key ...] ..." "Run a script that may not write"
-        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
+        => Run::Script;
     "evalsha_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "EVALSHA_RO sha1 numkeys [key ...] ..." "Run a script that may not write by its SHA-1"
-        |s, a| Eval::parse(s, a).map(|_| Command::NeedsStrong { name: "EVAL" }) => Run::Script;
+        => Run::Script;
     "fcall" -3 Data [2 0 0 Update] "noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL function numkeys ..." "Return an error: there are no functions"
-        |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
+        => Inside(|_, _, _| Err(NO_FUNCTIONS));
     "fcall_ro" -3 Data [2 0 0 Read] "readonly noscript stale skip_monitor no_mandatory_keys movablekeys" "scripting"
         "FCALL_RO function numkeys ..." "Return an error: there are no functions"
-        |_, _| Err(NO_FUNCTIONS) => Inside(|_, _, _| Err(NO_FUNCTIONS));
+        => Inside(|_, _, _| Err(NO_FUNCTIONS));
     "script" -2 Data [] "" ""
         "SCRIPT LOAD|EXISTS|FLUSH ..." "Load a script, show which ones this node knows, or forget them";
     "function" -2 Data [] "" ""
@@ -257,7 +243,7 @@ const ROWS: &[Spec] = &specs! {
         "RESET" "Reset the connection to its initial state";
     "select" 2 Connection [] "loading stale fast" "connection"
         "SELECT 0..15|strong|quorum|eventual" "Choose the database, and with it the consistency level"
-        |_, a| several::select(a) => Inside(run::databases::select);
+        leaderless => Inside(run::databases::select);
     "readonly" 1 Connection [] "loading stale fast" "connection"
         "READONLY" "Let this node's copy answer strong reads on this connection";
     "readwrite" 1 Connection [] "loading stale fast" "connection"
@@ -268,10 +254,10 @@ const ROWS: &[Spec] = &specs! {
         "WAIT replicas milliseconds" "Wait until this many other nodes have what this connection wrote";
     "ping" -1 Connection [] "fast" "connection"
         "PING [message]" "Return PONG, or the message"
-        |s, a| Ok(Command::Ping { message: at_most_one(s, a)? }) => Inside(run::other::ping);
+        => Inside(run::other::ping);
     "echo" 2 Connection [] "loading stale fast" "connection"
         "ECHO message" "Return the message"
-        |_, a| Ok(Command::Echo { message: word(a, 1) }) => Inside(run::other::echo);
+        => Inside(run::other::echo);
     "proto" 2 Connection [] "loading stale fast" "connection"
         "PROTO TEXT|RESP" "Set the protocol instead of detecting it for each request";
     "quit" -1 Connection [] "noscript loading stale fast no_auth allow_busy" "connection"
@@ -293,8 +279,7 @@ const ROWS: &[Spec] = &specs! {
     "lastsave" 1 Server [] "loading stale fast" "admin dangerous"
         "LASTSAVE" "Return the Unix time of the last complete checkpoint";
     "records" 4 Server [] "readonly" "keyspace dangerous"
-        "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it"
-        |_, a| Ok(Command::Records { at: server::records_cursor(a)? });
+        "RECORDS slot layout place" "Return part of this node's copy with versions; quorate backup uses it";
     "snapshot" -1 Server [] "readonly" "keyspace dangerous"
         "SNAPSHOT [first last]" "Return more of a copy of the strong databases, or of some slots, for quorate backup";
     "config" -2 Server [] "" ""
@@ -303,7 +288,7 @@ const ROWS: &[Spec] = &specs! {
         "COMMAND [LIST|INFO|DOCS|GETKEYS|...]" "Describe commands, in a form for clients";
     "time" 1 Server [] "loading stale fast" ""
         "TIME" "Return the Unix time in seconds and microseconds by this node's clock"
-        |_, _| Ok(Command::Time) => Inside(run::other::time);
+        => Inside(run::other::time);
     "role" 1 Server [] "noscript loading stale fast" "admin dangerous"
         "ROLE" "Return master if this node serves: every node accepts writes";
     "slowlog" -2 Server [] "" ""
@@ -342,11 +327,6 @@ static INDEX: Index<COMMANDS> = Index::of(&TABLE);
 pub fn lookup(name: &[u8]) -> Option<&'static Spec> {
     let spec = &TABLE[INDEX.find(name)?];
     (name.len() < 8 || name.eq_ignore_ascii_case(spec.name.as_bytes())).then_some(spec)
-}
-
-/// Returns the index of a command in the table.
-const fn number_of(name: &str) -> usize {
-    INDEX.find(name.as_bytes()).expect("a command")
 }
 
 /// Numbers the rows consecutively, starting at `first`.
@@ -436,45 +416,6 @@ impl CommandError<'_> {
     #[must_use]
     pub fn spec(&self) -> Option<&'static Spec> {
         if let Self::Arity { name, .. } = self { Spec::named(name.as_bytes()) } else { None }
-    }
-}
-
-impl<'a> Command<'a> {
-    /// Parses a request.
-    ///
-    /// # Errors
-    /// If the request is not a command, or its arguments are invalid.
-    pub fn parse(args: Args<'a>) -> Parsed<'a> {
-        Self::of(Spec::of(args)?, args)
-    }
-
-    /// Like `parse`, but also returns the command's table entry if [`Spec::of`] finds one. Plain GET and SET skip both
-    /// the lookup and the parser.
-    #[inline(always)]
-    pub fn called(args: Args<'a>) -> (Option<&'static Spec>, Parsed<'a>) {
-        let plain = |at: usize, op: Op<'a>| {
-            (Some(&TABLE[at]), checked_key(op.key).map(|_| Self::Op { op }))
-        };
-        match (args.len(), word(args, 0)) {
-            (2, name) if name.eq_ignore_ascii_case(b"get") => {
-                plain(const { number_of("get") }, Op::new(word(args, 1), Action::Get))
-            }
-            (3, name) if name.eq_ignore_ascii_case(b"set") && value(args, 2).is_ok() => {
-                plain(const { number_of("set") }, Op::set(word(args, 1), word(args, 2)))
-            }
-            _ => match Spec::of(args) {
-                Ok(spec) => (Some(spec), Self::of(spec, args)),
-                Err(error) => (None, Err(error)),
-            },
-        }
-    }
-
-    /// Parses the arguments of a command that [`Spec::of`] found.
-    ///
-    /// # Errors
-    /// If the arguments are invalid.
-    pub fn of(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-        (spec.parse)(spec, args)
     }
 }
 

@@ -1,7 +1,8 @@
-//! Requests in the strong databases.
+//! Runs commands on keys.
 //!
 //! A command is one function that takes a [`Tx`], its arguments and a reply. A single request, a step of a transaction
-//! and `redis.call` all call that function.
+//! and `redis.call` all call that function. So does [`RecordExecutor`], for databases 1 and 2. The other modules are
+//! about the strong databases only.
 //!
 //! | module | what it owns |
 //! |---|---|
@@ -30,7 +31,9 @@ mod script;
 mod waiters;
 
 pub(crate) use access::SLOTS_PER_KEY;
-pub use access::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights, Tx};
+pub use access::{
+    Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Performed, RecordExecutor, Records, Rights, Tx,
+};
 pub use due::Due;
 pub use excerpt::Excerpt;
 pub(crate) use excerpt::Slice;

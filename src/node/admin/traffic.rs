@@ -65,11 +65,11 @@ impl Traffic {
         }
     }
 
-    /// Counts the answers as hits or misses if they belong to lookups.
-    pub(crate) fn on_answers(&mut self, absence: Option<Absence>, answers: &[Answer<'_>]) {
-        let Some(absence) = absence else { return };
-        let found = answers.iter().filter_map(|answer| absence.is_refuted(answer));
-        found.for_each(|found| self.on_looked_up(found));
+    /// Counts an answer as a hit or a miss if it belongs to a lookup.
+    pub(crate) fn on_answer(&mut self, absence: Option<Absence>, answer: &Answer<'_>) {
+        if let Some(found) = absence.and_then(|absence| absence.is_refuted(answer)) {
+            self.on_looked_up(found);
+        }
     }
 
     /// Resets the counters for CONFIG RESETSTAT.

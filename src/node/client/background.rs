@@ -1,5 +1,5 @@
-//! Background jobs: requests that take longer than a turn should. These are KEYS, RANDOMKEY when keys are sparse, and
-//! large commands and transactions in databases 1 and 2.
+//! Background jobs: requests for databases 1 and 2 that take longer than a turn should. These are KEYS, RANDOMKEY when
+//! keys are sparse, and large commands and transactions.
 //!
 //! Each turn runs one slice of one job, in round-robin order, so that other clients are served in between. The client
 //! of a job gets no other reply until the job is done. A KEYS holds all key names that it has found until its reply may
@@ -9,22 +9,15 @@ use std::collections::VecDeque;
 
 use crate::{
     LinkId,
-    admin::Admin,
-    client::{
-        connections::Connections,
-        fan_out::{FanOuts, Join, Shape},
-        local::{self, Way},
-        state::Caller,
-    },
-    peers::Peers,
+    client::{connections::Connections, fan_out::FanOuts, state::Caller},
     replica::{
         Replica,
         keyspace::{KeySearch, RandomSearch},
     },
     reply_to::ReplyTo,
 };
-use base::{proto::Args, record::Db, time::Now};
-use data::command::op::{Absence, Action, KeptOp, Op};
+use base::record::Db;
+use data::command::op::KeptOp;
 use log::Batch;
 
 /// Operations in a slice of a command on many keys: about a millisecond of work.
@@ -39,10 +32,10 @@ pub(crate) struct Background {
 }
 
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Running {
+struct Running {
     caller: Caller,
     job: Job,
-    /// Set when the work is done: the log batch that must be durable before the reply is sent, since the reply may show
+    /// Set when a search is done: the log batch that must be durable before the reply is sent, since the reply may show
     /// recent writes.
     unsynced: Option<Batch>,
 }
@@ -50,121 +43,51 @@ pub(crate) struct Running {
 #[derive(Clone, Debug, Hash)]
 pub(crate) enum Job {
     Keys(KeySearch),
-    Many(Many),
+    Operations(Operations),
     Random(Box<RandomSearch>),
 }
 
-/// A command on many keys, or a transaction. A fan-out collects the answers.
+/// The operations of a command on many keys, or of a transaction, that have not started.
 #[derive(Clone, Debug, Hash)]
-pub(crate) struct Many {
+pub(crate) struct Operations {
     db: Db,
-    way: Way,
-    /// The operations that have not started. `size` is their total size in bytes.
+    reads_replica: bool,
+    /// The fan-out that collects the answers.
+    fan_out: u64,
     ops: VecDeque<KeptOp>,
+    /// Total size of `ops` in bytes.
     size: usize,
-    /// The index of the next operation.
+    /// The index in the fan-out of the next operation.
     index: u32,
-    /// Which answer means that a key does not exist, if the command looks keys up.
-    absence: Option<Absence>,
-    /// The form of the reply. The first slice takes it to start the fan-out.
-    shape: Option<Box<Shape>>,
-    fan_out: Option<u64>,
 }
 
-/// The operation that a multi-key command runs on each key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Kind {
-    Delete,
-    Exists,
-    Get,
-    Set,
+/// Operations of a job that the node must start now.
+pub(crate) struct Slice {
+    pub(crate) client: LinkId,
+    pub(crate) db: Db,
+    /// Whether the operations are reads that READONLY allows on this node's replica.
+    pub(crate) reads_replica: bool,
+    pub(crate) ops: Vec<(ReplyTo, KeptOp)>,
 }
 
-impl Kind {
-    const fn words(self) -> usize {
-        match self {
-            Self::Delete | Self::Exists | Self::Get => 1,
-            Self::Set => 2,
-        }
-    }
-
-    pub(crate) const fn op<'a>(self, key: &'a [u8], value: &'a [u8]) -> Op<'a> {
-        let action = match self {
-            Self::Delete => Action::Delete,
-            Self::Exists => Action::Exists,
-            Self::Get => Action::Get,
-            Self::Set => return Op::set(key, value),
-        };
-        Op::new(key, action)
-    }
-
-    /// Returns which answer means that a key does not exist, if the command looks keys up.
-    pub(crate) const fn absence(self) -> Option<Absence> {
-        self.op(&[], &[]).absence()
-    }
-
-    pub(crate) fn ops<'a>(
-        self,
-        words: Args<'a>,
-    ) -> impl ExactSizeIterator<Item = Op<'a>> + Clone + use<'a> {
-        let step = self.words();
-        (0..words.len() / step).map(move |index| {
-            let word = |at| words.get(index * step + at).unwrap_or_default();
-            self.op(word(0), if step > 1 { word(1) } else { &[] })
-        })
-    }
-
-    pub(crate) const fn join(self) -> Join {
-        match self {
-            Self::Delete | Self::Exists => Join::Sum,
-            Self::Get => Join::List,
-            Self::Set => Join::AllOk,
-        }
-    }
-}
-
-impl Many {
-    pub(crate) fn new<'o>(
-        db: Db,
-        way: Way,
-        (shape, absence): (Shape, Option<Absence>),
-        ops: impl Iterator<Item = Op<'o>>,
-    ) -> Self {
-        let ops: VecDeque<KeptOp> = ops.map(|op| op.kept()).collect();
+impl Operations {
+    pub(crate) fn new(db: Db, reads_replica: bool, fan_out: u64, ops: Vec<KeptOp>) -> Self {
         let size = ops.iter().map(KeptOp::size).sum();
-        Self { db, way, ops, size, index: 0, absence, shape: Some(Box::new(shape)), fan_out: None }
+        Self { db, reads_replica, fan_out, ops: ops.into(), size, index: 0 }
     }
 
-    /// Removes the operations of one slice, and passes each to `take` with its index.
-    fn take_slice(&mut self, mut take: impl FnMut(u32, &Op<'_>)) {
-        let before = self.size;
-        for _ in 0..OPS_PER_SLICE {
-            let Some(op) = self.ops.pop_front_if(|_| before - self.size < SLICE_SIZE) else {
-                break;
-            };
-            take(self.index, &op.op());
-            (self.index, self.size) = (self.index + 1, self.size - op.size());
+    fn take_slice(&mut self, client: LinkId) -> Slice {
+        let (size_before, mut ops) = (self.size, Vec::new());
+        while ops.len() < OPS_PER_SLICE
+            && size_before - self.size < SLICE_SIZE
+            && let Some(op) = self.ops.pop_front()
+        {
+            self.size -= op.size();
+            ops.push((ReplyTo::Part { fan_out: self.fan_out, index: self.index }, op));
+            self.index += 1;
         }
+        Slice { client, db: self.db, reads_replica: self.reads_replica, ops }
     }
-}
-
-enum Slice {
-    Done,
-    More,
-    /// The job can make no progress now.
-    Waits,
-    /// The job's operations need other members.
-    Spreads,
-}
-
-/// The parts of the node that a slice needs.
-pub(crate) struct Bench<'a> {
-    pub(crate) now: Now,
-    pub(crate) replica: &'a mut Replica,
-    pub(crate) peers: &'a mut Peers,
-    pub(crate) fan_outs: &'a mut FanOuts,
-    pub(crate) table: &'a mut Connections,
-    pub(crate) admin: &'a mut Admin,
 }
 
 impl Background {
@@ -172,48 +95,48 @@ impl Background {
         self.queue.push_back(Running { caller, job, unsynced: None });
     }
 
-    /// Runs a slice of the first job that can make progress. A job whose operations need other members is returned
-    /// instead, and the caller must then call [`Running::spread`] and [`Background::put_back`].
-    pub(crate) fn run(&mut self, bench: &mut Bench<'_>) -> Option<Running> {
-        let mut searched = self.holds_keys();
-        for _ in 0..self.queue.len() {
-            let mut running = self.queue.pop_front()?;
-            let waits =
-                running.unsynced.is_some_and(|batch| !bench.replica.group_commit.is_durable(batch));
-            let is_keys = matches!(running.job, Job::Keys(_));
-            if waits || (is_keys && searched && running.unsynced.is_none()) {
-                self.queue.push_back(running);
-                continue;
-            }
-            searched |= is_keys;
-            match running.slice(bench) {
-                Slice::Done => {}
-                // This KEYS holds key names already, so it stays first.
-                Slice::More if is_keys => self.queue.push_front(running),
-                Slice::More => self.queue.push_back(running),
-                Slice::Spreads => return Some(running),
-                Slice::Waits => {
+    /// Advances the first job that can make progress. A search takes a step here, and replies when it is done.
+    /// Operations are returned for the node to start.
+    pub(crate) fn run(
+        &mut self,
+        wall_ms: u64,
+        replica: &Replica,
+        table: &mut Connections,
+    ) -> Option<Slice> {
+        let at = self.first_ready(|batch| replica.group_commit.is_durable(batch))?;
+        self.queue.rotate_left(at);
+        let mut running = self.queue.pop_front()?;
+        let is_done = match &mut running.job {
+            Job::Operations(operations) => {
+                let slice = operations.take_slice(running.caller.0);
+                if !operations.ops.is_empty() {
                     self.queue.push_back(running);
-                    continue;
                 }
+                return Some(slice);
             }
-            break;
+            _ if running.unsynced.is_some() => true,
+            Job::Keys(search) => search.step(&replica.store, wall_ms),
+            Job::Random(search) => search.step(&replica.store, wall_ms),
+        };
+        // Each search waits for one batch only, so that a steady flow of writes can't keep it waiting.
+        let wait = replica.group_commit.wait_for_all().filter(|_| running.unsynced.is_none());
+        match &running.job {
+            // This KEYS holds key names already, so it stays first.
+            Job::Keys(_) if !is_done => self.queue.push_front(running),
+            _ if !is_done => self.queue.push_back(running),
+            _ if wait.is_some() => self.queue.push_back(Running { unsynced: wait, ..running }),
+            Job::Keys(search) => table.reply(running.caller, |writer| search.write(writer)),
+            Job::Random(search) => table.reply(running.caller, |writer| search.write(writer)),
+            Job::Operations(_) => {}
         }
         None
-    }
-
-    /// Requeues a job after `spread`, unless all its operations have been submitted.
-    pub(crate) fn put_back(&mut self, running: Running) {
-        if matches!(&running.job, Job::Many(many) if !many.ops.is_empty()) {
-            self.queue.push_back(running);
-        }
     }
 
     /// Drops the jobs of a closed connection.
     pub(crate) fn forget(&mut self, link: LinkId, fan_outs: &mut FanOuts) {
         for running in self.queue.iter().filter(|running| running.caller.0 == link) {
-            if let Job::Many(Many { fan_out: Some(fan_out), .. }) = running.job {
-                fan_outs.end(fan_out);
+            if let Job::Operations(operations) = &running.job {
+                fan_outs.abandon(operations.fan_out);
             }
         }
         self.queue.retain(|running| running.caller.0 != link);
@@ -221,102 +144,27 @@ impl Background {
 
     /// Whether a job can make progress.
     pub(crate) fn is_ready(&self, is_durable: impl Fn(Batch) -> bool) -> bool {
-        let held = self.holds_keys();
-        self.queue.iter().any(|running| match running.unsynced {
+        self.first_ready(is_durable).is_some()
+    }
+
+    fn first_ready(&self, is_durable: impl Fn(Batch) -> bool) -> Option<usize> {
+        let is_keys = |running: &Running| matches!(running.job, Job::Keys(_));
+        let holds_keys =
+            self.queue.iter().any(|running| is_keys(running) && running.unsynced.is_some());
+        self.queue.iter().position(|running| match running.unsynced {
             Some(batch) => is_durable(batch),
-            None => !(held && matches!(running.job, Job::Keys(_))),
+            None => !(holds_keys && is_keys(running)),
         })
-    }
-
-    /// Whether a job may still write to this node's replica without checking which shard serves its keys.
-    pub(crate) fn writes_to_copy(&self) -> bool {
-        let writes =
-            |running: &Running| matches!(running.job, Job::Many(Many { way: Way::Copy, .. }));
-        self.queue.iter().any(writes)
-    }
-
-    /// Whether a KEYS is done and waits for the log.
-    fn holds_keys(&self) -> bool {
-        let holds =
-            |running: &Running| running.unsynced.is_some() && matches!(running.job, Job::Keys(_));
-        self.queue.iter().any(holds)
     }
 
     /// Returns the number of jobs, and the bytes that they hold.
     pub(crate) fn load(&self) -> (usize, usize) {
         let size = |running: &Running| match &running.job {
             Job::Keys(search) => search.size(),
-            Job::Many(many) => many.size,
+            Job::Operations(operations) => operations.size,
             Job::Random(_) => 0,
         };
         (self.queue.len(), self.queue.iter().map(size).sum())
-    }
-}
-
-impl Running {
-    pub(crate) const fn client(&self) -> LinkId {
-        self.caller.0
-    }
-
-    /// Passes the operations of one slice to `submit`, which submits them to their database.
-    pub(crate) fn spread(&mut self, mut submit: impl FnMut(ReplyTo, Db, &Op<'_>)) {
-        if let Job::Many(many) = &mut self.job
-            && let Many { db, fan_out: Some(fan_out), .. } = *many
-        {
-            many.take_slice(|index, op| submit(ReplyTo::Part { fan_out, index }, db, op));
-        }
-    }
-
-    fn slice(&mut self, bench: &mut Bench<'_>) -> Slice {
-        let Bench { now, replica, peers, fan_outs, table, admin } = bench;
-        let Self { caller, job, unsynced } = self;
-        if unsynced.is_none() {
-            let is_through = match job {
-                Job::Keys(search) => search.step(&replica.store, now.wall_ms),
-                Job::Random(search) => search.step(&replica.store, now.wall_ms),
-                Job::Many(many) => {
-                    if let Some(shape) = many.shape.take() {
-                        // A job on the local replica has one extra part that never gets an answer, so that the fan-out
-                        // stays open until the log has all the writes.
-                        let count = many.ops.len() + usize::from(many.way == Way::Copy);
-                        many.fan_out = Some(fan_outs.begin(*caller, *shape, count));
-                    }
-                    let Many { db, way: Way::Copy, fan_out: Some(fan_out), .. } = *many else {
-                        return Slice::Spreads;
-                    };
-                    many.take_slice(|index, op| {
-                        let key = replica.store.key(op.key);
-                        let answer = local::carry_out(*now, (replica, peers), db, key, op);
-                        let joined = fan_outs.on_part(fan_out, index, answer);
-                        debug_assert!(
-                            joined.is_none(),
-                            "it is complete when the log has all parts"
-                        );
-                    });
-                    many.ops.is_empty()
-                }
-            };
-            if !is_through {
-                return Slice::More;
-            }
-            *unsynced = replica.group_commit.wait_for_all();
-            if unsynced.is_some() {
-                return if matches!(job, Job::Many(_)) { Slice::More } else { Slice::Waits };
-            }
-        }
-        match job {
-            Job::Keys(search) => table.reply(*caller, |writer| search.write(writer)),
-            Job::Random(search) => table.reply(*caller, |writer| search.write(writer)),
-            Job::Many(many) => {
-                if let Some(joined) = many.fan_out.and_then(|fan_out| fan_outs.end(fan_out)) {
-                    let Admin { observer, stats } = admin;
-                    stats.traffic.on_answers(many.absence, &joined.answers);
-                    joined.shape.count(now.mono, &joined.answers, stats, observer);
-                    table.reply(*caller, |writer| joined.shape.write(&joined.answers, writer));
-                }
-            }
-        }
-        Slice::Done
     }
 }
 
@@ -336,9 +184,8 @@ mod tests {
         background.queue[0].unsynced = Some(Batch(7));
         assert!(!background.is_ready(|_| false), "one holds names, so the other must not begin");
         assert!(background.is_ready(|batch| batch == Batch(7)), "the first can reply");
-        let form = (Shape::Joined(Join::List), None);
-        let none = Many::new(Db::EVENTUAL, Way::Copy, form, std::iter::empty());
-        background.begin((LinkId(3), Ticket(1)), Job::Many(none));
+        let none = Operations::new(Db::EVENTUAL, false, 1, Vec::new());
+        background.begin((LinkId(3), Ticket(1)), Job::Operations(none));
         assert!(background.is_ready(|_| false), "a job that holds nothing need not wait");
     }
 }

@@ -24,7 +24,7 @@ use base::{
     time::{Instant, Millis, Now},
 };
 use data::{
-    command::{op::Answer, parameters::Settings},
+    command::{op::Absence, parameters::Settings},
     tx::Excerpt,
 };
 use net::Table;
@@ -338,21 +338,15 @@ impl Connections {
         self.give(link, |client, limits| client.connection.reply(ticket, limits, write));
     }
 
-    /// Like `reply`, for the answers to operations. Also records for INFO how long the client waited, and whether keys
-    /// were found.
-    pub(crate) fn answer(
+    /// Records for INFO how long a client has waited for the operations of a request. If the request is one lookup,
+    /// returns how its answer indicates a missing key.
+    pub(crate) fn end_wait(
         &mut self,
         now: Now,
         (link, ticket): Caller,
-        answers: &[Answer<'_>],
         stats: &mut Stats,
-        write: impl FnOnce(&mut ReplyWriter<'_>),
-    ) {
-        self.give(link, |client, limits| {
-            let absence = stats.load.on_answered(now.mono, &mut client.asked, ticket);
-            stats.traffic.on_answers(absence, answers);
-            client.connection.reply(ticket, limits, write)
-        });
+    ) -> Option<Absence> {
+        stats.load.on_answered(now.mono, &mut self.table.get_mut(link)?.asked, ticket)
     }
 
     /// Releases replies whose wait for the disk is over.

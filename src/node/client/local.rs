@@ -1,8 +1,6 @@
 //! Operations on this node's replica: all those in database 2, and the reads that READONLY allows.
 
-use log::Batch;
-
-use crate::{admin::traffic::Traffic, peers::Peers, replica::Replica};
+use crate::{peers::Peers, replica::Replica};
 use base::{
     probe::{Mutant, planted},
     record::Db,
@@ -43,30 +41,14 @@ pub(crate) fn carry_out(
     }
 }
 
-/// Runs an operation on this node's replica, and passes its answer to `show`. Returns the batch of the log that the
-/// answer must wait for.
-#[inline(always)]
-pub(crate) fn answer(
-    now: Now,
-    (replica, peers): (&mut Replica, &mut Peers),
-    traffic: &mut Traffic,
-    (db, key): (Db, Key<'_>),
-    op: &Op<'_>,
-    show: impl FnOnce(&Answer<'_>),
-) -> Option<Batch> {
-    if op.is_read() {
-        let held = held(replica, now.wall_ms, db, key);
-        traffic.on_looked_up(held.is_some());
-        show(&op.answer(held, now.wall_ms));
-    } else {
-        show(&carry_out(now, (replica, peers), db, key, op));
-    }
-    replica.group_commit.wait_for_key(db, op.key)
-}
-
 /// Returns the live value of a key in this node's replica.
 #[inline]
-fn held<'r>(replica: &'r Replica, wall_ms: u64, db: Db, key: Key<'_>) -> Option<Held<'r>> {
+pub(crate) fn held<'r>(
+    replica: &'r Replica,
+    wall_ms: u64,
+    db: Db,
+    key: Key<'_>,
+) -> Option<Held<'r>> {
     let wall_ms = if planted(Mutant::ExpiredCopyShown) { 0 } else { wall_ms };
     Held::of(&replica.store.find(db, key)?, wall_ms)
 }
@@ -90,13 +72,4 @@ pub(crate) fn flush(now: Now, (replica, peers): (&mut Replica, &mut Peers), db: 
     for peer in peers.iter_mut() {
         peer.stream.outbox.push_flush(db, version);
     }
-}
-
-/// Where the operations of a command run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Way {
-    /// On this node's replica alone.
-    Copy,
-    /// Other members take part.
-    Majority,
 }

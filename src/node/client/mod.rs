@@ -3,6 +3,8 @@
 //! [`connections`] owns the connections. Each other module owns one kind of request or waiting state, and is passed the
 //! connections when it has to reply. [`Clients`] has the logic that involves several of them.
 
+use std::collections::VecDeque;
+
 use crate::{
     Access, Addresses, LinkId, Proof,
     admin::{Admin, load::Asked, monitor::Monitors, stats::Stats, view::ClientCounts},
@@ -10,13 +12,13 @@ use crate::{
         accounts::Accounts,
         admission::Admission,
         connections::Connections,
-        fan_out::Joined,
         state::{Caller, Client, ClientInfo, Wrote},
     },
     conn::{Connection, Ticket},
     numbering,
     peers::Peers,
     replica::Replica,
+    reply_to::ReplyTo,
 };
 use base::{
     buffer::OutBuf,
@@ -27,7 +29,11 @@ use base::{
     record::NodeId,
     time::{Earliest, Now},
 };
-use data::command::{op::Answer, parameters::Settings};
+use data::{
+    command::{op::Answer, parameters::Settings},
+    tx::RecordExecutor,
+};
+use log::Batch;
 
 pub(crate) mod accounts;
 pub(crate) mod admission;
@@ -39,7 +45,7 @@ mod copies;
 pub(crate) mod default_user;
 pub(crate) mod entrance;
 pub(crate) mod fan_out;
-pub(crate) mod flush;
+
 pub(crate) mod list;
 pub(crate) mod listeners;
 pub(crate) mod local;
@@ -56,7 +62,7 @@ mod unblock;
 pub(crate) mod wait;
 
 pub(crate) use crate::conn::Input;
-pub(crate) use {background::Bench, copies::Copies, locate::Holding};
+pub(crate) use {copies::Copies, locate::Holding};
 
 /// The connections of clients, and their requests that are under way outside the databases.
 #[derive(Clone, Debug, Hash)]
@@ -64,7 +70,10 @@ pub(crate) struct Clients {
     pub(crate) table: Connections,
     pub(crate) accounts: Accounts,
     pub(crate) scripts: scripts::Scripts,
+    pub(crate) executor: RecordExecutor,
     pub(crate) fan_outs: fan_out::FanOuts,
+    /// Answers to operations on this node's replica, each waiting for a batch of the log to become durable.
+    pub(crate) unsynced: VecDeque<(Batch, ReplyTo, Answer<'static>)>,
 
     pub(crate) waits: wait::Waits,
     pub(crate) locates: locate::Locates,
@@ -87,7 +96,9 @@ impl Clients {
             table: Connections::new(*limits),
             accounts: Accounts::new(Admission::new(members.len() > 1, timing.request), access),
             scripts: scripts::Scripts::new(limits.scripts_max, limits.scripts_size_max),
+            executor: RecordExecutor::default(),
             fan_outs: Default::default(),
+            unsynced: VecDeque::new(),
 
             waits: Default::default(),
             locates: Default::default(),
@@ -210,23 +221,6 @@ impl Clients {
         self.background.forget(link, &mut self.fan_outs);
         self.sleeps.forget(link);
         self.unblocks.forget(link);
-    }
-
-    /// Records the answer to one operation of a fan-out, and replies if it was the last.
-    pub(crate) fn on_part(
-        &mut self,
-        now: Now,
-        fan_out: u64,
-        index: u32,
-        answer: Answer<'static>,
-        Admin { observer, stats }: &mut Admin,
-    ) {
-        if let Some(Joined { caller, shape, answers }) =
-            self.fan_outs.on_part(fan_out, index, answer)
-        {
-            self.table.answer(now, caller, &answers, stats, |to| shape.write(&answers, to));
-            shape.count(now.mono, &answers, stats, observer);
-        }
     }
 
     /// Reads the records of users and scripts that have changed.

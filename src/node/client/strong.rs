@@ -83,7 +83,11 @@ fn failures(refusal: &Refusal, batch: &Batch, end: usize, is_in_doubt: bool) -> 
     for at in batch.first..end {
         let may_write = batch.requests.may_write(at);
         let (error, mut out) = (
-            if may_write && is_in_doubt { IN_DOUBT } else { refusal.reply(!may_write) },
+            if may_write && is_in_doubt {
+                Answer::Error(IN_DOUBT.into())
+            } else {
+                refusal.reply(!may_write)
+            },
             OutBuf::new(),
         );
         error.write(&mut ReplyWriter::new(&mut out, batch.requests.context.style));

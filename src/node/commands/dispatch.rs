@@ -5,7 +5,7 @@ use std::iter::Peekable;
 use super::{
     access,
     call::{Call, Request},
-    cluster, levels, pages, pubsub, strong,
+    cluster, leaderless, pages, pubsub, strong,
     table::{self, Function, Row},
     transaction,
 };
@@ -41,12 +41,13 @@ impl Server for Call<'_> {
         requests: &mut Peekable<impl Iterator<Item = (Args<'a>, usize)> + Clone>,
     ) -> usize {
         let is_observed = self.node.admin.observer.feed.is_on();
-        if is_observed || access::refusal(self).is_some() || !self.connection().is_ordinary() {
-            0
-        } else if self.connection().db() == Db::STRONG {
+        let is_refused = access::refusal(self).is_some();
+        let connection = self.connection();
+        let takes_runs = connection.is_ordinary() && connection.db() == Db::STRONG;
+        if takes_runs && !is_observed && !is_refused {
             strong::submit_run(self, requests)
         } else {
-            levels::execute_run(self, requests)
+            0
         }
     }
 
@@ -76,7 +77,7 @@ fn route(call: &mut Call<'_>, request: Request<'_>) -> bool {
     } else if let Some(row) = row {
         run_server_command(call, request, row)
     } else {
-        levels::execute(call, request)
+        leaderless::execute(call, request)
     }
 }
 

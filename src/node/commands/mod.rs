@@ -5,7 +5,7 @@
 //! | request | goes to |
 //! |---|---|
 //! | about keys in a strong database, or PUBLISH | [`strong`], which queues it for the Raft leader |
-//! | about keys in database 1 or 2 | [`levels`] |
+//! | about keys in database 1 or 2 | [`leaderless`] |
 //! | about the connection, the node or the cluster | the function in its row of [`table`] |
 //!
 //! Between MULTI and EXEC, [`transaction`] queues the request instead. [`access`] checks every request against the
@@ -17,7 +17,7 @@
 mod access;
 mod call;
 mod dispatch;
-mod levels;
+mod leaderless;
 mod loading;
 mod pages;
 mod strong;
@@ -41,6 +41,7 @@ mod scripting;
 mod topology;
 
 pub(crate) use call::Call;
+pub(crate) use leaderless::finish as finish_fan_out;
 pub use loading::Loading;
 
 #[cfg(test)]

@@ -1,15 +1,12 @@
 //! MULTI, DISCARD and UNWATCH, and WATCH where it is refused. [`super::transaction`] has EXEC.
 
-use super::{
-    call::{Call, Outcome, Reply, fail, ok},
-    levels,
-};
+use super::call::{Call, Outcome, Reply, fail, ok};
 use crate::conn::Connection;
 use base::{
     proto::{Args, RequestError},
     record::Db,
 };
-use data::command::CommandError::Fixed;
+use data::command::CommandError::{self, Fixed};
 
 pub(super) fn multi<'a>(
     connection: &mut Connection,
@@ -61,6 +58,7 @@ pub(super) fn refuse_watch<'a>(
         let max = call.node.clients.table.limits().request_size_max;
         fail(RequestError::TransactionSize { max }, reply)
     } else {
-        fail(levels::needs_strong(call, "WATCH"), reply)
+        call.count_level_refusal();
+        Err(CommandError::NeedsStrong { name: "WATCH" })
     }
 }

@@ -13,7 +13,7 @@
 
 use super::{
     call::{Call, Outcome, Reply},
-    levels,
+    leaderless,
 };
 use crate::{Node, client::wait::Wanted, conn::Role, ports::directory::Mode};
 use base::{
@@ -63,7 +63,7 @@ pub(super) fn wait_aof<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>
 
 pub(super) fn replicas<'a>(call: &mut Call<'_>, args: Args<'a>, _: Reply<'_, '_>) -> Outcome<'a> {
     let key = checked_key(word(args, 1))?;
-    levels::check_served_here(call, key)?;
+    leaderless::check_served_here(call, key)?;
     let (db, caller) = (call.connection().selected(), call.defer(args));
     let (clients, _, copies) = &mut call.node.copies(call.now);
     clients.locates.begin(caller, db, key, copies);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use super::{
     access,
     call::{Call, Request, fail},
-    levels, strong, table,
+    leaderless, strong, table,
 };
 use crate::{
     client::listeners,
@@ -22,7 +22,7 @@ use base::{
     record::Db,
 };
 use data::{
-    command::{Command, Selected, Spec, spec::Run},
+    command::{Selected, Spec, spec::Run},
     store::strong::StrongDb,
     tx::Watched,
 };
@@ -154,21 +154,19 @@ fn may_queue(
             Some(_) | None => Err(NotQueued::Unsupported),
         };
     }
-    if db == Db::STRONG && called.is_nestable() {
-        let selected = args.get(1).filter(|_| called.name == "select");
+    if (db != Db::STRONG || !called.is_nestable()) && leaderless::is_about_replica(called) {
+        return Err(NotQueued::Unsupported);
+    }
+    let selected = args.get(1).filter(|_| called.name == "select");
+    match selected.map(|word| Selected::of(word, connection.strong.context.all_are_strong)) {
         // An invalid SELECT fails when it is executed.
-        match selected.map(|word| Selected::of(word, connection.strong.context.all_are_strong)) {
-            Some(Ok(Selected::Level(_))) => return Err(NotQueued::OtherLevel),
-            Some(Ok(Selected::Strong(db))) => connection.strong.selects = Some(db),
-            Some(Err(_)) | None => {}
-        }
-        return Ok(());
+        Some(Err(_)) | None => {}
+        Some(Ok(Selected::Level(selected))) if selected == db => {}
+        Some(Ok(_)) if db != Db::STRONG => return Err(NotQueued::OtherDb),
+        Some(Ok(Selected::Level(_))) => return Err(NotQueued::OtherLevel),
+        Some(Ok(Selected::Strong(db))) => connection.strong.selects = Some(db),
     }
-    match Command::of(called, args) {
-        Ok(Command::Select { db: selected }) if selected != db => Err(NotQueued::OtherDb),
-        Ok(command) if command.is_about_replica() => Err(NotQueued::Unsupported),
-        Ok(_) | Err(_) => Ok(()),
-    }
+    Ok(())
 }
 
 /// Executes EXEC in database 1 or 2, or without MULTI.
@@ -187,7 +185,7 @@ fn exec_in_level(call: &mut Call<'_>, request: Request<'_>) {
         }
         match take_checked(call) {
             Ok(transaction) => {
-                let done = levels::exec(call, &transaction.requests, reply);
+                let done = leaderless::exec(call, &transaction.requests, reply);
                 call.settle(request.args, done);
                 Ok(())
             }

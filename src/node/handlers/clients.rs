@@ -10,14 +10,12 @@ use crate::{
         self, Clients, Copies, Holding, Input,
         accounts::is_local,
         admission::{HAS_SHARDS, Trust},
-        default_user, flush,
+        default_user,
     },
     commands::Call,
     conn::{Role, Ticket, Wait},
-    ctx::Ctx,
     peers::hangup::Hangup,
     ports::{directory::Mode, sentinel::Credentials},
-    reply_to::ReplyTo,
     wire::{Frame, PEER_BYTE},
 };
 use base::{
@@ -26,7 +24,7 @@ use base::{
     record::{Db, NodeId, Version},
     time::Now,
 };
-use data::command::op::Answer;
+
 use data::{acl::Passwords, command::parameters::Settings, store::strong::StrongDb};
 use strong::Unblock;
 
@@ -250,45 +248,6 @@ impl Node {
         write: impl FnOnce(&mut ReplyWriter<'_>),
     ) {
         self.clients.table.reply((link, ticket), write);
-    }
-
-    /// Delivers the result of an operation to its recipient.
-    pub(crate) fn deliver_answer(&mut self, now: Now, origin: ReplyTo, answer: Answer<'static>) {
-        match origin {
-            ReplyTo::Eviction { size, .. } => self.capacity.eviction.on_answer(now, size, &answer),
-            ReplyTo::Client { link, ticket } => {
-                let (answers, stats) = (std::slice::from_ref(&answer), &mut self.admin.stats);
-                let table = &mut self.clients.table;
-                table.answer(now, (link, ticket), answers, stats, |to| answer.write(to));
-            }
-            ReplyTo::ServedPart { part, index, .. } => {
-                if let Some(levels) = &mut self.levels {
-                    levels.on_served(part, index, answer);
-                }
-            }
-            ReplyTo::Part { fan_out, index } => {
-                self.clients.on_part(now, fan_out, index, answer, &mut self.admin)
-            }
-        }
-    }
-
-    /// Continues a FLUSHALL with databases 1 and 2, after the strong databases are flushed.
-    pub(crate) fn flush_others(&mut self, now: Now, place: (LinkId, Ticket)) {
-        let Self { clients, quorum, replica, peers, rng, .. } = self;
-        if let Some(levels) = self.levels.as_deref_mut().filter(|levels| levels.is_on()) {
-            return flush::all_shards(now.mono, place, clients, (levels, self.setup.slots));
-        }
-        let ctx = &mut Ctx { now, replica, peers, rng };
-        if let Some(part) = flush::others(place, &mut clients.fan_outs, quorum, ctx) {
-            self.deliver_answer(now, part, Answer::Ok);
-        }
-    }
-
-    /// Completes the parts of multi-part requests (fan-outs) whose log batch is durable.
-    pub(crate) fn pay_parts(&mut self, now: Now) {
-        while let Some(part) = self.clients.fan_outs.poll_durable(&self.replica.group_commit) {
-            self.deliver_answer(now, part, Answer::Ok);
-        }
     }
 
     /// Releases replies that waited for the disk.

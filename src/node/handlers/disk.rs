@@ -269,8 +269,8 @@ impl Node {
         self.peers
             .iter_mut()
             .for_each(|peer| peer.release_answers(|batch| group_commit.is_durable(batch)));
-        self.pay_parts(now);
-        self.release_relayed(now);
+
+        self.deliver_durable_answers(now);
 
         self.quorum.on_durable(&mut ctx!(self, now), batch);
     }

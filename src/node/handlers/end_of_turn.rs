@@ -5,7 +5,7 @@
 use crate::{
     Action, Node,
     capacity::{Cache, Candidate, disk::Fullness},
-    client::{self, Bench, Clients, Input, catalog_writer::CATALOG, local},
+    client::{self, Clients, Input, catalog_writer::CATALOG, local},
     ctx::{ctx, exchange},
     peers::{OldTableMerged, Service, timers::Due},
     refusal::Refusal,
@@ -228,21 +228,10 @@ impl Node {
         if !self.can_run_background() {
             return;
         }
-        let Clients { background, fan_outs, table, .. } = &mut self.clients;
-        let (replica, peers) = (&mut self.replica, &mut self.peers);
-        let bench = &mut Bench { now, replica, peers, fan_outs, table, admin: &mut self.admin };
-        let Some(mut job) = background.run(bench) else { return };
-        let client = job.client();
-        job.spread(|origin, db, op| match (db, self.peers.service) {
-            _ if self.levels.as_ref().is_some_and(|levels| levels.is_on()) => {
-                self.levels
-                    .iter_mut()
-                    .for_each(|levels| levels.submit(now.mono, (client, origin), db, op));
-            }
-            (Db::EVENTUAL, Service::Relayed) => self.peers.relays.submit(now.mono, origin, op),
-            _ => self.execute_here(now, origin, db, op),
-        });
-        self.clients.background.put_back(job);
+        let Clients { background, table, .. } = &mut self.clients;
+        if let Some(slice) = background.run(now.wall_ms, &self.replica, table) {
+            self.submit_slice(now, slice);
+        }
     }
 
     /// Evicts keys until the data fits the memory limit, or the eviction budget of this turn is used up.
@@ -260,7 +249,11 @@ impl Node {
         {
             if db == Db::QUORUM {
                 let origin = self.capacity.eviction.expect_answer(size, settings);
-                self.execute_here(now, origin, db, &Op::new(&key, op::Action::Delete));
+                self.quorum.submit(
+                    &mut ctx!(self, now),
+                    origin,
+                    &Op::new(&key, op::Action::Delete),
+                );
             } else {
                 self.capacity.eviction.evicted += u64::from(match db {
                     Db::STRONG => self.with_strong(now, |it, turn| it.evict(turn, strong_db, &key)),

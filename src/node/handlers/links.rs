@@ -6,25 +6,21 @@
 use crate::{
     Action, LinkId, Node,
     capacity::disk::Fullness,
-    client::local,
     ctx::{ctx, exchange},
     peers::{
         clock,
         hangup::Hangup,
         health::{Condition, Health},
-        relays::Relay,
     },
-    refusal::Refusal,
-    reply_to::ReplyTo,
 };
 use base::{
     members::Votes,
     probe::{Flaw, Hook, flawed, reached},
-    record::{Db, NodeId},
+    record::NodeId,
     time::Now,
 };
 use cluster::{Caller, NotVoting, Report, Rollback};
-use data::command::op::Op;
+
 use net::{
     PeerLink, Side, Target,
     wire::{Frame, Greeting, Hello, PROTOCOL, Welcome},
@@ -506,60 +502,5 @@ impl Node {
     /// Whether this node stays disconnected from the cluster and dials nobody.
     pub(crate) fn is_apart(&self) -> bool {
         self.capacity.disk.is_cut_off || self.is_removed() || self.cluster.is_clone()
-    }
-}
-
-/// Client operations on database 2 that first fetch the key's record from another member, and their local execution.
-impl Node {
-    pub(crate) fn run_relays(&mut self, now: Now) {
-        let patience = self.setup.timing.request;
-        let is_late = |since| since + patience <= now.mono;
-        while self.peers.relays.oldest().is_some_and(is_late) {
-            self.give_up_relay(now);
-        }
-        if !self.votes() {
-            self.peers.send_relays(&mut self.rng);
-        } else if !self.peers.relays.has_sent() {
-            while let Some(Relay { origin, op, .. }) = self.peers.relays.take_oldest() {
-                self.execute_here(now, origin, Db::EVENTUAL, &op.op());
-            }
-        }
-        self.update_service();
-    }
-
-    fn give_up_relay(&mut self, now: Now) {
-        let Some(Relay { origin, is_read, .. }) = self.peers.relays.take_oldest() else { return };
-        let refusal = Refusal::of(&self.cluster, "no member answered in time");
-        self.deliver_answer(now, origin, refusal.reply(is_read));
-    }
-
-    /// Handles a member's response to a relayed operation, and runs the operation. `record` is the member's record of
-    /// the key, or empty if it has none.
-    pub(crate) fn on_answered(&mut self, now: Now, from: NodeId, id: u64, record: &[u8]) {
-        let Some(relay) = self.peers.relays.take(id) else { return };
-        if !record.is_empty() && self.replica.merge_fetched(now, from, record).is_err() {
-            let refusal = Refusal::of(&self.cluster, "a member sent a bad record");
-            return self.deliver_answer(now, relay.origin, refusal.reply(relay.is_read));
-        }
-        self.execute_here(now, relay.origin, Db::EVENTUAL, &relay.op.op());
-    }
-
-    /// Executes an operation of database 1 or 2 on this node.
-    pub(crate) fn execute_here(&mut self, now: Now, origin: ReplyTo, db: Db, op: &Op<'_>) {
-        if db == Db::QUORUM {
-            return self.quorum.submit(&mut ctx!(self, now), origin, op);
-        }
-        let key = self.replica.store.key(op.key);
-        let answer = local::carry_out(now, (&mut self.replica, &mut self.peers), db, key, op);
-        match self.replica.group_commit.wait_for_key(db, op.key) {
-            Some(batch) => self.peers.relays.owed.push_back((batch, origin, answer)),
-            None => self.deliver_answer(now, origin, answer),
-        }
-    }
-
-    pub(crate) fn release_relayed(&mut self, now: Now) {
-        while let Some((origin, answer)) = self.peers.relays.take_owed(&self.replica.group_commit) {
-            self.deliver_answer(now, origin, answer);
-        }
     }
 }

@@ -10,7 +10,8 @@
 //! | `membership` | membership changes |
 //! | `failover` | operator requests to transfer the leadership |
 //! | `numbering` | changes to which databases the numbers 1 and 2 select |
-//! | `shards`, `sharded_levels` | the links to other shards, for the strong databases and for databases 1 and 2 |
+//! | `shards` | the links to other shards, and the requests for their strong databases |
+//! | `leaderless` | the operations on databases 1 and 2 |
 //! | `catalog` | the users and scripts that all shards have in common |
 //! | `busy` | long turns, of this node and of others, and the deadlines that they delay |
 //! | `disk` | startup, the log and checkpoints |
@@ -23,10 +24,10 @@ mod disk;
 mod end_of_turn;
 mod failover;
 mod frames;
+mod leaderless;
 mod links;
 mod membership;
 mod numbering;
 mod ports;
-mod sharded_levels;
 mod shards;
 mod voting;

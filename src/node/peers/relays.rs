@@ -5,10 +5,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::{replica::group_commit::GroupCommit, reply_to::ReplyTo};
+use crate::reply_to::ReplyTo;
 use base::{record::NodeId, time::Instant};
-use data::command::op::{Answer, KeptOp, Op};
-use log::Batch;
+use data::command::op::{KeptOp, Op};
 
 #[derive(Clone, Debug, Default, Hash)]
 pub(crate) struct Relays {
@@ -20,8 +19,6 @@ pub(crate) struct Relays {
     size: usize,
     /// When a member was last busy.
     busy_at: Instant,
-    /// Replies of database 2, each waiting for a batch of this node's log to become durable.
-    pub(crate) owed: VecDeque<(Batch, ReplyTo, Answer<'static>)>,
 }
 
 #[derive(Clone, Debug, Hash)]
@@ -68,12 +65,6 @@ impl Relays {
 
     pub(crate) fn take(&mut self, id: u64) -> Option<Relay> {
         self.sent.remove(&id).inspect(|relay| self.size -= relay.op.size())
-    }
-
-    /// Removes and returns the next reply whose batch is durable.
-    pub(crate) fn take_owed(&mut self, log: &GroupCommit) -> Option<(ReplyTo, Answer<'static>)> {
-        let (_, origin, answer) = self.owed.pop_front_if(|(batch, ..)| log.is_durable(*batch))?;
-        Some((origin, answer))
     }
 
     pub(crate) fn take_oldest(&mut self) -> Option<Relay> {

@@ -333,7 +333,7 @@ impl Quorum {
             matches!(&task.stage, Stage::Replicating(replicating) if replicating.assigned);
         reached(if assigned { Hook::InDoubt } else { Hook::NotWritten });
         let is_read = task.op().is_some_and(|op| op.is_read());
-        let answer = if assigned { IN_DOUBT } else { refusal.reply(is_read) };
+        let answer = if assigned { Answer::Error(IN_DOUBT.into()) } else { refusal.reply(is_read) };
         self.given_up += 1;
         let next = self.finish(number, answer);
         self.decide_from(ctx, next);

@@ -343,7 +343,7 @@ fn a_late_operation_was_not_written_or_is_in_doubt() {
     world.set("perhaps");
     world.hear(A, NOTHING);
     world.late();
-    assert_eq!(world.answers(), [IN_DOUBT]);
+    assert_eq!(world.answers(), [Answer::Error(IN_DOUBT.into())]);
     world.durable();
     world.ack(A);
     assert_eq!((world.answers(), world.quorum.load()), (vec![], (0, 0)));

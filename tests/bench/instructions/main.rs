@@ -14,7 +14,7 @@ use base::{
     slot::SLOTS,
     time::Millis,
 };
-use data::command::Command;
+use data::command::Spec;
 use quorate_harness::cluster::{Cluster, Setup};
 use types::{HSET, LPUSH, SADD, XADD, ZADD};
 
@@ -113,10 +113,7 @@ fn parse() {
     counted(&mut || {
         for bytes in &pipelines {
             let requests = resp::pipeline(bytes.as_bytes(), 16, &Limits::DEFAULT, &mut workspace);
-            assert_eq!(
-                requests.filter(|(args, _)| black_box(Command::called(*args)).1.is_ok()).count(),
-                16
-            );
+            assert_eq!(requests.filter(|(args, _)| black_box(Spec::of(*args)).is_ok()).count(), 16);
         }
     });
 }

@@ -21,7 +21,13 @@ pub enum Answer<'a> {
     Written(Cow<'a, [u8]>),
 }
 
-impl Answer<'_> {
+impl<'a> Answer<'a> {
+    /// Returns the value of a bulk string that is borrowed.
+    pub(crate) fn borrowed_bulk(self) -> Option<&'a [u8]> {
+        debug_assert!(!matches!(self, Self::Bulk(Cow::Owned(_))), "the value is borrowed");
+        if let Self::Bulk(Cow::Borrowed(value)) = self { Some(value) } else { None }
+    }
+
     pub(super) const fn error(text: &'static str) -> Self {
         Self::Error(Cow::Borrowed(text))
     }

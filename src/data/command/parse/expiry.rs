@@ -1,10 +1,9 @@
 //! Parsers for expiry times: the options of SET and GETEX, and the arguments of EXPIRE and related commands.
 
-use super::{Checked, key, strong, word};
+use super::{Checked, word};
 use crate::command::{
     error::CommandError,
-    op::{Action, Expiry, Refusal, TimeForm, When, errors::NOT_AN_INTEGER},
-    spec::{Parsed, Spec},
+    op::{Action, Expiry, TimeForm, When, errors::NOT_AN_INTEGER},
 };
 use base::proto::{Args, integer};
 
@@ -90,14 +89,6 @@ fn any<'a>(name: &'static str, text: &[u8], scale: i64, absolute: bool) -> Check
 }
 
 /// Parses EXPIRE, PEXPIRE, EXPIREAT or PEXPIREAT. `scale` is the number of milliseconds per unit.
-pub(in crate::command) fn expire<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-    scale: i64,
-    absolute: bool,
-) -> Parsed<'a> {
-    strong(spec, args, expire_options(spec.name, args, scale, absolute)?)
-}
 
 pub(in crate::command) fn expire_options<'a>(
     name: &'static str,
@@ -145,17 +136,6 @@ pub(in crate::command) fn get_ex_option(args: Args<'_>) -> Checked<'_, Option<Ti
         timed.replace(&mut wanted, CommandError::Syntax)?;
     }
     Ok(wanted)
-}
-
-pub(in crate::command) fn get_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    // Redis looks up the key before it validates the time.
-    let action = match get_ex_option(args)?.map(|timed| timed.expiry(spec.name)) {
-        None => Action::Get,
-        Some(Ok(expiry)) => return strong(spec, args, expiry),
-        Some(Err(CommandError::ExpireTime { .. })) => Action::Refused(Refusal::ExpireTime),
-        Some(Err(_)) => Action::Refused(Refusal::NotAnInteger),
-    };
-    key(spec, args, action)
 }
 
 /// Returns the action of TTL, PTTL, EXPIRETIME or PEXPIRETIME.

@@ -1,14 +1,9 @@
 //! Parses the arguments of requests. Unknown options are errors.
 
-use super::{
-    error::CommandError,
-    op::{Action, Op, errors::NOT_AN_INTEGER},
-    request::Command,
-    spec::{Parsed, Spec},
-};
+use super::{error::CommandError, op::errors::NOT_AN_INTEGER, spec::Spec};
 use base::{
     proto::{Args, integer},
-    record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
+    record::KEY_SIZE_MAX,
 };
 
 pub(super) mod expiry;
@@ -29,30 +24,11 @@ pub fn number<'a>(args: Args<'_>, index: usize) -> Checked<'a, i64> {
     integer(word(args, index)).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
 }
 
-/// Builds the command that applies `action` to the request's only key.
-pub(super) fn key<'a>(spec: &'static Spec, args: Args<'a>, action: Action) -> Parsed<'a> {
-    let at = spec.keys.first().map_or(1, |keys| keys.first);
-    Ok(Command::Op { op: Op::new(checked_key(word(args, at))?, action) })
-}
-
-/// Builds the result for a command that reads its key before it writes, and so needs a strong database. The caller
-/// passes the parsed `_options` only so that their errors are reported first.
-pub(super) fn strong<'a>(spec: &'static Spec, args: Args<'a>, _options: impl Sized) -> Parsed<'a> {
-    checked_key(word(args, 1))?;
-    Ok(Command::NeedsStrong { name: spec.title() })
-}
-
 /// Returns all arguments after the command's name, validated as keys.
 pub(super) fn keys(args: Args<'_>) -> Checked<'_, Args<'_>> {
     let keys = args.from(1);
     keys.iter().try_for_each(|key| checked_key(key).map(drop))?;
     Ok(keys)
-}
-
-/// Returns the argument at `index`, validated as a value of database 1 or 2. The strong databases have their own limit.
-#[inline]
-pub(super) fn value(args: Args<'_>, index: usize) -> Checked<'_, &[u8]> {
-    checked_value(word(args, index), VALUE_SIZE_MAX)
 }
 
 pub const fn checked_key(key: &[u8]) -> Checked<'_, &[u8]> {
@@ -77,15 +53,6 @@ pub(super) const fn arity<'a>(spec: &'static Spec) -> CommandError<'a> {
 #[cold]
 pub fn wrong_count(args: Args<'_>) -> CommandError<'_> {
     Spec::of(args).map_or_else(|error| error, arity)
-}
-
-/// Returns the optional single argument of a command, or an arity error if there are more. Redis checks PING in the
-/// same way.
-pub(super) fn at_most_one<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-) -> Checked<'a, Option<&'a [u8]>> {
-    if args.len() > 2 { Err(arity(spec)) } else { Ok(args.get(1)) }
 }
 
 /// Returns the optional single argument of a subcommand, or an error if there are more.

@@ -1,9 +1,7 @@
 //! Parsers for the commands about a whole database, and for MEMORY USAGE.
 
 use super::{Checked, checked_key, is_flush_mode, word};
-use crate::command::{
-    error::CommandError, op::errors::NOT_AN_INTEGER, request::Command, spec::Parsed,
-};
+use crate::command::{error::CommandError, op::errors::NOT_AN_INTEGER};
 use base::proto::{Args, integer};
 
 /// The default COUNT of SCAN, as in Redis.
@@ -20,12 +18,6 @@ pub struct ScanOptions<'a> {
     pub count: u64,
     /// The TYPE option: the name of the only type to return.
     pub kind: Option<&'a [u8]>,
-}
-
-pub(in crate::command) fn scan(args: Args<'_>) -> Parsed<'_> {
-    let ScanOptions { cursor, pattern, count, kind } = scan_options(args)?;
-    let nothing = kind.is_some_and(|kind| !kind.eq_ignore_ascii_case(b"string"));
-    Ok(Command::Scan { cursor, pattern, count, nothing })
 }
 
 /// Parses SCAN.
@@ -84,24 +76,27 @@ fn unsigned(text: &[u8]) -> Option<u64> {
     str::from_utf8(text).ok()?.parse().ok()
 }
 
-/// Validates the arguments of FLUSHALL or FLUSHDB, and returns `command`.
-pub(in crate::command) fn flush<'a>(args: Args<'a>, command: Command<'a>) -> Parsed<'a> {
-    check_flush(args).map(|()| command)
-}
-
-pub(in crate::command) fn check_flush(args: Args<'_>) -> Result<(), CommandError<'_>> {
+/// Validates the arguments of FLUSHALL or FLUSHDB.
+///
+/// # Errors
+/// If there is any other than a flush mode.
+pub fn check_flush(args: Args<'_>) -> Result<(), CommandError<'_>> {
     let fits = args.len() <= 2 && is_flush_mode(args.get(1));
     if fits { Ok(()) } else { Err(CommandError::Syntax) }
 }
 
-pub(in crate::command) fn memory_usage(args: Args<'_>) -> Parsed<'_> {
+/// Parses MEMORY USAGE, and returns its key.
+///
+/// # Errors
+/// If the key or an option is invalid.
+pub fn memory_usage_key(args: Args<'_>) -> Result<&[u8], CommandError<'_>> {
     let key = checked_key(word(args, 2))?;
     match args.len() {
         3 => {}
         5 if word(args, 3).eq_ignore_ascii_case(b"samples") => samples(word(args, 4))?,
         _ => return Err(CommandError::Syntax),
     }
-    Ok(Command::MemoryUsage { key })
+    Ok(key)
 }
 
 fn samples<'a>(count: &[u8]) -> Checked<'a, ()> {

@@ -1,62 +1,19 @@
-//! Parsers for multi-key commands and for scripts.
+//! Parsers for LCS and for scripts.
 
-use super::{Checked, checked_key, number, strong, word};
+use super::{Checked, checked_key, number, word};
 use crate::command::{
     error::CommandError,
     lcs::LcsAsk,
     op::errors::NOT_AN_INTEGER,
-    request::{Command, Eval, Script},
-    spec::{Parsed, Spec},
+    request::{Eval, Script},
+    spec::Spec,
 };
-use crate::store::strong::StrongDb;
-use base::{
-    proto::{Args, integer},
-    record::Db,
-};
-
-/// Parses COPY for databases 1 and 2.
-pub(in crate::command) fn copy<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    let mut db = Db::STRONG;
-    let mut options = args.from(3).iter();
-    while let Some(option) = options.next() {
-        if option.eq_ignore_ascii_case(b"db") {
-            db = database(operand_number(options.next())?)?;
-        } else if !option.eq_ignore_ascii_case(b"replace") {
-            return Err(CommandError::Syntax);
-        }
-    }
-    if db != Db::STRONG {
-        let error = "ERR COPY cannot copy to another database; leave out DB";
-        return Err(CommandError::Fixed(error));
-    }
-    if word(args, 1) == word(args, 2) {
-        checked_key(word(args, 1))?;
-        return Err(CommandError::Fixed("ERR source and destination objects are the same"));
-    }
-    rename(spec, args)
-}
-
-/// Parses RENAME and RENAMENX.
-pub(in crate::command) fn rename<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    checked_key(word(args, 1))?;
-    strong(spec, args, checked_key(word(args, 2))?)
-}
-
-/// Returns the consistency level of the database with this number.
-pub(in crate::command) fn database<'a>(number: i64) -> Checked<'a, Db> {
-    let db = u8::try_from(number).ok().and_then(StrongDb::new);
-    db.map(|db| Db::new(db.number()).unwrap_or(Db::STRONG))
-        .ok_or(CommandError::Database("ERR DB index is out of range"))
-}
+use base::proto::{Args, integer};
 
 /// Parses the integer argument of an option.
 fn operand_number<'a>(operand: Option<&[u8]>) -> Checked<'a, i64> {
     let operand = operand.ok_or(CommandError::Syntax)?;
     integer(operand).ok_or(CommandError::Fixed(NOT_AN_INTEGER))
-}
-
-pub(in crate::command) fn lcs(args: Args<'_>) -> Parsed<'_> {
-    Ok(Command::Lcs { keys: args.from(1).first(2), ask: lcs_options(args)? })
 }
 
 pub(in crate::command) fn lcs_options(args: Args<'_>) -> Checked<'_, LcsAsk> {
@@ -108,15 +65,4 @@ impl<'a> Eval<'a> {
         let read_only = called.name.ends_with("_ro");
         Ok(Self { script: script(word(args, 1)), operands, key_count, read_only })
     }
-}
-
-/// Parses SELECT, which takes the name or the number of a database.
-pub(in crate::command) fn select(args: Args<'_>) -> Parsed<'_> {
-    let name = word(args, 1);
-    let named = |db: &Db| name.eq_ignore_ascii_case(db.name().as_bytes());
-    let db = match Db::ALL.into_iter().find(named) {
-        Some(db) => db,
-        None => database(integer(name).ok_or(CommandError::Database(NOT_AN_INTEGER))?)?,
-    };
-    Ok(Command::Select { db })
 }

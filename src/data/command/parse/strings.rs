@@ -5,38 +5,17 @@
 use super::{
     Checked, checked_key, checked_value,
     expiry::{self, Timed},
-    key, number, strong, value, word, wrong_count,
+    number, word, wrong_count,
 };
 use crate::command::{
     error::CommandError,
     op::{
-        Action, Condition, Expiry, Op, SetReply, Unit,
+        Action, Condition, Expiry, SetReply, Unit,
         errors::{NOT_A_FLOAT, TOO_LONG},
         is_float,
     },
-    request::Command,
-    spec::{Parsed, Spec},
 };
-use base::{
-    proto::{Args, integer},
-    record::VALUE_SIZE_MAX,
-};
-
-/// Parses SETEX and PSETEX. `scale` is the number of milliseconds per unit.
-pub(in crate::command) fn set_for<'a>(
-    spec: &'static Spec,
-    args: Args<'a>,
-    scale: i64,
-) -> Parsed<'a> {
-    let expiry = expiry::positive(spec.name, word(args, 2), scale, false)?;
-    plain_set(args, value(args, 3)?, expiry)
-}
-
-fn plain_set<'a>(args: Args<'a>, value: &'a [u8], expiry: Expiry) -> Parsed<'a> {
-    Ok(Command::Op {
-        op: Op { key: checked_key(word(args, 1))?, value, action: Action::Set { expiry } },
-    })
-}
+use base::proto::{Args, integer};
 
 /// Parses the options of SET, in any order: at most one condition and at most one expiry. A repeated option counts
 /// once.
@@ -74,15 +53,6 @@ pub(in crate::command) fn set_options(
     Ok((condition, reply, expiry))
 }
 
-pub(in crate::command) fn set<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match (set_options(args, VALUE_SIZE_MAX)?, value(args, 2)?) {
-        ((Condition::Always, SetReply::Outcome, expiry), value) if expiry != Expiry::Keep => {
-            plain_set(args, value, expiry)
-        }
-        options => strong(spec, args, options),
-    }
-}
-
 /// Parses `option` as IFEQ, IFNE, IFDEQ or IFDNE, taking its argument from `operand`. Returns `None` for any other
 /// option.
 fn compared<'a>(
@@ -111,13 +81,6 @@ fn digest<'a>(text: &[u8]) -> Checked<'a, u64> {
         .filter(|text| text.len() == 16 && text.bytes().all(|digit| digit.is_ascii_hexdigit()));
     let hash = digits.and_then(|digits| u64::from_str_radix(digits, 16).ok());
     hash.ok_or(CommandError::Fixed("ERR must be exactly 16 hexadecimal characters"))
-}
-
-pub(in crate::command) fn del_ex<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match del_ex_condition(args, VALUE_SIZE_MAX)? {
-        Condition::Always => key(spec, args, Action::Delete),
-        condition => strong(spec, args, condition),
-    }
 }
 
 pub(in crate::command) fn del_ex_condition(
@@ -172,13 +135,6 @@ pub(in crate::command) fn overwritten(
         return Err(CommandError::Fixed(TOO_LONG));
     }
     Ok((offset, part))
-}
-
-pub(in crate::command) fn set_range<'a>(spec: &'static Spec, args: Args<'a>) -> Parsed<'a> {
-    match overwritten(args, VALUE_SIZE_MAX)? {
-        (_, []) => key(spec, args, Action::Strlen),
-        options => strong(spec, args, options),
-    }
 }
 
 /// Parses the offset of a bit in a value of at most 512 MiB.

@@ -67,7 +67,11 @@ pub(super) fn numbered(tx: &Tx<'_>, number: i64) -> Result<StrongDb, CommandErro
 }
 
 pub(crate) fn select<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: &mut ReplyWriter<'_>) -> Done<'a> {
-    tx.select(Selected::of(word(args, 1), tx.all_are_strong)?.usable(tx)?);
+    let selected = Selected::of(word(args, 1), tx.all_are_strong)?;
+    // A transaction in database 1 or 2 can contain only a SELECT of that same database.
+    if !tx.is_leaderless() {
+        tx.select(selected.usable(tx)?);
+    }
     reply.ok();
     Ok(())
 }

@@ -7,7 +7,7 @@ use super::{
 use crate::{
     command::{
         error::CommandError::{self, Fixed},
-        op::{Action, Op},
+        op::{Action, Op, Refusal},
         parse::{self, number, server, word},
         time_limit::TimeLimit,
         types,
@@ -37,10 +37,10 @@ pub(crate) fn del<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
 }
 
 pub(crate) fn exists<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    count(parse::keys(args)?.iter().filter(|key| tx.read_any(tx.key(key)).is_some()).count(), reply)
+    count(parse::keys(args)?.iter().filter(|key| tx.exists(tx.key(key))).count(), reply)
 }
 
-/// Executes a read of the key in argument 1. Databases 1 and 2 use the same [`Action`] for it.
+/// Executes a read of the key in argument 1.
 #[inline]
 pub(crate) fn read<'a>(
     tx: &mut Tx<'_>,
@@ -49,8 +49,13 @@ pub(crate) fn read<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    if tx.is_leaderless() {
+        tx.perform(&Op::new(key.bytes, action)).write(reply);
+        return Ok(());
+    }
     let (kind, held) = match action {
         _ if action.scans_value() => (None, tx.read(key)?),
+        Action::Refused(Refusal::ExpireTime | Refusal::NotAnInteger) => (None, tx.read_part(key)?),
         Action::GetBit { .. } | Action::GetRange { .. } | Action::Strlen => {
             (None, tx.read_part(key)?)
         }
@@ -132,7 +137,7 @@ fn copy_to(tx: &mut Tx<'_>, from: Key<'_>, (db, to): (StrongDb, Key<'_>), replac
 }
 
 pub(crate) fn memory_usage<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    server::memory_usage(args)?;
+    server::memory_usage_key(args)?;
     let (key, db) = (key(tx, args, 2)?, tx.db);
     let record = tx.meet(key).is_some().then(|| tx.tables().get(db, key.bytes)).flatten();
     match record {

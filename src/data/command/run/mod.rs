@@ -1,4 +1,4 @@
-//! The commands of the strong databases: one function each, with the replies and errors of Redis.
+//! The commands on strings, keys and databases: one function each, with the replies and errors of Redis.
 //!
 //! A function validates its arguments before it changes data or writes a reply. The command table has already checked
 //! their number.

@@ -2,14 +2,15 @@
 
 use super::{
     expiry::apply_end,
+    keys::read,
     words::{Done, count, key, value, value_or_null},
 };
 use crate::{
     command::{
-        error::CommandError::Fixed,
+        error::CommandError::{self, Fixed},
         lcs,
         op::{
-            Condition, End, Expiry, SetReply,
+            Action, Condition, End, Expiry, Refusal, SetReply,
             errors::{NOT_AN_INTEGER, OVERFLOW, TOO_LONG},
             float_sum,
         },
@@ -22,7 +23,7 @@ use base::proto::{Args, integer, reply::ReplyWriter};
 
 type Reply<'r, 'o> = &'r mut ReplyWriter<'o>;
 
-/// MGET copies this many bytes of values before it checks the size of its whole reply.
+/// Once MGET has copied this many bytes of values, it checks the size of its whole reply.
 const UNCHECKED_SIZE_MAX: usize = 1024 * 1024;
 
 pub(crate) fn get<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
@@ -34,7 +35,7 @@ pub(crate) fn set<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
         return set_if(tx, (args, 2), strings::set_options(args, tx.limits.value_size_max)?, reply);
     }
     let value = value(tx, args, 2)?;
-    tx.put(key(tx, args, 1)?, value, None);
+    tx.overwrite(key(tx, args, 1)?, value);
     reply.ok();
     Ok(())
 }
@@ -65,6 +66,13 @@ fn set_if<'a>(
     reply: Reply<'_, '_>,
 ) -> Done<'a> {
     let (value, key, wall_ms) = (value(tx, args, at)?, key(tx, args, 1)?, tx.wall_ms);
+    let is_blind =
+        condition == Condition::Always && answer == SetReply::Outcome && expiry != Expiry::Keep;
+    if is_blind && tx.is_leaderless() {
+        tx.set_record(key, value, expiry);
+        reply.ok();
+        return Ok(());
+    }
     let (held, place) = tx.get_to_put(key, answer == SetReply::Held);
     let held = match held {
         Err(_) if answer != SetReply::Held && !condition.compares() => {
@@ -95,14 +103,21 @@ pub(crate) fn getdel<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 }
 
 pub(crate) fn getex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
-    let (timed, key, wall_ms) = (expiry::get_ex_option(args)?, key(tx, args, 1)?, tx.wall_ms);
-    let Some(held) = tx.read(key)? else {
+    let Some(timed) = expiry::get_ex_option(args)? else { return get(tx, args, reply) };
+    let expiry = match timed.expiry("getex") {
+        Ok(expiry) => expiry,
+        // Redis looks up the key before it validates the time.
+        Err(CommandError::ExpireTime { .. }) => {
+            return read(tx, args, Action::Refused(Refusal::ExpireTime), reply);
+        }
+        Err(_) => return read(tx, args, Action::Refused(Refusal::NotAnInteger), reply),
+    };
+    let (key, wall_ms) = (key(tx, args, 1)?, tx.wall_ms);
+    let Some(held) = tx.get_to_put(key, true).0? else {
         reply.null();
         return Ok(());
     };
-    // Redis looks up the key before it validates the time.
-    let end =
-        timed.map_or(Ok(Expiry::Keep), |timed| timed.expiry("getex"))?.end(Some(held), wall_ms);
+    let end = expiry.end(Some(held), wall_ms);
     reply.bulk(held.value);
     if end != End::Open(held.expires_at_ms) {
         apply_end(tx, key, end);
@@ -118,23 +133,18 @@ pub(crate) fn delex<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -
 
 pub(crate) fn mget<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let all = keys(args)?;
-    let (mut keys, mut unchecked, start) = (all, UNCHECKED_SIZE_MAX, reply.mark());
+    let (mut keys, mut size, start) = (all, 0, reply.mark());
     reply.array(keys.len());
     let some = &mut Prefetched::new();
     while !keys.is_empty() {
         tx.prefetch(keys.iter(), some);
         for key in some.iter() {
-            match tx.read(*key).ok().flatten() {
-                None => reply.null(),
-                Some(held) if held.value.len() <= unchecked => {
-                    unchecked -= held.value.len();
-                    reply.bulk(held.value);
-                }
-                Some(_) => {
-                    check_reply_size(tx, all).inspect_err(|_| reply.rewind(start))?;
-                    unchecked = usize::MAX;
-                    value_or_null(tx.peek_string(*key), reply);
-                }
+            let value = tx.read(*key).ok().flatten().map(|held| held.value);
+            let was_small = size <= UNCHECKED_SIZE_MAX;
+            size += value.map_or(0, <[u8]>::len);
+            value_or_null(value, reply);
+            if was_small && size > UNCHECKED_SIZE_MAX {
+                check_reply_size(tx, all).inspect_err(|_| reply.rewind(start))?;
             }
         }
         keys = keys.from(some.len());
@@ -168,7 +178,7 @@ fn put_all(tx: &mut Tx<'_>, mut pairs: Args<'_>) {
     let keys = &mut Prefetched::new();
     while !pairs.is_empty() {
         tx.prefetch(pairs.pairs().map(|(key, _)| key), keys);
-        keys.iter().zip(pairs.pairs()).for_each(|(key, (_, value))| tx.put(*key, value, None));
+        keys.iter().zip(pairs.pairs()).for_each(|(key, (_, value))| tx.overwrite(*key, value));
         pairs = pairs.from(2 * keys.len());
     }
 }
@@ -224,6 +234,9 @@ pub(crate) fn append<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) 
 pub(crate) fn setrange<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Done<'a> {
     let ((offset, part), key) =
         (strings::overwritten(args, tx.limits.value_size_max)?, key(tx, args, 1)?);
+    if part.is_empty() && tx.is_leaderless() {
+        return read(tx, args, Action::Strlen, reply);
+    }
     let size = tx.get_part(key)?.map_or(0, |held| held.value.len());
     if part.is_empty() {
         return count(size, reply);
@@ -236,11 +249,10 @@ pub(crate) fn lcs<'a>(tx: &mut Tx<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> 
     let ask = several::lcs_options(args)?;
     let not_strings = |_| Fixed("ERR The specified keys must contain string values");
     let keys = [key(tx, args, 1)?, key(tx, args, 2)?];
-    for key in keys {
-        tx.read(key).map_err(not_strings)?;
-    }
-    let [first, second] = keys.map(|key| tx.peek_string(key).unwrap_or_default());
-    lcs::write(ask, first, second, reply);
+    let first =
+        tx.read(keys[0]).map_err(not_strings)?.map_or(Vec::new(), |held| held.value.to_vec());
+    let second = tx.read(keys[1]).map_err(not_strings)?.map_or(&[][..], |held| held.value);
+    lcs::write(ask, &first, second, reply);
     // A thousand cells take about as long as one key lookup.
     let cells = first.len().saturating_mul(second.len()).min(lcs::CELLS_MAX);
     tx.charge(cells / 1000, 0);

@@ -22,7 +22,7 @@ pub(in crate::command) fn key<'a>(
     checked_key(word(args, index)).map(|key| tx.key(key))
 }
 
-/// Returns the argument at `index`, validated as a string or collection element of the strong databases.
+/// Returns the argument at `index`, validated as a string or an element of a collection.
 #[inline(always)]
 pub(in crate::command) fn value<'a>(
     tx: &Tx<'_>,

@@ -8,7 +8,10 @@ use super::{
     waiters::{Wait, Waiters},
 };
 use crate::{
-    command::{CommandError, op::Held},
+    command::{
+        CommandError,
+        op::{Action, Expiry, Held},
+    },
     messages::{Audience, Events, Topics},
     store::{
         Key,
@@ -29,10 +32,13 @@ mod collections;
 mod databases;
 mod options;
 mod publishing;
+mod records;
 mod shards;
 
 pub(super) use options::ShardScope;
 pub use options::{Lookups, Mode, NEEDS_UPGRADE, Options, Outcome, Rights};
+use records::RecordAccess;
+pub use records::{Performed, RecordExecutor, Records};
 
 /// A value of at least this size is sent straight from the table. Copying a shorter one is cheaper than the separate
 /// system call that it would need in a pipeline.
@@ -70,6 +76,8 @@ pub(super) struct Before {
 /// Runs commands on the tables. The fields that are not described here come from [`Options`].
 pub struct Tx<'a> {
     tables: &'a mut Tables,
+    /// Set if the command runs on database 1 or 2 instead of the tables.
+    records: Option<RecordAccess<'a>>,
     /// The log entry that is being built.
     pub(crate) changes: &'a mut Vec<u8>,
     pub(crate) rng: &'a mut Rng,
@@ -171,6 +179,7 @@ impl<'a> Tx<'a> {
             expired: 0,
             wait: None,
             tables,
+            records: None,
             changes,
             rng,
         }
@@ -224,6 +233,15 @@ impl<'a> Tx<'a> {
         self.any(found)
     }
 
+    /// Whether a key exists. Counts a keyspace hit or miss.
+    #[inline(always)]
+    pub(crate) fn exists(&mut self, key: Key<'_>) -> bool {
+        if self.is_leaderless() {
+            return self.test_record(key, Action::Exists);
+        }
+        self.look_up(key).is_some()
+    }
+
     /// Looks up the string of a key.
     #[inline(always)]
     pub(crate) fn get(&mut self, key: Key<'_>) -> Looked<'_> {
@@ -234,6 +252,9 @@ impl<'a> Tx<'a> {
     /// Like `get`, but counts a keyspace hit or miss. For the commands for which Redis does.
     #[inline(always)]
     pub(crate) fn read(&mut self, key: Key<'_>) -> Looked<'_> {
+        if self.is_leaderless() {
+            return Ok(self.read_record(key));
+        }
         let found = self.look_up(key);
         self.string(found, true)
     }
@@ -291,6 +312,10 @@ impl<'a> Tx<'a> {
         key: Key<'_>,
         show: impl FnOnce(Option<&[u8]>),
     ) -> Result<(), CommandError<'static>> {
+        if self.is_leaderless() {
+            show(self.read_record(key).map(|held| held.value));
+            return Ok(());
+        }
         let found = self.look_up(key);
         let is_large =
             self.string(found, true)?.is_some_and(|held| held.value.len() >= SHARED_SIZE_MIN);
@@ -345,6 +370,15 @@ impl<'a> Tx<'a> {
         self.changes.len() - start > self.limits.changes_size_max
     }
 
+    /// Sets a string that does not expire, whatever the key holds.
+    #[inline(always)]
+    pub(crate) fn overwrite(&mut self, key: Key<'_>, value: &[u8]) {
+        if self.is_leaderless() {
+            return self.set_record(key, value, Expiry::Never);
+        }
+        self.put(key, value, None);
+    }
+
     #[inline(always)]
     pub fn put(&mut self, key: Key<'_>, value: &[u8], expires_at_ms: Option<u64>) {
         let place = Place { found: self.tables.find(self.db, key), is_over: false };
@@ -388,6 +422,9 @@ impl<'a> Tx<'a> {
 
     /// Deletes a key. Returns whether it existed.
     pub fn delete(&mut self, key: Key<'_>) -> bool {
+        if self.is_leaderless() {
+            return self.test_record(key, Action::Delete);
+        }
         let existed = self.find(key).is_some();
         if existed {
             self.remove(key);

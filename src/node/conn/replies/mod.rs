@@ -184,45 +184,12 @@ impl Replies {
         self.pass_to_hold();
     }
 
-    /// Whether the next reply goes straight to the output, without a frame.
-    pub(crate) fn is_direct(&self) -> bool {
-        self.places.is_empty() && self.hold.is_none()
-    }
-
-    /// Writes a reply straight to the output. Returns its start position, what it must wait for, and its error code.
-    /// Unless the previous reply has the same wait and code, [`Replies::begin_run`] must follow.
-    #[inline(always)]
-    pub(crate) fn write_direct(
-        &mut self,
-        style: Style,
-        write: impl FnOnce(&mut ReplyWriter<'_>) -> Option<Wait>,
-    ) -> (u64, Option<Wait>, Option<&'static str>) {
-        let before = self.output.len();
-        let wait = write(&mut ReplyWriter::new(&mut self.output, style));
-        let reply = self.output.pending().get(before..).unwrap_or_default();
-        (self.written + before as u64, wait, error_code(reply, style))
-    }
-
-    /// Writes a value as the reply that [`Replies::write_direct`] has left empty.
+    /// Writes a large value as a reply, without copying it.
     #[cold]
-    pub(crate) fn splice(&mut self, value: Shared) {
+    fn splice(&mut self, value: Shared) {
         append_header(b'$', value.bytes().len() as u64, self.output.tail());
         self.spliced.push(self.end(), value);
         self.output.extend(b"\r\n");
-    }
-
-    #[inline]
-    pub(crate) fn begin_run(
-        &mut self,
-        start: u64,
-        wait: Option<Wait>,
-        failed: Option<&'static str>,
-    ) {
-        if let Some(wait) = wait {
-            self.gate.hold(start, wait);
-        }
-        self.last = Answered { failed, held: wait.map_or(Held::No, Held::Gate) };
-        self.silent = false;
     }
 
     /// Returns the error code of the last reply, if that is an error.

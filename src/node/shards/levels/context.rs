@@ -19,6 +19,4 @@ pub(crate) struct LevelsContext<'a> {
     /// Whether the node has reached its limit of operations in progress.
     pub(crate) is_busy: bool,
     pub(crate) stops: bool,
-    /// Whether a command on many keys that started before there were shards has yet to write to this node's replica.
-    pub(crate) has_long_write: bool,
 }

@@ -95,7 +95,7 @@ impl MoveParticipant {
         let is_written = flawed(Flaw::ForgetsFrozen) || context.strong.write_commit(self.entry);
         let is_drained =
             context.quorum.has_ended_before(self.first_task) || flawed(Flaw::TellsUndrained);
-        is_written && is_drained && !context.has_long_write
+        is_written && is_drained
     }
 
     fn count(&mut self, context: &mut LevelsContext<'_>, looks: bool) {

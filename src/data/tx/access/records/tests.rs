@@ -1,17 +1,38 @@
-//! Tests of the commands that requests parse to, and of the errors for invalid requests.
+//! Tests of the operations that commands perform in databases 1 and 2, and of the errors for invalid requests.
 
-use super::{
-    op::{Action, Expiry, Op, Refusal},
-    *,
-};
+use super::*;
+use crate::command::op::{KeptOp, Refusal};
 use base::{
+    buffer::OutBuf,
     limits::Limits,
-    proto::{Dialect, Progress, Step, Workspace, next_request},
-    record::{KEY_SIZE_MAX, VALUE_SIZE_MAX},
+    proto::{Dialect, Progress, Step, Style, Workspace, next_request},
+    record::KEY_SIZE_MAX,
 };
 
-/// Parses a line. Returns the command's debug text, or the error in its wordings for clients and for people.
-fn parse(line: &str) -> Result<String, (String, String)> {
+/// A database in which every key that starts with `k` has the value `v`, and operations on the key `bad` fail.
+#[derive(Default)]
+struct Fixture(Vec<KeptOp>);
+
+impl Records for Fixture {
+    fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        self.0.push(op.kept());
+        let held = Held { value: b"v", expires_at_ms: None, version: Version::NONE };
+        match op.key {
+            b"bad" => Answer::Error("NOREPLICAS".into()),
+            key => op.answer(key.starts_with(b"k").then_some(held), 0),
+        }
+    }
+}
+
+#[derive(Debug, PartialEq)]
+struct Ran {
+    ops: Vec<KeptOp>,
+    reply: String,
+    errors: Vec<String>,
+}
+
+/// Runs a line. Returns what it did, or the error in its wordings for clients and for people.
+fn run(line: &str) -> Result<Ran, (String, String)> {
     let line = format!("{line}\n");
     let (mut workspace, mut progress) = (Workspace::new(), Progress::default());
     let limits = Limits { line_size_max: usize::MAX, ..Limits::DEFAULT };
@@ -24,40 +45,55 @@ fn parse(line: &str) -> Result<String, (String, String)> {
         &mut progress,
     );
     let Step::Complete { args, .. } = step else { panic!("{step:?}") };
-    let (called, command) = Command::called(args);
-    assert_eq!(called.map(|spec| spec.name), Spec::of(args).ok().map(|spec| spec.name));
-    assert_eq!(format!("{command:?}"), format!("{:?}", Command::parse(args)), "by the table");
-    match command {
-        Ok(command) => Ok(format!("{command:?}")),
-        Err(error) => Err((error.to_string(), error.for_people().to_string())),
+    let (mut fixture, mut out) = (Fixture::default(), OutBuf::new());
+    let reply = &mut ReplyWriter::new(&mut out, Style::Resp);
+    let outcome = Spec::of(args)
+        .and_then(|called| RecordExecutor::default().run(&mut fixture, 0, called, args, reply));
+    match outcome {
+        Ok(Performed { operations, errors }) => {
+            assert_eq!(operations, fixture.0.len());
+            let reply = String::from_utf8_lossy(out.pending()).replace("\r\n", " ");
+            Ok(Ran { ops: fixture.0, reply, errors })
+        }
+        Err(error) => {
+            assert!(fixture.0.is_empty() && out.is_empty(), "a refused request has no effect");
+            Err((error.to_string(), error.for_people().to_string()))
+        }
     }
 }
 
 #[track_caller]
 fn check_error(line: &str, clients: &str, people: &str) {
-    assert_eq!(parse(line), Err((clients.to_owned(), people.to_owned())));
+    assert_eq!(run(line), Err((clients.to_owned(), people.to_owned())));
 }
 
 #[test]
-fn commands() {
-    let cases = [
-        ("MGET a b", "MGet { keys: [a, b] }"),
-        ("MSET a b c d", "MSet { pairs: [a, b, c, d] }"),
-        ("RECORDS 1 2 3", "Records { at: [1, 2, 3] }"),
-        ("DEL a b c", "Del { keys: [a, b, c] }"),
-        ("UNLINK a", "Del { keys: [a] }"),
-        ("EXISTS a a", "Exists { keys: [a, a] }"),
-        ("PING", "Ping { message: None }"),
-        ("PING a", "Ping { message: Some([97]) }"),
-        ("SELECT 2", "Select { db: Db(2) }"),
-        ("SELECT 15", "Select { db: Db(0) }"),
-        ("SELECT Quorum", "Select { db: Db(1) }"),
-        ("SCAN 7 COUNT 5 TYPE list", "Scan { cursor: 7, pattern: None, count: 5, nothing: true }"),
-        ("FLUSHDB", "FlushDb"),
-        ("FLUSHDB aSync", "FlushDb"),
-    ];
-    for (line, expected) in cases {
-        assert_eq!(parse(line).as_deref(), Ok(expected), "{line}");
+fn replies_are_made_of_the_answers_to_operations() {
+    for (line, operations, reply) in [
+        ("MGET k a", 2, "*2 $1 v $-1 "),
+        ("MSET a b c d", 2, "+OK "),
+        ("DEL k1 a k2", 3, ":2 "),
+        ("UNLINK a", 1, ":0 "),
+        ("EXISTS k k a", 3, ":2 "),
+        ("LCS k1 k2", 2, "$1 v "),
+        ("OBJECT ENCODING k", 1, "$6 embstr "),
+        ("PING", 0, "+PONG "),
+        ("SELECT Quorum", 0, "+OK "),
+    ] {
+        let ran = run(line).expect(line);
+        assert_eq!(
+            (ran.ops.len(), &ran.reply[..], ran.errors.len()),
+            (operations, reply, 0),
+            "{line}"
+        );
+    }
+}
+
+#[test]
+fn a_failed_operation_is_reported_and_does_not_stop_the_others() {
+    for line in ["MGET bad k", "MSET bad v k v", "DEL bad k", "EXISTS bad k", "LCS bad k"] {
+        let ran = run(line).expect(line);
+        assert_eq!((ran.ops.len(), ran.errors), (2, vec!["NOREPLICAS".to_owned()]), "{line}");
     }
 }
 
@@ -66,7 +102,7 @@ const SET_ADVICE: &str = "; usage: SET key value [NX|XX|IFEQ v|IFNE v] [GET] [EX
     put a value with spaces in quotes";
 
 #[test]
-fn commands_that_only_read_set_or_delete_a_key_are_operations() {
+fn a_command_on_one_key_replies_with_the_answer_to_its_only_operation() {
     let (of, set) = (|action| Op::new(b"k", action), Op::set(b"k", b"v"));
     for (line, op) in [
         ("get k", of(Action::Get)),
@@ -80,7 +116,10 @@ fn commands_that_only_read_set_or_delete_a_key_are_operations() {
         ("SET k v PXAT 7", Op { action: Action::Set { expiry: Expiry::At(7) }, ..set }),
         ("SETEX k 2 v", Op { action: Action::Set { expiry: Expiry::In(2000) }, ..set }),
     ] {
-        assert_eq!(parse(line), Ok(format!("{:?}", Command::Op { op })), "{line}");
+        let (ran, mut out) = (run(line).expect(line), OutBuf::new());
+        Fixture::default().perform(&op).write(&mut ReplyWriter::new(&mut out, Style::Resp));
+        let answer = String::from_utf8_lossy(out.pending()).replace("\r\n", " ");
+        assert_eq!((ran.ops, ran.reply), (vec![op.kept()], answer), "{line}");
     }
 }
 
@@ -93,7 +132,11 @@ fn commands_that_read_before_they_write_need_a_strong_database() {
         RENAMENX k l; COPY k l REPLACE DB 5";
     for line in lines.split("; ") {
         let name = line.split(' ').next().expect("a name").to_uppercase();
-        assert_eq!(parse(line), Ok(format!("NeedsStrong {{ name: {name:?} }}")), "{line}");
+        let error = run(line).expect_err(line).0;
+        assert!(
+            error.starts_with(&format!("ERR {name} reads before it writes")),
+            "{line}: {error}"
+        );
     }
 }
 
@@ -104,9 +147,9 @@ fn options_of_set_exclude_each_other() {
         let line = format!("SET k v {first} {second}");
         let refused = Err(("ERR syntax error".to_owned(), format!("ERR syntax error{SET_ADVICE}")));
         if *first == second {
-            assert!(parse(&line).is_ok(), "{line}");
+            assert!(run(&line).is_err_and(|(error, _)| error.contains("strong")), "{line}");
         } else {
-            assert_eq!(parse(&line), refused, "{line}");
+            assert_eq!(run(&line), refused, "{line}");
         }
     }
     for rest in [
@@ -120,7 +163,7 @@ fn options_of_set_exclude_each_other() {
         "GET GET x",
         "''",
     ] {
-        let (clients, people) = parse(&format!("SET k v {rest}")).expect_err(rest);
+        let (clients, people) = run(&format!("SET k v {rest}")).expect_err(rest);
         assert_eq!((&clients[..], people), ("ERR syntax error", format!("{clients}{SET_ADVICE}")));
     }
 }
@@ -161,12 +204,11 @@ fn errors_in_both_wordings() {
     let subcommand = format!("{arity} 'config|get' command");
     let people = format!("{subcommand}; usage: CONFIG GET pattern [pattern ...]");
     check_error("CONFIG GET", &subcommand, &people);
-    check_error("MEMORY USAGE k SAMPLES", "ERR syntax error", "ERR syntax error; try HELP");
+
     check_error("SET k two words", "ERR syntax error", &format!("ERR syntax error{SET_ADVICE}"));
-    check_error("FLUSHDB now", "ERR syntax error", "ERR syntax error; try HELP");
+    check_error("BITCOUNT k 0", "ERR syntax error", "ERR syntax error; try HELP");
     let words = "ERR unknown subcommand 'frob'. Try CONFIG HELP.";
     check_error("CONFIG frob", words, words);
-    let databases = "databases are 0 (strong), 1 (quorum), 2 (eventual)";
     for (line, words) in [
         ("SELECT weak", "ERR value is not an integer or out of range"),
         ("SELECT 01", "ERR value is not an integer or out of range"),
@@ -174,7 +216,7 @@ fn errors_in_both_wordings() {
         ("SELECT -1", "ERR DB index is out of range"),
         ("SELECT 258", "ERR DB index is out of range"),
     ] {
-        check_error(line, words, &format!("{words}; {databases}"));
+        check_error(line, words, words);
     }
 }
 
@@ -190,13 +232,13 @@ fn unknown_commands_are_repeated_as_in_redis() {
     check_error(&format!("FOO {a} {b} c"), &clients, people);
     let long = "x".repeat(200);
     let clients = format!("ERR unknown command '{}{words}", "x".repeat(128));
-    assert_eq!(parse(&long).map_err(|error| error.0), Err(clients));
+    assert_eq!(run(&long).map_err(|error| error.0), Err(clients));
 }
 
 #[test]
 fn sizes_have_limits_and_errors_say_both_numbers() {
     let key = "k".repeat(KEY_SIZE_MAX);
-    assert!(parse(&format!("GET {key}")).is_ok());
+    assert!(run(&format!("GET {key}")).is_ok());
     let words = "ERR the key has 65536 bytes; the limit is 65535";
     check_error(&format!("GET {key}k"), words, words);
     check_error(&format!("DEL a {key}k"), words, words);
@@ -205,7 +247,7 @@ fn sizes_have_limits_and_errors_say_both_numbers() {
     check_error(&format!("MGET a {key}k"), words, words);
     check_error(&format!("MSET a b {key}k v"), words, words);
     let value = "v".repeat(VALUE_SIZE_MAX);
-    assert!(parse(&format!("SET k {value}")).is_ok());
+    assert!(run(&format!("SET k {value}")).is_ok());
     let words = "ERR string exceeds maximum allowed size (proto-max-bulk-len): it has 16777217 bytes, \
                  the limit is 16777216";
     check_error(&format!("SET k {value}v"), words, words);

@@ -1,0 +1,182 @@
+//! The commands of databases 1 and 2 that are about all keys, or about this node's replica. They walk over the records
+//! of this node, or over the shards, and so can't be part of a transaction.
+
+use std::sync::Arc;
+
+use crate::{
+    client::{background::Job, local},
+    commands::call::{Call, Outcome, Reply},
+    conn::{Done, Wait},
+    refusal::Refusal,
+    replica::{
+        keyspace::{KeySearch, RandomSearch, Scan},
+        records,
+    },
+    reply_to::ReplyTo,
+    shards::levels::Whole,
+};
+use base::{
+    proto::{Args, Style},
+    record::Db,
+    rng::Rng,
+    shards::SlotSet,
+};
+use data::{
+    acl::User,
+    command::{
+        CommandError::{self, Fixed},
+        ScanOptions, Spec,
+        args::word,
+        check_flush, memory_usage_key, records_cursor, scan_options,
+    },
+    store::RECORD_COST,
+};
+
+const NOT_HERE: &str = "ERR this command shows the copy of one shard, and this node does not serve the key; \
+    SHARDS lists the nodes of the others";
+
+type Started<'a> = Result<Done, CommandError<'a>>;
+type Function = for<'a> fn(&mut Call<'_>, Args<'a>, Reply<'_, '_>) -> Started<'a>;
+
+/// Returns the function of a command, if it is one of this module.
+#[inline]
+pub(super) fn function(called: &Spec) -> Option<Function> {
+    Some(match called.name {
+        _ if called.is_leaderless => return None,
+        "dbsize" => db_size,
+        "flushdb" => flush_db,
+        "keys" => keys,
+        "memory|usage" => memory_usage,
+        "randomkey" => random_key,
+        "records" => records,
+        "scan" => scan,
+        _ => return None,
+    })
+}
+
+/// Whether a command reads or flushes this node's replica of database 1 or 2.
+pub(in crate::commands) fn is_about_replica(called: &Spec) -> bool {
+    function(called).is_some() || called.name == "flushall"
+}
+
+/// Fails if the client has selected database 1 or 2, and another shard serves the key.
+pub(in crate::commands) fn check_served_here<'a>(call: &mut Call<'_>, key: &[u8]) -> Outcome<'a> {
+    let is_served = call.connection().db() == Db::STRONG || call.node.serves_key(call.link, key);
+    if is_served { Ok(()) } else { Err(Fixed(NOT_HERE)) }
+}
+
+fn db_size<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    if call.node.has_shards() {
+        return Ok(ask_all_shards(call, |slots, _| Whole::count(slots)));
+    }
+    let db = call.connection().db();
+    reply.integer(call.node.replica.store.live(db) as i64);
+    Ok(after_log(call))
+}
+
+fn keys<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    let (pattern, style) = (word(args, 1), reply.style());
+    if call.node.has_shards() {
+        return Ok(ask_all_shards(call, |slots, _| Whole::keys(slots, pattern, style)));
+    }
+    let search = KeySearch::new(call.connection().db(), pattern, style).only_for(viewer(call));
+    Ok(run_in_background(call, Job::Keys(search)))
+}
+
+fn random_key<'a>(call: &mut Call<'_>, _: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    if call.node.has_shards() {
+        return Ok(ask_all_shards(call, |slots, rng| Whole::random(slots, rng, reply.style())));
+    }
+    let (db, viewer) = (call.connection().db(), viewer(call));
+    let search = RandomSearch::new(&call.node.replica.store, db, &mut call.node.rng);
+    Ok(run_in_background(call, Job::Random(Box::new(search.only_for(viewer)))))
+}
+
+fn scan<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    let ScanOptions { cursor, pattern, count, kind } = scan_options(args)?;
+    let nothing = kind.is_some_and(|kind| !kind.eq_ignore_ascii_case(b"string"));
+    let (db, viewer) = (call.connection().db(), viewer(call));
+    let scan = Scan { cursor, pattern, count, nothing, user: viewer.as_deref() };
+    if call.node.has_shards() {
+        return Ok(ask_all_shards(call, |slots, _| Whole::scan(slots, &scan, reply.style())));
+    }
+    scan.run(&call.node.replica.store, db, call.now.wall_ms, reply);
+    Ok(after_log(call))
+}
+
+fn flush_db<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    check_flush(args)?;
+    let (db, speaks_cluster) = (call.connection().db(), call.connection().speaks_cluster());
+    call.client().wrote.note(db);
+    if call.node.has_shards() {
+        return Ok(ask_all_shards(call, |slots, _| Whole::flush(slots, speaks_cluster)));
+    }
+    let ((link, ticket), node) = (call.next_caller(), &mut *call.node);
+    if db == Db::QUORUM {
+        let (quorum, mut ctx) = node.quorum(call.now);
+        quorum.flush(&mut ctx, ReplyTo::Client { link, ticket });
+        return Ok(Done::Alone(0));
+    }
+    if let Some(refusal) = node.clients.accounts.change_refusal(&node.peers) {
+        refusal.write(reply);
+        return Ok(Done::Now(None));
+    }
+    local::flush(call.now, (&mut node.replica, &mut node.peers), db);
+    reply.ok();
+    Ok(after_log(call))
+}
+
+fn memory_usage<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    let key = memory_usage_key(args)?;
+    check_served_here(call, key)?;
+    let (db, replica) = (call.connection().db(), &call.node.replica);
+    match replica.store.get(db, key).filter(|record| record.visible(call.now.wall_ms).is_some()) {
+        Some(record) => reply.integer((record.encoded_size() + RECORD_COST) as i64),
+        None => reply.null(),
+    }
+    Ok(Done::Now(replica.group_commit.wait_for_key(db, key).map(Wait::Durable)))
+}
+
+/// RECORDS returns a part of this node's replica for a backup.
+fn records<'a>(call: &mut Call<'_>, args: Args<'a>, reply: Reply<'_, '_>) -> Started<'a> {
+    let (at, db, node) = (records_cursor(args)?, call.connection().db(), &*call.node);
+    if reply.style() == Style::Plain {
+        return Err(Fixed(records::NO_TEXT));
+    } else if !node.votes() {
+        // The replica of a node that does not vote may lack acknowledged writes.
+        Refusal::of(&node.cluster, "this node does not vote").reply(true).write(reply);
+        return Ok(Done::Now(None));
+    }
+    records::write((&node.replica.store, node.replica.reported_horizon(db)), db, at, reply);
+    Ok(after_log(call))
+}
+
+/// Starts a request that goes from shard to shard. `make` creates it for the slots that it covers.
+#[cold]
+fn ask_all_shards(call: &mut Call<'_>, make: impl FnOnce(SlotSet, &mut Rng) -> Whole) -> Done {
+    let (viewer, (link, ticket)) = (viewer(call), call.next_caller());
+    let (db, speaks_cluster) = (call.connection().db(), call.connection().speaks_cluster());
+    let node = &mut *call.node;
+    let levels = node.levels.as_deref_mut().expect("there are shards");
+    let request = make(levels.extent(speaks_cluster, node.setup.slots), &mut node.rng);
+    let origin = ReplyTo::Client { link, ticket };
+    levels.submit_keyspace_request(call.now.mono, (link, origin), db, request.only_for(viewer, db));
+    Done::Alone(0)
+}
+
+fn run_in_background(call: &mut Call<'_>, job: Job) -> Done {
+    let caller = call.next_caller();
+    call.node.clients.background.begin(caller, job);
+    Done::Alone(0)
+}
+
+/// Returns the client's user if there may be keys in the selected database that the user must not see.
+fn viewer(call: &mut Call<'_>) -> Option<Arc<User>> {
+    let connection = call.connection();
+    connection.limited_user().filter(|user| !user.sees_all(connection.db_number()))
+}
+
+/// Makes a reply that is already written wait for the log, because it may show any recent write.
+fn after_log(call: &Call<'_>) -> Done {
+    Done::Now(call.node.replica.group_commit.wait_for_all().map(Wait::Durable))
+}

@@ -1,0 +1,65 @@
+//! The three things on which a command function can run in databases 1 and 2.
+
+use crate::{admin::traffic::Traffic, client::local, peers::Peers, replica::Replica};
+use base::{record::Db, time::Now};
+use data::{
+    command::op::{Answer, KeptOp, Op},
+    tx::Records,
+};
+use log::Batch;
+
+/// Performs each operation at once on this node's replica.
+pub(super) struct OnReplica<'a> {
+    pub(super) now: Now,
+    pub(super) db: Db,
+    pub(super) replica: &'a mut Replica,
+    pub(super) peers: &'a mut Peers,
+    pub(super) traffic: &'a mut Traffic,
+    /// The batch of the log that must be durable before the answers so far may be sent.
+    pub(super) wait: Option<Batch>,
+    pub(super) has_written: bool,
+}
+
+impl Records for OnReplica<'_> {
+    fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        let key = self.replica.store.key(op.key);
+        let answer = if op.is_read() {
+            let held = local::held(self.replica, self.now.wall_ms, self.db, key);
+            self.traffic.on_looked_up(held.is_some());
+            op.answer(held, self.now.wall_ms)
+        } else {
+            self.has_written = true;
+            local::carry_out(self.now, (self.replica, self.peers), self.db, key, op)
+        };
+        self.wait = self.wait.max(self.replica.group_commit.wait_for_key(self.db, op.key));
+        answer
+    }
+}
+
+/// Only collects the operations, and answers as if no key existed.
+#[derive(Default)]
+pub(super) struct Collector(pub(super) Vec<KeptOp>);
+
+impl Records for Collector {
+    fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        self.0.push(op.kept());
+        op.answer(None, 0)
+    }
+}
+
+/// Returns the answers that the collected operations have got, in order.
+pub(super) struct Answers<'a> {
+    pub(super) answers: std::slice::Iter<'a, Answer<'static>>,
+    pub(super) traffic: &'a mut Traffic,
+}
+
+impl Records for Answers<'_> {
+    fn perform(&mut self, op: &Op<'_>) -> Answer<'_> {
+        let answer = self.answers.next().expect("both runs perform the same operations");
+        self.traffic.on_answer(op.absence(), answer);
+        match answer {
+            Answer::Bulk(value) => Answer::Bulk(value.as_ref().into()),
+            other => other.clone(),
+        }
+    }
+}

@@ -1,0 +1,91 @@
+//! Runs the command functions of a request in database 1 or 2.
+
+use crate::{Node, client::fan_out::combined_error};
+use base::{
+    proto::{
+        Args, Stored, Style,
+        reply::{ReplyWriter, error_code},
+    },
+    record::Db,
+    time::Instant,
+};
+use data::{
+    command::Spec,
+    tx::{RecordExecutor, Records},
+};
+
+/// The commands that make one reply.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Work<'a> {
+    Command(&'static Spec, Args<'a>),
+    Transaction(&'a Stored),
+}
+
+/// What a run adds to the statistics.
+#[derive(Debug, Default)]
+pub(super) struct Counts {
+    /// Number of commands that performed an operation.
+    pub(super) with_keys: u32,
+    /// Number of commands that were refused because the database is not strong.
+    needing_strong: u32,
+    /// The commands of a transaction, each with its error code if it failed.
+    queued: Vec<(&'static Spec, Option<&'static str>)>,
+}
+
+impl Work<'_> {
+    /// Runs the commands on `records`, and writes the reply. `wall_ms` is the time that TIME returns.
+    #[inline]
+    pub(super) fn run(
+        self,
+        executor: &mut RecordExecutor,
+        records: &mut dyn Records,
+        wall_ms: u64,
+        reply: &mut ReplyWriter<'_>,
+    ) -> Counts {
+        let mut counts = Counts::default();
+        let mut run_one = |called: &'static Spec, args, reply: &mut ReplyWriter<'_>| {
+            let start = reply.mark();
+            let error = match executor.run(records, wall_ms, called, args, reply) {
+                Ok(performed) => {
+                    counts.with_keys += u32::from(performed.operations > 0);
+                    combined_error(&performed.errors, performed.operations, called.may_write)?
+                }
+                Err(error) => {
+                    counts.needing_strong += u32::from(error.needs_strong_database());
+                    error.in_style(reply.style())
+                }
+            };
+            reply.rewind(start);
+            reply.error(&error);
+            error_code(error.as_bytes(), Style::Plain)
+        };
+        match self {
+            Self::Command(called, args) => _ = run_one(called, args, reply),
+            Self::Transaction(queued) => {
+                reply.array(queued.len());
+                for args in queued.iter() {
+                    let called = Spec::of(args).expect("only commands are queued");
+                    counts.queued.push((called, run_one(called, args, reply)));
+                }
+            }
+        }
+        counts
+    }
+}
+
+impl Counts {
+    /// Adds the counts of a request that arrived at `since` to the node's statistics. Each command of a transaction
+    /// counts as a call that took as long as EXEC.
+    pub(super) fn add_to(self, node: &mut Node, db: Db, since: Instant, now: Instant) {
+        (0..self.needing_strong).for_each(|_| node.numbering.on_refusal(now));
+        let micros = now.as_micros().saturating_sub(since.as_micros());
+        for (called, failed) in self.queued {
+            node.admin.observer.count_queued(called, failed, micros);
+        }
+        // EXEC itself was counted in place of its first command with keys.
+        if self.with_keys > 1 {
+            node.admin.stats.load.on_begun(db, self.with_keys - 1);
+            node.admin.stats.load.on_ended(now, (since, db), self.with_keys - 1);
+        }
+    }
+}
