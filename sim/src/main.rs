@@ -124,18 +124,18 @@ struct Flags {
     /// Plant this flaw first: a bug that --mutants leaves to other tests. The run should fail. Needs the feature
     /// `mutants`.
     #[arg(long, value_parser = flaw, conflicts_with_all = ["mutant", "mutants", "renew"])]
-    flaw: Option<Flaw>,
+    flaw: Option<Bug<Flaw>>,
 }
 
 /// A planted bug named on the command line: an existing one, or the name of a retired one.
 #[derive(Clone, Debug)]
-enum Bug {
-    Known(Mutant),
+enum Bug<T = Mutant> {
+    Known(T),
     Retired(String),
 }
 
-impl Bug {
-    const fn known(&self) -> Option<Mutant> {
+impl<T: Copy> Bug<T> {
+    const fn known(&self) -> Option<T> {
         if let Self::Known(mutant) = self { Some(*mutant) } else { None }
     }
 }
@@ -145,7 +145,14 @@ impl Flags {
         self.mutant.as_ref().and_then(Bug::known)
     }
 
+    fn flaw(&self) -> Option<Flaw> {
+        self.flaw.as_ref().and_then(Bug::known)
+    }
+
     fn warn_about_retired_bugs(&self) {
+        if let Some(Bug::Retired(name)) = &self.flaw {
+            eprintln!("sim: the planted bug {name} no longer exists; continuing without it");
+        }
         for bug in self.mutant.iter().chain(self.renew.iter().flatten()) {
             if let Bug::Retired(name) = bug {
                 eprintln!("sim: the planted bug {name} no longer exists; continuing without it");
@@ -195,19 +202,22 @@ fn mutant(name: &str) -> Result<Bug, String> {
     Mutant::named(name).map(Bug::Known).ok_or_else(|| format!("the planted bugs are {}", names()))
 }
 
-fn flaw(name: &str) -> Result<Flaw, String> {
+fn flaw(name: &str) -> Result<Bug<Flaw>, String> {
+    if is_retired(name) {
+        return Ok(Bug::Retired(name.to_owned()));
+    }
     if !cfg!(feature = "mutants") {
         return Err("planted bugs need a build with --features mutants".to_owned());
     }
     let names = || Flaw::ALL.iter().map(|flaw| flaw.name()).collect::<Vec<_>>().join(", ");
-    Flaw::named(name).ok_or_else(|| format!("the flaws are {}", names()))
+    Flaw::named(name).map(Bug::Known).ok_or_else(|| format!("the flaws are {}", names()))
 }
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
     flags.warn_about_retired_bugs();
     catch_panics();
-    plant_flaw(flags.flaw);
+    plant_flaw(flags.flaw());
     let mut out = io::stdout().lock();
     let outcome = match case_of(&flags) {
         Ok(_) if let Some(count) = flags.idle => {
@@ -352,7 +362,7 @@ fn save(flags: &Flags, case: &Case, out: &mut impl Write) -> io::Result<()> {
         if let Some(mutant) = flags.mutant().filter(|_| case.why.is_empty()) {
             case.why = format!("{}: {}", mutant.name(), mutant.what());
         }
-        if let Some(flaw) = flags.flaw.filter(|_| case.why.is_empty()) {
+        if let Some(flaw) = flags.flaw().filter(|_| case.why.is_empty()) {
             case.why = format!("{}: {}", flaw.name(), flaw.what());
         }
         fs::write(path, case.to_json())?;
@@ -385,7 +395,7 @@ fn run_batch(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
         jobs: flags.jobs,
         keep_going: flags.keep_going,
         mutant: flags.mutant(),
-        flaw: flags.flaw,
+        flaw: flags.flaw(),
     };
     let summary = batch.run(out)?;
     if let Some((seed, failure)) = summary.failures.first() {

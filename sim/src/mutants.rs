@@ -45,7 +45,8 @@ number is the first to become useless after a change of timing; `--renew` looks 
 
 ";
 
-/// Names of retired planted bugs, which other planted bugs have made redundant. The command line still accepts them.
+/// Names of retired planted bugs, which other planted bugs or scripted tests have made redundant. The command line
+/// still accepts them.
 const RETIRED: &str = "\
 absent_awaited accept_acked_early ack_skips_record ahead_refused answers_not_read \
 answers_overtake astray_mark_ignored batch_half_led batch_half_logged batch_half_taken \
@@ -70,7 +71,25 @@ tombstone_forgotten ttl_in_seconds undurable_shown unwatch_ignored upkeep_crowds
 wait_counts_unshown watch_first_only watch_forgets_drops accept_ignores_promised promise_not_durable \
     quorum_off_by_one no_restamp unknown_retried candidates_interrupt read_unconfirmed fast_read_newest \
     recovery_drops_promise recovery_keeps_disk cold_start_reuses_ballots batch_half_written batches_overtaken \
-    watch_ignored dropped_early";
+    watch_ignored dropped_early \
+answers_inquiry_early believes_last_hint caches_empty_cluster caches_over_failover caches_released \
+clears_arriving confirms_before_earlier confirms_behind_gap confirms_by_own_log doubts_early \
+drops_held_messages drops_last_messages drops_unclaimed expires_unlogged feeds_uncommitted \
+flushes_later_load flushes_levels_twice flushes_moving flushes_released flushes_unasked \
+forgets_awaited_shard forgets_frozen forgets_receipts forgets_script_reads forgets_shard_early \
+fuzzy_image gives_unready hides_feed_gap hides_orphans hosts_late ignores_clock_of_guest \
+ignores_later_owners ignores_release ignores_reminders ignores_shards_of_peers imports_over_flush \
+imports_over_leftovers imports_over_owned imports_over_released imports_when_full joins_attempt \
+joins_with_keys joins_without_member joins_without_users keeps_earlier_link keeps_leftovers \
+keeps_old_logins keeps_plan_to_itself keeps_stale_dial layout_not_synced leads_when_full \
+listens_again_from_start moves_behind_flush moves_over_flush moves_without_all names_itself_early \
+overlaps_rounds overtakes_errands overtakes_last_owner passes_refused passes_unconfirmed \
+plans_old_members publishes_without_slots relays_unconfirmed revives_users says_owned_early \
+serves_frozen serves_released serves_unsure skips_unknown_owner splits_past_fence \
+starts_with_old_users stays_cut_off takes_earlier_places takes_early_portions takes_older_roster \
+takes_unchecked tells_before_streams tells_uncommitted_owners tells_undrained trusts_late_prefixes \
+trusts_missing_receipts trusts_relayed_reads unsubscribes_early wait_ignores_relayed \
+watch_not_checked watches_over_moves writes_while_joining";
 
 /// How a planted bug was found, if it was.
 struct Kill {

@@ -26,13 +26,11 @@ fn the_clients_of_other_shards_add_no_data_to_it() {
 
 #[test]
 fn nor_do_those_of_a_member_that_has_let_the_write_pass() {
-    holds_but_not_with(Flaw::LeadsWhenFull, || {
-        let mut stage = Stage::balanced(2, 3);
-        let (leader, [follower, _]) = (stage.leader(1), stage.followers(1));
-        assert_eq!(stage.ask(leader, "CONFIG SET maxmemory 1"), "+OK");
-        assert_eq!(stage.ask(follower, "SET K0 new;DEL K3"), "+OK :1");
-        stage.ask(follower, "SET K2 new;GET K2") == "-OOM old"
-    });
+    let mut stage = Stage::balanced(2, 3);
+    let (leader, [follower, _]) = (stage.leader(1), stage.followers(1));
+    assert_eq!(stage.ask(leader, "CONFIG SET maxmemory 1"), "+OK");
+    assert_eq!(stage.ask(follower, "SET K0 new;DEL K3"), "+OK :1");
+    assert_eq!(stage.ask(follower, "SET K2 new;GET K2"), "-OOM old");
 }
 
 #[test]
@@ -98,20 +96,18 @@ fn it_evicts_by_what_the_clients_of_other_shards_use() {
 
 #[test]
 fn it_takes_no_other_slots_until_it_has_room() {
-    holds_but_not_with(Flaw::ImportsWhenFull, || {
-        let mut stage = Stage::new(2, 1);
-        stage.add(1);
-        stage.until_owned(1, 2);
-        assert_eq!(stage.ask(0, "SHARDS STOP"), "+OK");
-        stage.run(100);
-        let has_slot = |stage: &Stage| stage.layout(1).is_some_and(|own| own.serves(3));
-        assert!(!has_slot(&stage));
-        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
-        assert_eq!(stage.ask(0, "SHARDS BALANCE"), "+OK");
-        let waits = !stage.run_until(500, has_slot);
-        assert_eq!(stage.ask(1, "CONFIG SET maxmemory 0"), "+OK");
-        stage.run(1100);
-        assert!(has_slot(&stage));
-        waits
-    });
+    let mut stage = Stage::new(2, 1);
+    stage.add(1);
+    stage.until_owned(1, 2);
+    assert_eq!(stage.ask(0, "SHARDS STOP"), "+OK");
+    stage.run(100);
+    let has_slot = |stage: &Stage| stage.layout(1).is_some_and(|own| own.serves(3));
+    assert!(!has_slot(&stage));
+    assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
+    assert_eq!(stage.ask(0, "SHARDS BALANCE"), "+OK");
+    let waits = !stage.run_until(500, has_slot);
+    assert_eq!(stage.ask(1, "CONFIG SET maxmemory 0"), "+OK");
+    stage.run(1100);
+    assert!(has_slot(&stage));
+    assert!(waits);
 }

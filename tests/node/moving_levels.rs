@@ -2,14 +2,13 @@
 
 use base::{
     limits::Limits,
-    probe::Flaw,
     record::Db,
     shards::{Levels, ShardId},
     time::Millis,
 };
 use harness::cluster::{Cluster, Setup};
 
-use crate::{shards::Shards, stage::Stage, three::holds_but_not_with};
+use crate::{shards::Shards, stage::Stage};
 
 /// Its slot is among those that the second shard is to get.
 const KEY: &str = "{a}";
@@ -172,27 +171,23 @@ fn keys_follow_their_slots_there_and_back_while_clients_write() {
 
 #[test]
 fn the_leader_of_the_owner_may_die_at_any_step() {
-    holds_but_not_with(Flaw::GivesUnready, || {
-        at_each_step(together, 1, |mut shards| {
-            shards.0.crash(shards.leader(0));
-            shards.0.advance(Millis(200));
-            shards.ends_with(1, "old") && shards.ends_with(2, "old")
-        })
-    });
+    assert!(at_each_step(together, 1, |mut shards| {
+        shards.0.crash(shards.leader(0));
+        shards.0.advance(Millis(200));
+        shards.ends_with(1, "old") && shards.ends_with(2, "old")
+    }));
 }
 
 #[test]
 fn the_leader_of_the_next_owner_may_lose_its_disk_at_any_step() {
-    holds_but_not_with(Flaw::TakesUnchecked, || {
-        at_each_step(together, 1, |mut shards| {
-            let (leader, followers) = (shards.leader(1), shards.followers(1));
-            followers.into_iter().for_each(|follower| shards.0.stall(leader, follower));
-            shards.0.advance(Millis(20));
-            shards.0.crash(leader);
-            shards.0.start(leader);
-            shards.ends_with(1, "old") && shards.ends_with(2, "old")
-        })
-    });
+    assert!(at_each_step(together, 1, |mut shards| {
+        let (leader, followers) = (shards.leader(1), shards.followers(1));
+        followers.into_iter().for_each(|follower| shards.0.stall(leader, follower));
+        shards.0.advance(Millis(20));
+        shards.0.crash(leader);
+        shards.0.start(leader);
+        shards.ends_with(1, "old") && shards.ends_with(2, "old")
+    }));
 }
 
 #[test]
@@ -214,22 +209,22 @@ fn a_member_may_start_again_without_the_others_at_any_step() {
         })
     };
     assert!(is_kept(1));
-    holds_but_not_with(Flaw::ForgetsFrozen, || is_kept(0));
+    assert!(is_kept(0));
 }
 
 #[test]
 fn a_write_that_only_one_member_has_is_not_left_behind() {
-    holds_but_not_with(Flaw::MovesWithoutAll, || {
-        let mut shards = before_move();
-        let [node, _] = shards.followers(0);
-        shards.part(node, 0..6);
-        assert_eq!(shards.ask_in(2, node, &format!("SET {KEY} new")), "+OK");
-        shards.begin_move();
-        shards.0.advance(Millis(1500));
-        let is_told = shards.ask(4, "SHARDS").contains("only while all members of both are up");
-        let is_served = shards.ask_in(1, 4, &format!("GET {KEY}")) == "old";
-        shards.ends_with(2, "new") && is_told && is_served
-    });
+    let mut shards = before_move();
+    let [node, _] = shards.followers(0);
+    shards.part(node, 0..6);
+    assert_eq!(shards.ask_in(2, node, &format!("SET {KEY} new")), "+OK");
+    shards.begin_move();
+    shards.0.advance(Millis(1500));
+    let is_told = shards.ask(4, "SHARDS").contains("only while all members of both are up");
+    let is_served = shards.ask_in(1, 4, &format!("GET {KEY}")) == "old";
+    assert!(shards.ends_with(2, "new"));
+    assert!(is_told);
+    assert!(is_served);
 }
 
 /// The values are at the second shard, which waits for the disk of a member.
@@ -247,46 +242,43 @@ fn in_move() -> Shards {
 
 #[test]
 fn a_write_waits_for_a_move() {
-    holds_but_not_with(Flaw::ServesFrozen, || {
-        let mut shards = in_move();
-        let client = shards.connect_to(2, 1);
-        let early = shards.say(client, &format!("SET {KEY} new"));
-        shards.ends_with(2, "new") && early + &shards.heard(client, 0) == "+OK"
-    });
+    let mut shards = in_move();
+    let client = shards.connect_to(2, 1);
+    let early = shards.say(client, &format!("SET {KEY} new"));
+    assert!(shards.ends_with(2, "new"));
+    assert_eq!(early + &shards.heard(client, 0), "+OK");
 }
 
 #[test]
 fn a_key_that_was_deleted_after_a_failed_attempt_does_not_return() {
-    holds_but_not_with(Flaw::KeepsLeftovers, || {
-        let mut shards = in_move();
-        assert_eq!(shards.ask(0, "SHARDS STOP"), "+OK");
-        shards.0.advance(Millis(1000));
-        assert_eq!(shards.ask_in(2, 1, &format!("DEL {KEY}")), ":1");
-        shards.begin_move();
-        shards.ends_with(1, "old") && shards.ask_in(2, 4, &format!("GET {KEY}")) == "$-1"
-    });
+    let mut shards = in_move();
+    assert_eq!(shards.ask(0, "SHARDS STOP"), "+OK");
+    shards.0.advance(Millis(1000));
+    assert_eq!(shards.ask_in(2, 1, &format!("DEL {KEY}")), ":1");
+    shards.begin_move();
+    assert!(shards.ends_with(1, "old"));
+    assert_eq!(shards.ask_in(2, 4, &format!("GET {KEY}")), "$-1");
 }
 
 #[test]
 fn a_flush_waits_while_keys_arrive_that_another_shard_still_owns() {
-    holds_but_not_with(Flaw::FlushesMoving, || {
-        let mut shards = Shards(Cluster::new(Setup { clusters: 3, slots: 16, ..Setup::default() }));
-        shards.0.advance(Millis(200));
-        (1..3).for_each(|shard| shards.add(shard));
-        let pairs = String::from_iter((0..64).map(|at| format!(" k{at} v")));
-        assert_eq!(shards.ask_in(2, 0, &format!("MSET{pairs}")), "+OK");
-        let [node, slow] = shards.followers(1);
-        crate::cluster_port::turn_on(&mut shards.0, node, None);
-        shards.0.stall_disk(slow, true);
-        assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");
-        assert!(shards.0.advance_until(Millis(500), |all| {
-            levels(all, node).is_some_and(|of| of.moving.is_some())
-        }));
-        let client = shards.0.connect_to_port(node, 19000 + node);
-        let early = shards.say(client, "SELECT 2\r\nFLUSHDB");
-        shards.0.stall_disk(slow, false);
-        early == "+OK" && shards.heard(client, 500) == "+OK"
-    });
+    let mut shards = Shards(Cluster::new(Setup { clusters: 3, slots: 16, ..Setup::default() }));
+    shards.0.advance(Millis(200));
+    (1..3).for_each(|shard| shards.add(shard));
+    let pairs = String::from_iter((0..64).map(|at| format!(" k{at} v")));
+    assert_eq!(shards.ask_in(2, 0, &format!("MSET{pairs}")), "+OK");
+    let [node, slow] = shards.followers(1);
+    crate::cluster_port::turn_on(&mut shards.0, node, None);
+    shards.0.stall_disk(slow, true);
+    assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");
+    assert!(shards.0.advance_until(Millis(500), |all| {
+        levels(all, node).is_some_and(|of| of.moving.is_some())
+    }));
+    let client = shards.0.connect_to_port(node, 19000 + node);
+    let early = shards.say(client, "SELECT 2\r\nFLUSHDB");
+    shards.0.stall_disk(slow, false);
+    assert_eq!(early, "+OK");
+    assert_eq!(shards.heard(client, 500), "+OK");
 }
 
 /// Whether a scenario holds whichever of its links a follower of the first shard finds slow.
@@ -302,38 +294,31 @@ fn with_slow_links(is_kept: impl Fn(Shards, usize) -> bool) -> bool {
 
 #[test]
 fn a_move_waits_for_writes_that_have_no_version_yet() {
-    holds_but_not_with(Flaw::TellsUndrained, || {
-        with_slow_links(|mut shards, node| {
-            let client = shards.connect_to(1, node);
-            shards.say(client, &format!("SET {KEY} new"));
-            shards.begin_move();
-            shards.0.advance(Millis(50));
-            shards.ends_with(1, "new")
-        })
-    });
+    assert!(with_slow_links(|mut shards, node| {
+        let client = shards.connect_to(1, node);
+        shards.say(client, &format!("SET {KEY} new"));
+        shards.begin_move();
+        shards.0.advance(Millis(50));
+        shards.ends_with(1, "new")
+    }));
 }
 
 #[test]
 fn a_deletion_that_comes_late_does_not_hide_a_write_after_the_slot_has_returned() {
-    holds_but_not_with(Flaw::TellsBeforeStreams, || {
-        with_slow_links(|mut shards, node| {
-            shards.0.set_clock(node, 20_000);
-            assert_eq!(
-                shards.ask_in(2, node, &format!("SET {KEY}gone v\r\nDEL {KEY}gone")),
-                "+OK :1"
-            );
-            shards.begin_move();
-            shards.0.advance(Millis(50));
-            let (leader, has_moved) = (shards.leader(0), shards.has_moved());
-            assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
-            shards.0.advance(Millis(80));
-            let client = shards.connect_to(2, leader);
-            shards.say(client, &format!("SET {KEY}gone new"));
-            shards.0.heal();
-            shards.0.advance(Millis(200));
-            !has_moved || shards.ask_in(2, leader, &format!("GET {KEY}gone")) == "new"
-        })
-    });
+    assert!(with_slow_links(|mut shards, node| {
+        shards.0.set_clock(node, 20_000);
+        assert_eq!(shards.ask_in(2, node, &format!("SET {KEY}gone v\r\nDEL {KEY}gone")), "+OK :1");
+        shards.begin_move();
+        shards.0.advance(Millis(50));
+        let (leader, has_moved) = (shards.leader(0), shards.has_moved());
+        assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
+        shards.0.advance(Millis(80));
+        let client = shards.connect_to(2, leader);
+        shards.say(client, &format!("SET {KEY}gone new"));
+        shards.0.heal();
+        shards.0.advance(Millis(200));
+        !has_moved || shards.ask_in(2, leader, &format!("GET {KEY}gone")) == "new"
+    }));
 }
 
 #[test]

@@ -1,9 +1,6 @@
 //! Requests that arrive while earlier ones of their connection are under way (L8).
 
-use base::{
-    probe::{Flaw, plant_flaw},
-    time::Millis,
-};
+use base::time::Millis;
 use harness::cluster::{Cluster, Setup};
 
 /// The replies to two reads at a follower. Between them a write is acknowledged, while the read index of the first one
@@ -29,8 +26,4 @@ fn reads_around_a_write() -> String {
 #[test]
 fn a_later_read_has_a_read_index_of_its_own() {
     assert_eq!(reads_around_a_write(), "old\nnew\n");
-    plant_flaw(Some(Flaw::JoinsAttempt));
-    let flawed = reads_around_a_write();
-    plant_flaw(None);
-    assert_eq!(flawed, "old\nold\n");
 }

@@ -1,11 +1,8 @@
 //! Requests about the connection or the node between MULTI and EXEC, on three nodes in memory.
 
-use base::{probe::Flaw, rng::Rng, time::Millis};
+use base::{rng::Rng, time::Millis};
 
-use crate::{
-    messages::forgetful,
-    three::{Three, holds_but_not_with},
-};
+use crate::{messages::forgetful, three::Three};
 
 #[test]
 fn a_transaction_subscribes_at_its_place_and_its_messages_follow_its_reply() {
@@ -43,16 +40,14 @@ fn a_transaction_that_subscribes_without_a_majority_ends_its_connection() {
 
 #[test]
 fn a_transaction_does_not_subscribe_at_the_place_of_an_earlier_client() {
-    holds_but_not_with(Flaw::TakesEarlierPlaces, || {
-        let (mut three, requests) = (Three::new(), "MULTI\r\nINCR n\r\nSUBSCRIBE news\r\nEXEC");
-        three.cluster.stall(three.nodes[0], three.nodes[2]);
-        let earlier = three.client(2, requests, "+OK +QUEUED +QUEUED");
-        assert_eq!(three.ask(0, "INCR n\r\nPUBLISH news 2"), ":2 :0");
-        let later = three.cluster.reconnect(earlier).expect("it is open");
-        assert_eq!(three.say(later, requests), "+OK +QUEUED +QUEUED");
-        three.cluster.heal();
-        three.heard(later, 200) == ":3 subscribe news :1"
-    });
+    let (mut three, requests) = (Three::new(), "MULTI\r\nINCR n\r\nSUBSCRIBE news\r\nEXEC");
+    three.cluster.stall(three.nodes[0], three.nodes[2]);
+    let earlier = three.client(2, requests, "+OK +QUEUED +QUEUED");
+    assert_eq!(three.ask(0, "INCR n\r\nPUBLISH news 2"), ":2 :0");
+    let later = three.cluster.reconnect(earlier).expect("it is open");
+    assert_eq!(three.say(later, requests), "+OK +QUEUED +QUEUED");
+    three.cluster.heal();
+    assert_eq!(three.heard(later, 200), ":3 subscribe news :1");
 }
 
 #[test]

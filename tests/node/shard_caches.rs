@@ -147,19 +147,17 @@ fn is_fresh(heard: &str, value: &str) -> bool {
 
 #[test]
 fn nothing_stays_cached_whenever_the_leader_of_its_shard_dies() {
-    holds_but_not_with(Flaw::CachesOverFailover, || {
-        (0..8).all(|steps| {
-            let (mut shards, [_, key], [_, node]) = two();
-            let client = tracker(&mut shards, node, "");
-            shards.ask(0, &format!("SET {key} old"));
-            shards.0.send(client, format!("INCR {{{key}}}n\r\nGET {key}\r\n").as_bytes());
-            take_steps(&mut shards, steps);
-            shards.0.crash(shards.leader(1));
-            shards.0.advance(Millis(1500));
-            assert_eq!(shards.ask(0, &format!("SET {key} new")), "+OK");
-            is_fresh(&shards.heard(client, 0), "new")
-        })
-    });
+    assert!((0..8).all(|steps| {
+        let (mut shards, [_, key], [_, node]) = two();
+        let client = tracker(&mut shards, node, "");
+        shards.ask(0, &format!("SET {key} old"));
+        shards.0.send(client, format!("INCR {{{key}}}n\r\nGET {key}\r\n").as_bytes());
+        take_steps(&mut shards, steps);
+        shards.0.crash(shards.leader(1));
+        shards.0.advance(Millis(1500));
+        assert_eq!(shards.ask(0, &format!("SET {key} new")), "+OK");
+        is_fresh(&shards.heard(client, 0), "new")
+    }));
 }
 
 #[test]
@@ -176,16 +174,14 @@ fn a_failover_costs_only_those_who_have_read_there() {
 
 #[test]
 fn prefixes_that_a_leader_learns_late_make_their_client_drop_all_keys() {
-    holds_but_not_with(Flaw::TrustsLatePrefixes, || {
-        let (mut shards, [_, key], [_, node]) = two();
-        let client = tracker(&mut shards, node, "BCAST");
-        part(&mut shards, [node], 1);
-        assert_eq!(shards.heard(client, 1500), "invalidate _");
-        // Another connection of the application fills the cache.
-        assert_eq!(shards.ask(3, &format!("GET {key}\r\nSET {key} 1")), "$-1 +OK");
-        shards.0.heal();
-        shards.heard(client, 2000).starts_with("invalidate _")
-    });
+    let (mut shards, [_, key], [_, node]) = two();
+    let client = tracker(&mut shards, node, "BCAST");
+    part(&mut shards, [node], 1);
+    assert_eq!(shards.heard(client, 1500), "invalidate _");
+    // Another connection of the application fills the cache.
+    assert_eq!(shards.ask(3, &format!("GET {key}\r\nSET {key} 1")), "$-1 +OK");
+    shards.0.heal();
+    assert!(shards.heard(client, 2000).starts_with("invalidate _"));
 }
 
 #[test]
@@ -200,55 +196,48 @@ fn prefixes_are_confirmed_by_all_leaders_in_reach() {
 
 #[test]
 fn a_key_that_a_script_has_read_again_is_not_forgotten() {
-    holds_but_not_with(Flaw::ForgetsScriptReads, || {
-        let (mut shards, [_, key], [_, node]) = two();
-        let [first, second] = [0; 2].map(|_| tracker(&mut shards, node, ""));
-        let leader = shards.leader(1);
-        shards.say(first, &format!("GET {key}"));
-        // The node hears of the change when its script has been sent, and says that nobody has the key.
-        shards.0.stall(node, leader);
-        shards.0.send(
-            second,
-            format!("EVAL \"return redis.call('get', KEYS[1])\" 1 {key}\r\n").as_bytes(),
-        );
-        shards.0.settle();
-        let writer = shards.0.connect(leader);
-        shards.0.send(writer, format!("SET {key} old\r\n").as_bytes());
-        shards.0.settle();
-        shards.0.heal();
-        shards.0.stall(leader, node);
-        shards.0.advance(Millis(200));
-        shards.0.heal();
-        assert_eq!(shards.heard(second, 20), "old");
-        shards.ask(leader, &format!("SET {key} new"));
-        shards.heard(second, 0) == format!("invalidate {key}")
-    });
+    let (mut shards, [_, key], [_, node]) = two();
+    let [first, second] = [0; 2].map(|_| tracker(&mut shards, node, ""));
+    let leader = shards.leader(1);
+    shards.say(first, &format!("GET {key}"));
+    // The node hears of the change when its script has been sent, and says that nobody has the key.
+    shards.0.stall(node, leader);
+    shards
+        .0
+        .send(second, format!("EVAL \"return redis.call('get', KEYS[1])\" 1 {key}\r\n").as_bytes());
+    shards.0.settle();
+    let writer = shards.0.connect(leader);
+    shards.0.send(writer, format!("SET {key} old\r\n").as_bytes());
+    shards.0.settle();
+    shards.0.heal();
+    shards.0.stall(leader, node);
+    shards.0.advance(Millis(200));
+    shards.0.heal();
+    assert_eq!(shards.heard(second, 20), "old");
+    shards.ask(leader, &format!("SET {key} new"));
+    assert_eq!(shards.heard(second, 0), format!("invalidate {key}"));
 }
 
 #[test]
 fn a_key_that_moves_between_other_shards_is_dropped() {
-    holds_but_not_with(Flaw::CachesReleased, || {
-        let mut shards = Shards::new(3);
-        let (key, clients) = (shards.key_of(2), [0, 3].map(|node| tracker(&mut shards, node, "")));
-        shards.ask(0, &format!("SET {key} old"));
-        clients.into_iter().for_each(|client| _ = shards.say(client, &format!("GET {key}")));
-        // Databases 1 and 2 can't move without that member, so the shard stays, and the link to it.
-        shards.0.crash(follower(&shards, 2));
-        assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");
-        shards.0.advance(Millis(500));
-        assert_eq!(shards.ask(0, &format!("SET {key} new")), "+OK");
-        clients.into_iter().all(|client| shards.heard(client, 100).starts_with("invalidate"))
-    });
+    let mut shards = Shards::new(3);
+    let (key, clients) = (shards.key_of(2), [0, 3].map(|node| tracker(&mut shards, node, "")));
+    shards.ask(0, &format!("SET {key} old"));
+    clients.into_iter().for_each(|client| _ = shards.say(client, &format!("GET {key}")));
+    // Databases 1 and 2 can't move without that member, so the shard stays, and the link to it.
+    shards.0.crash(follower(&shards, 2));
+    assert_eq!(shards.ask(0, "SHARDS REMOVE 2"), "+OK");
+    shards.0.advance(Millis(500));
+    assert_eq!(shards.ask(0, &format!("SET {key} new")), "+OK");
+    assert!(clients.into_iter().all(|client| shards.heard(client, 100).starts_with("invalidate")));
 }
 
 #[test]
 fn a_client_of_an_empty_cluster_drops_what_it_has_read_when_that_joins() {
-    holds_but_not_with(Flaw::CachesEmptyCluster, || {
-        let (mut shards, key) = (Shards::apart(2), name_in(0));
-        let client = tracker(&mut shards, 4, "");
-        assert_eq!(shards.ask(0, &format!("SET {key} 1")), "+OK");
-        assert_eq!(shards.say(client, &format!("GET {key}")), "_");
-        shards.add(1);
-        shards.heard(client, 0).starts_with("invalidate _")
-    });
+    let (mut shards, key) = (Shards::apart(2), name_in(0));
+    let client = tracker(&mut shards, 4, "");
+    assert_eq!(shards.ask(0, &format!("SET {key} 1")), "+OK");
+    assert_eq!(shards.say(client, &format!("GET {key}")), "_");
+    shards.add(1);
+    assert!(shards.heard(client, 0).starts_with("invalidate _"));
 }

@@ -210,136 +210,121 @@ fn the_next_leader_sends_what_the_last_one_has_not() {
 
 #[test]
 fn the_answer_to_unsubscribe_follows_the_earlier_messages_of_other_shards() {
-    holds_but_not_with(Flaw::UnsubscribesEarly, || {
-        let mut shards = Shards::new(2);
-        let (name, leader) = (shards.key_of(1), shards.leader(1));
-        let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
-        shards.0.stall(leader, 2);
-        assert_eq!(shards.ask(0, &format!("PUBLISH {name} a")), ":1");
-        assert_eq!(shards.say(client, "UNSUBSCRIBE"), "");
-        shards.0.crash(leader);
-        shards.heard(client, 1500) == format!("message {name} a unsubscribe {name} :0")
-    });
+    let mut shards = Shards::new(2);
+    let (name, leader) = (shards.key_of(1), shards.leader(1));
+    let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
+    shards.0.stall(leader, 2);
+    assert_eq!(shards.ask(0, &format!("PUBLISH {name} a")), ":1");
+    assert_eq!(shards.say(client, "UNSUBSCRIBE"), "");
+    shards.0.crash(leader);
+    assert_eq!(shards.heard(client, 1500), format!("message {name} a unsubscribe {name} :0"));
 }
 
 #[test]
 fn a_message_that_a_failover_takes_back_reaches_no_other_shard() {
-    holds_but_not_with(Flaw::FeedsUncommitted, || {
-        let mut shards = Shards::new(2);
-        let (name, leader) = (shards.key_of(1), shards.leader(1));
-        let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
-        members(1).for_each(|member| shards.0.stall(leader, member));
-        assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), "");
-        members(1).for_each(|member| shards.0.cut(leader, member));
-        shards.0.crash(leader);
-        shards.heard(client, 1500).is_empty() && !shards.0.is_closed(client)
-    });
+    let mut shards = Shards::new(2);
+    let (name, leader) = (shards.key_of(1), shards.leader(1));
+    let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));
+    members(1).for_each(|member| shards.0.stall(leader, member));
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), "");
+    members(1).for_each(|member| shards.0.cut(leader, member));
+    shards.0.crash(leader);
+    assert!(shards.heard(client, 1500).is_empty());
+    assert!(!shards.0.is_closed(client));
 }
 
 #[test]
 fn a_subscriber_gets_exactly_the_messages_that_have_counted_it() {
-    for bug in [Flaw::ConfirmsByOwnLog, Flaw::PassesUnconfirmed] {
-        holds_but_not_with(bug, || {
-            let mut shards = Shards::new(2);
-            let ([own, other], client) = ([0, 1].map(|of| shards.key_of(of)), shards.0.connect(2));
-            shards.0.stall(2, shards.leader(1));
-            let early = shards.say(client, &format!("SUBSCRIBE {own} {other}"));
-            let counts = shards.ask(3, &format!("PUBLISH {own} a\r\nPUBLISH {other} b"));
-            assert_eq!(counts, ":1 :0");
-            shards.0.heal();
-            let all = format!("subscribe {own} :1 subscribe {other} :2 message {own} a");
-            early.is_empty() && shards.heard(client, 20) == all
-        });
-    }
+    let mut shards = Shards::new(2);
+    let ([own, other], client) = ([0, 1].map(|of| shards.key_of(of)), shards.0.connect(2));
+    shards.0.stall(2, shards.leader(1));
+    let early = shards.say(client, &format!("SUBSCRIBE {own} {other}"));
+    let counts = shards.ask(3, &format!("PUBLISH {own} a\r\nPUBLISH {other} b"));
+    assert_eq!(counts, ":1 :0");
+    shards.0.heal();
+    let all = format!("subscribe {own} :1 subscribe {other} :2 message {own} a");
+    assert!(early.is_empty());
+    assert_eq!(shards.heard(client, 20), all);
 }
 
 #[test]
 fn a_channel_keeps_its_order_and_its_last_messages_when_its_shard_is_removed() {
-    for bug in [Flaw::OvertakesLastOwner, Flaw::DropsLastMessages] {
-        holds_but_not_with(bug, || {
-            let mut shards = Shards::new(2);
-            let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(0));
-            let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
-            part(&mut shards, [node], 1);
-            assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), ":1");
-            assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
-            shards.balance();
-            assert_eq!(shards.ask(leader, &format!("PUBLISH {name} b")), ":1");
-            shards.0.heal();
-            shards.heard(client, 3000) == format!("message {name} a message {name} b")
-                && !shards.0.is_closed(client)
-        });
-    }
+    let mut shards = Shards::new(2);
+    let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(0));
+    let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
+    part(&mut shards, [node], 1);
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), ":1");
+    assert_eq!(shards.ask(leader, "SHARDS REMOVE 1"), "+OK");
+    shards.balance();
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} b")), ":1");
+    shards.0.heal();
+    assert_eq!(shards.heard(client, 3000), format!("message {name} a message {name} b"));
+    assert!(!shards.0.is_closed(client));
 }
 
 #[test]
 fn a_node_that_has_missed_a_whole_shard_closes_its_subscribers() {
-    holds_but_not_with(Flaw::SkipsUnknownOwner, || {
-        let (mut shards, name) = (Shards::apart(2), name_in(15));
-        let node = if shards.leader(0) == 2 { 0 } else { 2 };
-        let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
-        // Of its leader's entries it gets none for now, and so it knows of no shard.
-        let (leader, operator) = (shards.leader(0), shards.0.connect(1));
-        shards.0.stall(leader, node);
-        shards.0.send(operator, b"SHARDS ADD localhost:9004\r\n");
-        let owns = |shards: &Shards, node: usize| {
-            shards.0.node(node).and_then(|at| at.layout()).is_some_and(|own| own.serves(15))
-        };
-        step_until(&mut shards, |shards| owns(shards, shards.leader(1)));
-        assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a\r\nSHARDS REMOVE 1")), ":0 +OK");
-        step_until(&mut shards, |shards| {
-            shards.0.node(leader).and_then(|at| at.layout()).is_some_and(|own| !own.is_sharded())
-        });
-        shards.0.heal();
-        shards.heard(client, 3000).is_empty() && shards.0.is_closed(client)
+    let (mut shards, name) = (Shards::apart(2), name_in(15));
+    let node = if shards.leader(0) == 2 { 0 } else { 2 };
+    let client = subscriber(&mut shards, node, &format!("SUBSCRIBE {name}"));
+    // Of its leader's entries it gets none for now, and so it knows of no shard.
+    let (leader, operator) = (shards.leader(0), shards.0.connect(1));
+    shards.0.stall(leader, node);
+    shards.0.send(operator, b"SHARDS ADD localhost:9004\r\n");
+    let owns = |shards: &Shards, node: usize| {
+        shards.0.node(node).and_then(|at| at.layout()).is_some_and(|own| own.serves(15))
+    };
+    step_until(&mut shards, |shards| owns(shards, shards.leader(1)));
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a\r\nSHARDS REMOVE 1")), ":0 +OK");
+    step_until(&mut shards, |shards| {
+        shards.0.node(leader).and_then(|at| at.layout()).is_some_and(|own| !own.is_sharded())
     });
+    shards.0.heal();
+    assert!(shards.heard(client, 3000).is_empty());
+    assert!(shards.0.is_closed(client));
 }
 
 #[test]
 fn a_subscription_that_has_not_waited_for_a_shard_misses_none_of_its_messages() {
-    holds_but_not_with(Flaw::TakesEarlyPortions, || {
-        let mut shards = Shards::new(2);
-        let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(1));
-        subscriber(&mut shards, node, "SUBSCRIBE first");
-        // That leader can commit nothing, so it confirms no subscription.
-        members(1).for_each(|member| shards.0.stall_disk(member, true));
-        shards.ask(leader, &format!("SET {name} 1"));
-        let [early, late] = [0; 2].map(|_| shards.0.connect(node));
-        shards.0.send(early, b"SUBSCRIBE second\r\n");
-        shards.0.advance(Millis(1100));
-        shards.0.stall(node, leader);
-        assert!(shards.say(late, &format!("SUBSCRIBE {name}")).starts_with("subscribe"));
-        assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), "");
-        members(1).for_each(|member| shards.0.stall_disk(member, false));
-        shards.0.advance(Millis(20));
-        shards.0.heal();
-        shards.heard(late, 1000) == format!("message {name} a")
-    });
+    let mut shards = Shards::new(2);
+    let (name, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(1));
+    subscriber(&mut shards, node, "SUBSCRIBE first");
+    // That leader can commit nothing, so it confirms no subscription.
+    members(1).for_each(|member| shards.0.stall_disk(member, true));
+    shards.ask(leader, &format!("SET {name} 1"));
+    let [early, late] = [0; 2].map(|_| shards.0.connect(node));
+    shards.0.send(early, b"SUBSCRIBE second\r\n");
+    shards.0.advance(Millis(1100));
+    shards.0.stall(node, leader);
+    assert!(shards.say(late, &format!("SUBSCRIBE {name}")).starts_with("subscribe"));
+    assert_eq!(shards.ask(leader, &format!("PUBLISH {name} a")), "");
+    members(1).for_each(|member| shards.0.stall_disk(member, false));
+    shards.0.advance(Millis(20));
+    shards.0.heal();
+    assert_eq!(shards.heard(late, 1000), format!("message {name} a"));
 }
 
 #[test]
 fn a_subscription_that_waits_for_a_shard_does_not_span_a_snapshot() {
-    holds_but_not_with(Flaw::ConfirmsBehindGap, || {
-        let limits = Limits { entries_kept: 0, ..Limits::DEFAULT };
-        let setup = Setup { nodes: NODES, clusters: 2, slots: 16, limits, ..Setup::default() };
-        let mut shards = Shards(Cluster::new(setup));
-        shards.0.advance(Millis(3000));
-        shards.add(1);
-        let (name, node, leader) = (shards.key_of(0), follower(&shards, 0), shards.leader(0));
-        part(&mut shards, [node], 1);
-        let client = shards.0.connect(node);
-        assert_eq!(shards.say(client, &format!("SUBSCRIBE {name}")), "");
-        shards.ask(leader, &format!("PUBLISH {name} 1"));
-        shards.0.stall(leader, node);
-        shards.ask(leader, &format!("PUBLISH {name} 2"));
-        shards.0.cut(leader, node);
-        shards.ask(leader, &format!("PUBLISH {name} 3"));
-        shards.0.heal();
-        part(&mut shards, [node], 1);
-        shards.0.advance(Millis(200));
-        shards.0.heal();
-        shards.heard(client, 100).starts_with("-NOREPLICAS")
-    });
+    let limits = Limits { entries_kept: 0, ..Limits::DEFAULT };
+    let setup = Setup { nodes: NODES, clusters: 2, slots: 16, limits, ..Setup::default() };
+    let mut shards = Shards(Cluster::new(setup));
+    shards.0.advance(Millis(3000));
+    shards.add(1);
+    let (name, node, leader) = (shards.key_of(0), follower(&shards, 0), shards.leader(0));
+    part(&mut shards, [node], 1);
+    let client = shards.0.connect(node);
+    assert_eq!(shards.say(client, &format!("SUBSCRIBE {name}")), "");
+    shards.ask(leader, &format!("PUBLISH {name} 1"));
+    shards.0.stall(leader, node);
+    shards.ask(leader, &format!("PUBLISH {name} 2"));
+    shards.0.cut(leader, node);
+    shards.ask(leader, &format!("PUBLISH {name} 3"));
+    shards.0.heal();
+    part(&mut shards, [node], 1);
+    shards.0.advance(Millis(200));
+    shards.0.heal();
+    assert!(shards.heard(client, 100).starts_with("-NOREPLICAS"));
 }
 
 #[test]
@@ -406,20 +391,18 @@ fn after_a_partition_a_subscriber_gets_all_messages_or_is_closed() {
         (shards.heard(client, 2000) == format!("pmessage k* {name} a"), shards.0.is_closed(client))
     };
     assert_eq!(outcome(5000), (true, false));
-    holds_but_not_with(Flaw::HidesFeedGap, || outcome(11_000) == (false, true));
+    assert_eq!(outcome(11_000), (false, true));
 }
 
 #[test]
 fn a_node_that_alone_cannot_reach_a_shard_has_no_subscribers() {
-    holds_but_not_with(Flaw::StaysCutOff, || {
-        let mut shards = Shards::new(2);
-        let nodes = [follower(&shards, 0), shards.leader(0)];
-        let clients = nodes.map(|node| subscriber(&mut shards, node, "PSUBSCRIBE k*"));
-        part(&mut shards, [nodes[0]], 1);
-        shards.0.advance(Millis(4500));
-        clients.map(|client| shards.0.is_closed(client)) == [true, false]
-            && shards.ask(nodes[0], "PSUBSCRIBE k*").starts_with("-NOREPLICAS shard 1 ")
-    });
+    let mut shards = Shards::new(2);
+    let nodes = [follower(&shards, 0), shards.leader(0)];
+    let clients = nodes.map(|node| subscriber(&mut shards, node, "PSUBSCRIBE k*"));
+    part(&mut shards, [nodes[0]], 1);
+    shards.0.advance(Millis(4500));
+    assert_eq!(clients.map(|client| shards.0.is_closed(client)), [true, false]);
+    assert!(shards.ask(nodes[0], "PSUBSCRIBE k*").starts_with("-NOREPLICAS shard 1 "));
 }
 
 #[test]
@@ -459,27 +442,25 @@ fn a_script_without_keys_reaches_all_from_the_cluster_port_of_a_removed_shard() 
 
 #[test]
 fn a_shard_that_has_not_heard_of_its_removal_publishes_nothing_in_vain() {
-    holds_but_not_with(Flaw::PublishesWithoutSlots, || {
-        let mut shards = Shards::new(2);
-        let (node, leader) = (follower(&shards, 0), shards.leader(1));
-        let listener = subscriber(&mut shards, node, "SUBSCRIBE news");
-        // Databases 1 and 2 can't move without that member, so the shard stays without the other slots.
-        let absent = follower(&shards, 1);
-        shards.0.crash(absent);
-        assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
-        shards.0.advance(Millis(500));
-        shards.0.restart(absent);
-        let first = shards.leader(0);
-        let count = |shards: &Shards, node| Some(shards.0.node(node)?.layout()?.plan.shards.len());
-        step_until(&mut shards, |shards| count(shards, first) == Some(1));
-        shards.0.stall(first, leader);
-        shards.0.advance(Millis(200));
-        assert_eq!([first, leader].map(|node| count(&shards, node)), [Some(1), Some(2)]);
-        let client = shards.0.connect(leader);
-        shards.say(client, "EVAL \"return redis.call('publish', 'news', 'a')\" 0");
-        shards.0.heal();
-        shards.heard(listener, 1000) == "message news a"
-    });
+    let mut shards = Shards::new(2);
+    let (node, leader) = (follower(&shards, 0), shards.leader(1));
+    let listener = subscriber(&mut shards, node, "SUBSCRIBE news");
+    // Databases 1 and 2 can't move without that member, so the shard stays without the other slots.
+    let absent = follower(&shards, 1);
+    shards.0.crash(absent);
+    assert_eq!(shards.ask(0, "SHARDS REMOVE 1"), "+OK");
+    shards.0.advance(Millis(500));
+    shards.0.restart(absent);
+    let first = shards.leader(0);
+    let count = |shards: &Shards, node| Some(shards.0.node(node)?.layout()?.plan.shards.len());
+    step_until(&mut shards, |shards| count(shards, first) == Some(1));
+    shards.0.stall(first, leader);
+    shards.0.advance(Millis(200));
+    assert_eq!([first, leader].map(|node| count(&shards, node)), [Some(1), Some(2)]);
+    let client = shards.0.connect(leader);
+    shards.say(client, "EVAL \"return redis.call('publish', 'news', 'a')\" 0");
+    shards.0.heal();
+    assert_eq!(shards.heard(listener, 1000), "message news a");
 }
 
 #[test]
@@ -512,44 +493,38 @@ fn on_the_cluster_port_pubsub_speaks_of_one_node() {
 
 #[test]
 fn a_cache_on_the_cluster_port_drops_the_keys_of_slots_that_leave() {
-    holds_but_not_with(Flaw::CachesReleased, || {
-        let mut shards = with_cluster_ports();
-        let ([kept, moved], client) = ([0, 15].map(name_in), cluster_client(&mut shards, 1));
-        assert_eq!(tracker(&mut shards, client), "+OK");
-        assert_eq!(shards.say(client, &format!("GET {moved}")), "_");
-        shards.add(1);
-        let is_told = shards.heard(client, 0).starts_with("invalidate _");
-        assert_eq!(shards.say(client, &format!("GET {kept}")), "_");
-        assert_eq!(shards.ask(4, &format!("SET {kept} 1")), "+OK");
-        assert_eq!(shards.heard(client, 0), format!("invalidate {kept}"));
-        is_told
-    });
+    let mut shards = with_cluster_ports();
+    let ([kept, moved], client) = ([0, 15].map(name_in), cluster_client(&mut shards, 1));
+    assert_eq!(tracker(&mut shards, client), "+OK");
+    assert_eq!(shards.say(client, &format!("GET {moved}")), "_");
+    shards.add(1);
+    let is_told = shards.heard(client, 0).starts_with("invalidate _");
+    assert_eq!(shards.say(client, &format!("GET {kept}")), "_");
+    assert_eq!(shards.ask(4, &format!("SET {kept} 1")), "+OK");
+    assert_eq!(shards.heard(client, 0), format!("invalidate {kept}"));
+    assert!(is_told);
 }
 
 #[test]
 fn a_cache_on_the_cluster_port_keeps_nothing_that_was_relayed() {
-    holds_but_not_with(Flaw::TrustsRelayedReads, || {
-        // The second shard has no such port, so there is nowhere to send the client.
-        let mut cluster = Cluster::new(Setup { clusters: 2, ..Setup::default() });
-        members(0).for_each(|node| crate::cluster_port::turn_on(&mut cluster, node, None));
-        cluster.advance(Millis(3000));
-        let mut shards = Shards(cluster);
-        shards.add(1);
-        let (key, client) = (shards.key_of(1), cluster_client(&mut shards, 1));
-        assert_eq!(tracker(&mut shards, client), "+OK");
-        shards.say(client, &format!("GET {key}")) == "_ invalidate _"
-    });
+    // The second shard has no such port, so there is nowhere to send the client.
+    let mut cluster = Cluster::new(Setup { clusters: 2, ..Setup::default() });
+    members(0).for_each(|node| crate::cluster_port::turn_on(&mut cluster, node, None));
+    cluster.advance(Millis(3000));
+    let mut shards = Shards(cluster);
+    shards.add(1);
+    let (key, client) = (shards.key_of(1), cluster_client(&mut shards, 1));
+    assert_eq!(tracker(&mut shards, client), "+OK");
+    assert_eq!(shards.say(client, &format!("GET {key}")), "_ invalidate _");
 }
 
 #[test]
 fn wait_counts_a_relayed_write_at_a_majority_of_its_shard() {
-    holds_but_not_with(Flaw::WaitIgnoresRelayed, || {
-        let mut shards = Shards::new(2);
-        let ([own, other], leader) = ([0, 1].map(|shard| shards.key_of(shard)), shards.leader(0));
-        shards.0.crash(follower(&shards, 1));
-        let (client, waits) = (shards.0.connect(leader), "WAIT 2 1000\r\nWAITAOF 1 2 1000");
-        let requests = format!("SET {own} 1\r\nGET {other}\r\n{waits}");
-        assert_eq!(shards.say(client, &requests), "+OK $-1 :2 :1 :2");
-        shards.say(client, &format!("SET {other} 1\r\n{waits}")) == "+OK :1 :0 :1"
-    });
+    let mut shards = Shards::new(2);
+    let ([own, other], leader) = ([0, 1].map(|shard| shards.key_of(shard)), shards.leader(0));
+    shards.0.crash(follower(&shards, 1));
+    let (client, waits) = (shards.0.connect(leader), "WAIT 2 1000\r\nWAITAOF 1 2 1000");
+    let requests = format!("SET {own} 1\r\nGET {other}\r\n{waits}");
+    assert_eq!(shards.say(client, &requests), "+OK $-1 :2 :1 :2");
+    assert_eq!(shards.say(client, &format!("SET {other} 1\r\n{waits}")), "+OK :1 :0 :1");
 }

@@ -1,9 +1,8 @@
 //! Writes that were acknowledged stay: beside a write in doubt, a flush on its way, and a cluster that becomes a shard.
 
-use crate::{shard_rules::shows, stage::Stage};
+use crate::stage::Stage;
 use base::{
     limits::Timing,
-    probe::Flaw,
     shards::{Layout, ShardId},
     time::Millis,
 };
@@ -34,8 +33,7 @@ fn a_request_for_several_shards_does_not_overtake_a_write_in_doubt() {
             stage.run(20);
             Some(stage.ask(leader, "GET K0"))
         };
-        let scene = || Vec::from_iter((0..3).filter_map(with_slow_link)).join(" ");
-        shows(scene, right, &[(Flaw::SplitsPastFence, "late")]);
+        assert_eq!(Vec::from_iter((0..3).filter_map(with_slow_link)).join(" "), right);
     }
 }
 
@@ -68,16 +66,8 @@ fn flush_beside_move(db: u8, late_ms: u64) -> String {
 #[test]
 fn a_flush_of_database_1_or_2_does_not_come_back_to_a_shard() {
     for db in [1, 2] {
-        shows(
-            || flush_beside_move(db, 300),
-            "$-1 +OK +OK new",
-            &[(Flaw::MovesBehindFlush, "$-1 +OK -INDOUBT new")],
-        );
-        shows(
-            || flush_beside_move(db, 1200),
-            "$-1 +OK -INDOUBT new",
-            &[(Flaw::FlushesLevelsTwice, "$-1 +OK +OK $-1")],
-        );
+        assert_eq!(flush_beside_move(db, 300), "$-1 +OK +OK new");
+        assert_eq!(flush_beside_move(db, 1200), "$-1 +OK -INDOUBT new");
     }
 }
 
@@ -87,69 +77,58 @@ fn refusal(stage: &Stage) -> String {
 
 #[test]
 fn a_node_takes_no_write_for_itself_once_it_has_agreed_to_be_a_shard() {
-    let scene = || {
-        let mut stage = Stage::new(2, 1);
-        let writer = stage.send_in(2, 1, "PING");
-        stage.heard(writer);
-        stage.cluster.stall_disk(1, true);
-        stage.add(1);
-        stage.run(100);
-        stage.send_more(writer, "SET K0 new");
-        stage.run(10);
-        stage.cluster.stall_disk(1, false);
-        format!("{} {}", stage.heard(writer), stage.ask_in(2, 0, "GET K0"))
-    };
-    shows(scene, "+OK new", &[(Flaw::WritesWhileJoining, "+OK $-1")]);
+    let mut stage = Stage::new(2, 1);
+    let writer = stage.send_in(2, 1, "PING");
+    stage.heard(writer);
+    stage.cluster.stall_disk(1, true);
+    stage.add(1);
+    stage.run(100);
+    stage.send_more(writer, "SET K0 new");
+    stage.run(10);
+    stage.cluster.stall_disk(1, false);
+    assert_eq!(format!("{} {}", stage.heard(writer), stage.ask_in(2, 0, "GET K0")), "+OK new");
 }
 
 #[test]
 fn a_cluster_is_not_added_while_a_member_is_away() {
-    let scene = || {
-        let mut stage = Stage::new(2, 3);
-        let [away, other] = stage.followers(1);
-        let leader = stage.leader(1);
-        for (from, to) in [(away, leader), (leader, away), (away, other), (other, away)] {
-            stage.cluster.stall(from, to);
-        }
-        stage.run(1000);
-        stage.send(0, &format!("SHARDS ADD localhost:{}", 9000 + leader));
-        stage.run(1000);
-        let written = stage.ask_in(2, away, "SET K0 new");
-        stage.cluster.heal();
-        stage.run(3000);
+    let mut stage = Stage::new(2, 3);
+    let [away, other] = stage.followers(1);
+    let leader = stage.leader(1);
+    for (from, to) in [(away, leader), (leader, away), (away, other), (other, away)] {
+        stage.cluster.stall(from, to);
+    }
+    stage.run(1000);
+    stage.send(0, &format!("SHARDS ADD localhost:{}", 9000 + leader));
+    stage.run(1000);
+    let written = stage.ask_in(2, away, "SET K0 new");
+    stage.cluster.heal();
+    stage.run(3000);
+    assert_eq!(
         format!(
             "{written} {} {}",
             refusal(&stage).contains("it holds 1 keys"),
             stage.ask_in(2, leader, "GET K0")
-        )
-    };
-    shows(scene, "+OK true new", &[(Flaw::JoinsWithoutMember, "+OK false $-1")]);
+        ),
+        "+OK true new"
+    );
 }
 
 #[test]
 fn a_cluster_that_takes_a_write_while_it_agrees_is_refused_and_keeps_it() {
-    let scene = || {
-        let mut stage = Stage::new(2, 3);
-        let (leader, [late, other]) = (stage.leader(1), stage.followers(1));
-        let writer = stage.send_in(2, late, "PING");
-        stage.heard(writer);
-        [leader, other].into_iter().for_each(|from| stage.cluster.stall(from, late));
-        stage.add(1);
-        assert!(stage.run_until(300, |stage| stage.layout(leader).is_some_and(Layout::is_joining)));
-        stage.send_more(writer, "SET K0 new");
-        let written = stage.heard(writer);
-        stage.cluster.heal();
-        stage.run(2000);
-        let is_listed = stage.layout(0).is_some_and(|first| first.plan.get(ShardId(1)).is_some());
-        assert_eq!(
-            is_listed,
-            !refusal(&stage).contains("has taken writes while it was being added")
-        );
-        let kept = stage
-            .cluster
-            .node(leader)
-            .map_or(0, |node| node.store().live(base::record::Db::EVENTUAL));
-        format!("{written} {is_listed} {kept}")
-    };
-    shows(scene, "+OK false 1", &[(Flaw::JoinsWithKeys, "+OK true 0")]);
+    let mut stage = Stage::new(2, 3);
+    let (leader, [late, other]) = (stage.leader(1), stage.followers(1));
+    let writer = stage.send_in(2, late, "PING");
+    stage.heard(writer);
+    [leader, other].into_iter().for_each(|from| stage.cluster.stall(from, late));
+    stage.add(1);
+    assert!(stage.run_until(300, |stage| stage.layout(leader).is_some_and(Layout::is_joining)));
+    stage.send_more(writer, "SET K0 new");
+    let written = stage.heard(writer);
+    stage.cluster.heal();
+    stage.run(2000);
+    let is_listed = stage.layout(0).is_some_and(|first| first.plan.get(ShardId(1)).is_some());
+    assert_eq!(is_listed, !refusal(&stage).contains("has taken writes while it was being added"));
+    let kept =
+        stage.cluster.node(leader).map_or(0, |node| node.store().live(base::record::Db::EVENTUAL));
+    assert_eq!(format!("{written} {is_listed} {kept}"), "+OK false 1");
 }

@@ -81,23 +81,23 @@ fn a_transaction_that_is_not_carried_out_subscribes_to_nothing() {
 
 #[test]
 fn a_message_of_another_shard_that_follows_the_read_is_not_missed() {
-    holds_but_not_with(Flaw::DropsHeldMessages, || {
-        let mut shards = Shards::new(2);
-        let ([channel, key], node) = ([0, 1].map(|of| shards.key_of(of)), follower(&shards, 0));
-        let (client, leader) = (shards.0.connect(node), shards.leader(1));
-        let requests = format!("MULTI\r\nINCR {key}\r\nSUBSCRIBE {channel}\r\nEXEC\r\n");
-        shards.0.send(client, requests.as_bytes());
-        let has_run = |shards: &Shards| {
-            shards.0.node(leader).is_some_and(|at| at.store().strong.keys_and_bytes().0 > 0)
-        };
-        step_until(&mut shards, has_run);
-        shards.0.stall(leader, node);
-        assert_eq!(shards.ask(leader, &format!("GET {key}\r\nPUBLISH {channel} a")), "1 :1");
-        shards.0.heal();
+    let mut shards = Shards::new(2);
+    let ([channel, key], node) = ([0, 1].map(|of| shards.key_of(of)), follower(&shards, 0));
+    let (client, leader) = (shards.0.connect(node), shards.leader(1));
+    let requests = format!("MULTI\r\nINCR {key}\r\nSUBSCRIBE {channel}\r\nEXEC\r\n");
+    shards.0.send(client, requests.as_bytes());
+    let has_run = |shards: &Shards| {
+        shards.0.node(leader).is_some_and(|at| at.store().strong.keys_and_bytes().0 > 0)
+    };
+    step_until(&mut shards, has_run);
+    shards.0.stall(leader, node);
+    assert_eq!(shards.ask(leader, &format!("GET {key}\r\nPUBLISH {channel} a")), "1 :1");
+    shards.0.heal();
+    assert!(
         shards
             .heard(client, 20)
             .ends_with(&format!(":1 subscribe {channel} :1 message {channel} a"))
-    });
+    );
 }
 
 #[test]
@@ -127,26 +127,24 @@ fn it_gets_exactly_the_later_messages_whenever_the_leader_dies() {
 
 #[test]
 fn it_gets_exactly_the_later_messages_while_its_slot_moves() {
-    holds_but_not_with(Flaw::IgnoresRelease, || {
-        let mut shards = Shards::new(2);
-        let (key, node) = (name_in(8), follower(&shards, 0));
-        let (operator, publisher) = (shards.0.connect(0), shards.0.connect(members(1).start));
-        shards.say(publisher, &count(&key));
-        shards.0.send(operator, b"SHARDS REMOVE 1\r\n");
-        let clients = Vec::from_iter((0..200).map(|_| {
-            let client = shards.0.connect(node);
-            shards.0.send(client, read_and_subscribe(&key).as_bytes());
-            shards.0.send(publisher, format!("{}\r\n", count(&key)).as_bytes());
-            let mut steps = Vec::new();
-            shards.0.skip_to(Instant::from_micros(shards.0.time().as_micros() + 200));
-            shards.0.list_steps(&mut steps);
-            steps.into_iter().for_each(|step| shards.0.take_step(step, usize::MAX));
-            client
-        }));
-        shards.balance();
-        clients.into_iter().all(|client| {
-            let heard = numbers(&shards.heard(client, 0));
-            heard.iter().copied().eq(heard[0]..=201)
-        })
-    });
+    let mut shards = Shards::new(2);
+    let (key, node) = (name_in(8), follower(&shards, 0));
+    let (operator, publisher) = (shards.0.connect(0), shards.0.connect(members(1).start));
+    shards.say(publisher, &count(&key));
+    shards.0.send(operator, b"SHARDS REMOVE 1\r\n");
+    let clients = Vec::from_iter((0..200).map(|_| {
+        let client = shards.0.connect(node);
+        shards.0.send(client, read_and_subscribe(&key).as_bytes());
+        shards.0.send(publisher, format!("{}\r\n", count(&key)).as_bytes());
+        let mut steps = Vec::new();
+        shards.0.skip_to(Instant::from_micros(shards.0.time().as_micros() + 200));
+        shards.0.list_steps(&mut steps);
+        steps.into_iter().for_each(|step| shards.0.take_step(step, usize::MAX));
+        client
+    }));
+    shards.balance();
+    assert!(clients.into_iter().all(|client| {
+        let heard = numbers(&shards.heard(client, 0));
+        heard.iter().copied().eq(heard[0]..=201)
+    }));
 }

@@ -1,7 +1,7 @@
 //! Shards whose members all go back to older disks (S11).
 
-use crate::{shard_rules::shows, stage::Stage};
-use base::{probe::Flaw, shards::Layout};
+use crate::stage::Stage;
+use base::shards::Layout;
 use harness::cluster::Setup;
 use serde_json::Value;
 use std::ops::Range;
@@ -92,82 +92,77 @@ fn after_move(nodes: usize) -> Stage {
 #[test]
 fn after_a_disaster_recovery_start_a_shard_serves_only_when_it_has_compared_its_slots() {
     for nodes in [1, 3] {
-        let scene = || {
-            let mut stage = after_move(nodes);
-            stage.stop(1);
-            stage.go_back(0, true);
-            stage.run(3000);
-            // A restart does not end that.
-            stage.stop(0);
-            stage.start(0);
-            stage.run(3000);
-            let early = format!("{} {}", stage.read(nodes - 1, "K2"), stage.behind(0, 0));
-            stage.start(1);
-            stage.run(3000);
-            format!("{early}, {} {}", stage.read(0, "K2"), stage.read(nodes, "K0"))
-        };
-        let flaws = [(Flaw::ServesUnsure, "old old -, new new old old")];
-        shows(scene, "-NOREPLICAS -NOREPLICAS comparing, new new old old", &flaws);
+        let mut stage = after_move(nodes);
+        stage.stop(1);
+        stage.go_back(0, true);
+        stage.run(3000);
+        // A restart does not end that.
+        stage.stop(0);
+        stage.start(0);
+        stage.run(3000);
+        let early = format!("{} {}", stage.read(nodes - 1, "K2"), stage.behind(0, 0));
+        stage.start(1);
+        stage.run(3000);
+        assert_eq!(
+            format!("{early}, {} {}", stage.read(0, "K2"), stage.read(nodes, "K0")),
+            "-NOREPLICAS -NOREPLICAS comparing, new new old old"
+        );
     }
 }
 
 #[test]
 fn a_shard_that_hears_of_later_owners_gives_its_slots_up_and_takes_the_later_plan() {
     for nodes in [1, 3] {
-        let scene = || {
-            let mut stage = after_move(nodes);
-            stage.go_back(0, false);
-            stage.run(3000);
-            let is_stopped = stage.layout(0).is_some_and(|own| own.plan.is_stopped);
-            let keys = stage.json(0, "SHARDS JSON")["shards"][0]["keys"].clone();
-            format!("{} {keys} {is_stopped} {}", stage.read(0, "K2"), stage.behind(0, 0))
-        };
-        shows(scene, "new new 3 false -", &[(Flaw::IgnoresLaterOwners, "old old 6 true -")]);
+        let mut stage = after_move(nodes);
+        stage.go_back(0, false);
+        stage.run(3000);
+        let is_stopped = stage.layout(0).is_some_and(|own| own.plan.is_stopped);
+        let keys = stage.json(0, "SHARDS JSON")["shards"][0]["keys"].clone();
+        assert_eq!(
+            format!("{} {keys} {is_stopped} {}", stage.read(0, "K2"), stage.behind(0, 0)),
+            "new new 3 false -"
+        );
     }
 }
 
 #[test]
 fn slots_that_a_shard_has_lost_are_reported_and_an_operator_gets_them_back_empty() {
     for (nodes, is_cold) in [(1, false), (3, true)] {
-        let scene = || {
-            let mut stage = after_move(nodes);
-            stage.go_back(1, is_cold);
-            stage.run(3000);
-            let says_why = [0, 2].map(|db| {
-                let client = stage.send_in(db, 0, "SET K2 last");
-                stage
-                    .heard_in_full(client)
-                    .starts_with("-NOREPLICAS shard 1 has gone back to older data")
-            });
-            let told = format!("{says_why:?} {} {}", stage.behind(0, 1), stage.read(nodes, "K0"));
-            stage.recover(1);
-            format!("{told}, {} {}", stage.behind(0, 1), stage.read(0, "K2"))
-        };
-        let flaws = [(Flaw::HidesOrphans, "[false, false] - old old, - -NOREPLICAS -NOREPLICAS")];
-        shows(scene, "[true, true] lost_slots old old, - $-1 $-1", &flaws);
+        let mut stage = after_move(nodes);
+        stage.go_back(1, is_cold);
+        stage.run(3000);
+        let says_why = [0, 2].map(|db| {
+            let client = stage.send_in(db, 0, "SET K2 last");
+            stage
+                .heard_in_full(client)
+                .starts_with("-NOREPLICAS shard 1 has gone back to older data")
+        });
+        let told = format!("{says_why:?} {} {}", stage.behind(0, 1), stage.read(nodes, "K0"));
+        stage.recover(1);
+        assert_eq!(
+            format!("{told}, {} {}", stage.behind(0, 1), stage.read(0, "K2")),
+            "[true, true] lost_slots old old, - $-1 $-1"
+        );
     }
 }
 
 /// Slot 3 has gone over the second shard to the third one. Only the second one remembers that.
 #[test]
 fn keys_of_slots_that_no_other_shard_has_are_kept() {
-    let scene = || {
-        let mut stage = after_move(1);
-        stage.ask(0, "SHARDS STOP");
-        stage.add(2);
-        stage.run(300);
-        stage.copy_disks(2);
-        stage.ask(0, "SHARDS BALANCE");
-        stage.run(500);
-        stage.stop(2);
-        stage.go_back(0, true);
-        stage.go_back(2, true);
-        stage.run(3000);
-        let behind = stage.behind(0, 0);
-        stage.recover(0);
-        format!("{behind} {}", stage.ask(0, "GET K2;GET K3"))
-    };
-    shows(scene, "comparing new old", &[(Flaw::DropsUnclaimed, "- new")]);
+    let mut stage = after_move(1);
+    stage.ask(0, "SHARDS STOP");
+    stage.add(2);
+    stage.run(300);
+    stage.copy_disks(2);
+    stage.ask(0, "SHARDS BALANCE");
+    stage.run(500);
+    stage.stop(2);
+    stage.go_back(0, true);
+    stage.go_back(2, true);
+    stage.run(3000);
+    let behind = stage.behind(0, 0);
+    stage.recover(0);
+    assert_eq!(format!("{behind} {}", stage.ask(0, "GET K2;GET K3")), "comparing new old");
 }
 
 #[test]
@@ -218,27 +213,23 @@ fn a_move_of_database_2_that_is_given_up_after_it_has_ended_stays_ended() {
 
 #[test]
 fn a_cluster_that_has_forgotten_that_it_is_a_shard_serves_nothing_until_it_is_one_again() {
-    let scene = || {
-        let mut stage = Stage::new(2, 3);
-        stage.write(0, "K0 old K2 old");
-        stage.run(500);
-        stage.copy_disks(0);
-        stage.add(1);
-        stage.run(500);
-        stage.write(0, "K2 new");
-        stage.go_back(0, true);
-        stage.run(8000);
-        let early = format!(
-            "{} {}",
-            [0, 1, 2].map(|node| stage.read(node, "K2")).join(" "),
-            stage.behind(3, 0)
-        );
-        stage.recover(0);
-        format!("{early}, {} {}", stage.read(0, "K2"), stage.read(1, "K0"))
-    };
+    let mut stage = Stage::new(2, 3);
+    stage.write(0, "K0 old K2 old");
+    stage.run(500);
+    stage.copy_disks(0);
+    stage.add(1);
+    stage.run(500);
+    stage.write(0, "K2 new");
+    stage.go_back(0, true);
+    stage.run(8000);
+    let early = format!(
+        "{} {}",
+        [0, 1, 2].map(|node| stage.read(node, "K2")).join(" "),
+        stage.behind(3, 0)
+    );
+    stage.recover(0);
     let right = format!("{}forgotten, new new old old", "-NOREPLICAS ".repeat(6));
-    let wrong = format!("{}forgotten, old old old old", "old ".repeat(6));
-    shows(scene, &right, &[(Flaw::IgnoresReminders, &wrong)]);
+    assert_eq!(format!("{early}, {} {}", stage.read(0, "K2"), stage.read(1, "K0")), right);
 }
 
 #[test]
@@ -257,19 +248,19 @@ fn a_shard_that_has_lost_all_its_disks_can_begin_empty() {
 
 #[test]
 fn an_empty_member_that_meets_no_other_hears_of_shards_from_a_guest() {
-    let scene = || {
-        let mut stage = after_move(3);
-        stage.stop(1);
-        stage.cluster.start(3);
-        stage.cluster.wake(3);
-        stage.run(4000);
-        let written = stage.ask_in(2, 3, "SET K0 new");
-        for node in [4, 5] {
-            stage.cluster.restart(node);
-            stage.cluster.wake(node);
-        }
-        stage.run(3000);
-        format!("{written} {} {}", stage.read(3, "K0"), stage.behind(3, 1))
-    };
-    shows(scene, "-NOREPLICAS old old -", &[(Flaw::IgnoresReminders, "+OK old old -")]);
+    let mut stage = after_move(3);
+    stage.stop(1);
+    stage.cluster.start(3);
+    stage.cluster.wake(3);
+    stage.run(4000);
+    let written = stage.ask_in(2, 3, "SET K0 new");
+    for node in [4, 5] {
+        stage.cluster.restart(node);
+        stage.cluster.wake(node);
+    }
+    stage.run(3000);
+    assert_eq!(
+        format!("{written} {} {}", stage.read(3, "K0"), stage.behind(3, 1)),
+        "-NOREPLICAS old old -"
+    );
 }

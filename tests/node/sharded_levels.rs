@@ -1,8 +1,8 @@
 //! Databases 1 and 2 with several shards: any node serves them, and what clients see when a host fails.
 
-use base::{probe::Flaw, time::Millis};
+use base::time::Millis;
 
-use crate::{shards::Shards, three::holds_but_not_with};
+use crate::shards::Shards;
 
 impl Shards {
     /// The replies to some requests in a database.
@@ -149,12 +149,10 @@ fn the_levels_keep_what_they_can_of_their_promises_while_a_shard_loses_members()
 
 #[test]
 fn an_operation_for_this_shard_does_not_overtake_a_relayed_request() {
-    holds_but_not_with(Flaw::OvertakesErrands, || {
-        let mut shards = Shards::new(2);
-        let (own, other) = (shards.key_of(0), shards.key_of(1));
-        let requests = format!("MSET {other} 1 {own} 1\r\nSET {own} 2\r\nMGET {other} {own}");
-        shards.ask_in(2, 0, &requests) == "+OK +OK 1 2"
-    });
+    let mut shards = Shards::new(2);
+    let (own, other) = (shards.key_of(0), shards.key_of(1));
+    let requests = format!("MSET {other} 1 {own} 1\r\nSET {own} 2\r\nMGET {other} {own}");
+    assert_eq!(shards.ask_in(2, 0, &requests), "+OK +OK 1 2");
 }
 
 #[test]
@@ -174,8 +172,7 @@ fn a_write_in_doubt_does_not_replace_a_later_one() {
         shards.await_reply(client, &format!("GET {key}")) == "last"
     };
     assert!(is_kept(1));
-    holds_but_not_with(Flaw::HostsLate, || is_kept(2));
-    holds_but_not_with(Flaw::DoubtsEarly, || is_kept(2));
+    assert!(is_kept(2));
 }
 
 #[test]
@@ -196,33 +193,31 @@ fn a_write_is_not_in_doubt_because_its_host_hands_over_the_lead() {
 
 #[test]
 fn a_write_wins_over_earlier_ones_of_its_node_at_another_host() {
-    holds_but_not_with(Flaw::IgnoresClockOfGuest, || {
-        let mut shards = Shards::new(2);
-        let (key, host, client) = (shards.key_of(1), shards.leader(1), shards.connect_to(2, 1));
-        shards.0.set_clock(host, 20_000);
-        shards.part(host, 3..6);
-        assert_eq!(shards.await_reply(client, &format!("SET {key} first")), "+OK");
-        shards.0.crash(host);
-        assert_eq!(shards.await_reply(client, &format!("SET {key} second")), "+OK");
-        shards.0.heal();
-        shards.0.restart(host);
-        shards.0.advance(Millis(3000));
-        shards.await_reply(client, &format!("GET {key}")) == "second"
-    });
+    let mut shards = Shards::new(2);
+    let (key, host, client) = (shards.key_of(1), shards.leader(1), shards.connect_to(2, 1));
+    shards.0.set_clock(host, 20_000);
+    shards.part(host, 3..6);
+    assert_eq!(shards.await_reply(client, &format!("SET {key} first")), "+OK");
+    shards.0.crash(host);
+    assert_eq!(shards.await_reply(client, &format!("SET {key} second")), "+OK");
+    shards.0.heal();
+    shards.0.restart(host);
+    shards.0.advance(Millis(3000));
+    assert_eq!(shards.await_reply(client, &format!("GET {key}")), "second");
 }
 
 #[test]
 fn a_node_that_has_lost_its_disk_does_not_take_itself_for_the_only_shard() {
-    holds_but_not_with(Flaw::IgnoresShardsOfPeers, || {
-        let mut shards = Shards::new(2);
-        let (key, leader, [node, _]) = (shards.key_of(0), shards.leader(1), shards.followers(1));
-        shards.0.crash(node);
-        shards.part(node, [leader]);
-        shards.0.start(node);
-        shards.0.advance(Millis(1000));
-        let client = shards.connect_to(2, node);
+    let mut shards = Shards::new(2);
+    let (key, leader, [node, _]) = (shards.key_of(0), shards.leader(1), shards.followers(1));
+    shards.0.crash(node);
+    shards.part(node, [leader]);
+    shards.0.start(node);
+    shards.0.advance(Millis(1000));
+    let client = shards.connect_to(2, node);
+    assert!(
         shards
             .await_reply(client, &format!("SET {key} v"))
             .starts_with("-NOREPLICAS this node does not know")
-    });
+    );
 }

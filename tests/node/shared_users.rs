@@ -2,9 +2,8 @@
 
 use std::ops::Range;
 
-use crate::{shards::Shards, three::holds_but_not_with};
+use crate::shards::Shards;
 use base::{
-    probe::Flaw,
     record::{NodeId, Version},
     shards::Catalog,
     time::Millis,
@@ -150,51 +149,45 @@ fn a_shard_that_joins_takes_the_users_and_the_password_file_of_the_first() {
 
 #[test]
 fn connections_of_the_empty_cluster_get_nothing_of_the_keys() {
-    holds_but_not_with(Flaw::KeepsOldLogins, || {
-        let mut shards = Shards::apart(2);
-        let clients = Vec::from_iter(SECOND.map(|node| shards.0.connect(node)));
-        clients.iter().for_each(|client| assert_eq!(shards.say(*client, "PING"), "+PONG"));
-        let requests = "SET k v\r\nCONFIG SET requirepass word\r\nSHARDS ADD localhost:9004";
-        assert_eq!(shards.ask(0, requests), "+OK +OK :1");
-        shards.balance();
-        clients.iter().all(|client| shards.say(*client, "GET k").is_empty())
-    });
+    let mut shards = Shards::apart(2);
+    let clients = Vec::from_iter(SECOND.map(|node| shards.0.connect(node)));
+    clients.iter().for_each(|client| assert_eq!(shards.say(*client, "PING"), "+PONG"));
+    let requests = "SET k v\r\nCONFIG SET requirepass word\r\nSHARDS ADD localhost:9004";
+    assert_eq!(shards.ask(0, requests), "+OK +OK :1");
+    shards.balance();
+    assert!(clients.iter().all(|client| shards.say(*client, "GET k").is_empty()));
     // The user stays open, but a request that waits has got its permission before.
-    holds_but_not_with(Flaw::KeepsOldLogins, || {
-        let mut shards = Shards::apart(2);
-        let client = shards.0.connect(4);
-        assert_eq!(shards.say(client, "BLPOP jobs 0"), "");
-        let requests =
-            "ACL SETUSER admin on >a ~* +@all\r\nAUTH admin a\r\nACL SETUSER default resetkeys";
-        assert_eq!(shards.ask(0, requests), "+OK +OK +OK");
-        shards.add(1);
-        assert_eq!(shards.ask(0, "AUTH admin a\r\nRPUSH jobs secret"), "+OK :1");
-        !shards.heard(client, 100).contains("secret")
-    });
+    let mut shards = Shards::apart(2);
+    let client = shards.0.connect(4);
+    assert_eq!(shards.say(client, "BLPOP jobs 0"), "");
+    let requests =
+        "ACL SETUSER admin on >a ~* +@all\r\nAUTH admin a\r\nACL SETUSER default resetkeys";
+    assert_eq!(shards.ask(0, requests), "+OK +OK +OK");
+    shards.add(1);
+    assert_eq!(shards.ask(0, "AUTH admin a\r\nRPUSH jobs secret"), "+OK :1");
+    assert!(!shards.heard(client, 100).contains("secret"));
 }
 
 #[test]
 fn a_shard_gets_no_slots_while_a_member_lacks_the_users() {
-    holds_but_not_with(Flaw::JoinsWithoutUsers, || {
-        let mut shards = Shards::apart(2);
-        let away = 3 + (shards.leader(1) + 1) % 3;
-        assert_eq!(shards.ask(0, "CONFIG SET requirepass w"), "+OK");
-        // Its leader agrees before it misses it.
-        shards.part(away, 3..6);
-        let request = format!("AUTH w\r\nSHARDS ADD localhost:{}", 9000 + shards.leader(1));
-        assert_eq!(shards.ask(0, &request), "+OK :1");
-        shards.0.crash(away);
-        shards.0.heal();
-        shards.0.advance(Millis(12_000));
-        let layout = shards.0.node(shards.leader(1)).and_then(|node| node.layout());
-        let has_slots = !layout.expect("it has agreed").served().is_empty();
-        let report = shards.ask(0, "AUTH w\r\nSHARDS");
-        assert!(has_slots || report.contains("until all its members have the users"), "{report}");
-        shards.0.restart(away);
-        shards.balance();
-        assert_eq!(shards.ask(away, "GET k"), NO_LOGIN);
-        !has_slots
-    });
+    let mut shards = Shards::apart(2);
+    let away = 3 + (shards.leader(1) + 1) % 3;
+    assert_eq!(shards.ask(0, "CONFIG SET requirepass w"), "+OK");
+    // Its leader agrees before it misses it.
+    shards.part(away, 3..6);
+    let request = format!("AUTH w\r\nSHARDS ADD localhost:{}", 9000 + shards.leader(1));
+    assert_eq!(shards.ask(0, &request), "+OK :1");
+    shards.0.crash(away);
+    shards.0.heal();
+    shards.0.advance(Millis(12_000));
+    let layout = shards.0.node(shards.leader(1)).and_then(|node| node.layout());
+    let has_slots = !layout.expect("it has agreed").served().is_empty();
+    let report = shards.ask(0, "AUTH w\r\nSHARDS");
+    assert!(has_slots || report.contains("until all its members have the users"), "{report}");
+    shards.0.restart(away);
+    shards.balance();
+    assert_eq!(shards.ask(away, "GET k"), NO_LOGIN);
+    assert!(!has_slots);
 }
 
 #[test]
@@ -231,59 +224,54 @@ fn a_script_reaches_the_first_shard_although_its_node_has_stopped_before() {
 
 #[test]
 fn a_shard_that_was_away_lets_no_deleted_user_in() {
-    holds_but_not_with(Flaw::StartsWithOldUsers, || {
-        let mut shards = Shards::new(2);
-        assert_eq!(shards.ask(4, "ACL SETUSER ann on >a ~* +@all"), "+OK");
-        let flushed = load(&mut shards, 4, 1);
-        crash(&mut shards, SECOND);
-        assert_eq!(shards.ask(1, "ACL DELUSER ann\r\nSCRIPT FLUSH"), ":1 +OK");
-        let loaded = load(&mut shards, 1, 2);
-        part(&mut shards, FIRST, SECOND);
-        restart(&mut shards, SECOND);
-        let client = shards.0.connect(4);
-        shards.0.send(client, b"AUTH ann a\r\n");
-        let early = shards.heard(client, 200);
-        shards.0.heal();
-        let replies = early + &shards.heard(client, 3000);
-        all_answer(&mut shards, 0..6, &format!("SCRIPT EXISTS {flushed} {loaded}"), ":0 :1");
-        replies.starts_with("-WRONGPASS")
-    });
+    let mut shards = Shards::new(2);
+    assert_eq!(shards.ask(4, "ACL SETUSER ann on >a ~* +@all"), "+OK");
+    let flushed = load(&mut shards, 4, 1);
+    crash(&mut shards, SECOND);
+    assert_eq!(shards.ask(1, "ACL DELUSER ann\r\nSCRIPT FLUSH"), ":1 +OK");
+    let loaded = load(&mut shards, 1, 2);
+    part(&mut shards, FIRST, SECOND);
+    restart(&mut shards, SECOND);
+    let client = shards.0.connect(4);
+    shards.0.send(client, b"AUTH ann a\r\n");
+    let early = shards.heard(client, 200);
+    shards.0.heal();
+    let replies = early + &shards.heard(client, 3000);
+    all_answer(&mut shards, 0..6, &format!("SCRIPT EXISTS {flushed} {loaded}"), ":0 :1");
+    assert!(replies.starts_with("-WRONGPASS"));
 }
 
 #[test]
 fn a_member_that_has_heard_less_brings_no_user_back() {
-    holds_but_not_with(Flaw::TakesOlderRoster, || {
-        let mut shards = Shards::new(2);
-        let leader = shards.leader(1);
-        let [informed, late] = [1, 2].map(|ahead| 3 + (leader + ahead) % 3);
-        // Its record of the catalog wins over the later ones of the others.
-        shards.0.set_clock(late, 10_000);
-        part(&mut shards, late..late + 1, SECOND);
-        assert_eq!(shards.ask(0, "ACL SETUSER ann on >a"), "+OK");
-        [late, leader].into_iter().for_each(|node| part(&mut shards, node..node + 1, FIRST));
-        let client = shards.0.connect(0);
-        shards.0.send(client, b"ACL DELUSER ann\r\n");
-        assert_eq!(shards.heard(client, 100), ":1");
-        crash(&mut shards, FIRST);
-        shards.0.heal();
-        let mut has_returned = false;
-        for choice in 0..2000 {
-            shards.0.nudge(choice);
-            has_returned |= [leader, informed].iter().any(|node| knows(&shards, *node, "ann"));
-        }
-        shards.0.advance(Millis(1000));
-        !has_returned && !SECOND.into_iter().any(|node| knows(&shards, node, "ann"))
-    });
+    let mut shards = Shards::new(2);
+    let leader = shards.leader(1);
+    let [informed, late] = [1, 2].map(|ahead| 3 + (leader + ahead) % 3);
+    // Its record of the catalog wins over the later ones of the others.
+    shards.0.set_clock(late, 10_000);
+    part(&mut shards, late..late + 1, SECOND);
+    assert_eq!(shards.ask(0, "ACL SETUSER ann on >a"), "+OK");
+    [late, leader].into_iter().for_each(|node| part(&mut shards, node..node + 1, FIRST));
+    let client = shards.0.connect(0);
+    shards.0.send(client, b"ACL DELUSER ann\r\n");
+    assert_eq!(shards.heard(client, 100), ":1");
+    crash(&mut shards, FIRST);
+    shards.0.heal();
+    let mut has_returned = false;
+    for choice in 0..2000 {
+        shards.0.nudge(choice);
+        has_returned |= [leader, informed].iter().any(|node| knows(&shards, *node, "ann"));
+    }
+    shards.0.advance(Millis(1000));
+    assert!(!has_returned);
+    assert!(!SECOND.into_iter().any(|node| knows(&shards, node, "ann")));
 }
 
 #[test]
 fn a_leader_that_has_missed_a_deletion_does_not_undo_it() {
-    holds_but_not_with(Flaw::RevivesUsers, || {
-        let (mut catalog, at) = (Catalog::default(), |hlc| Version::at(hlc, NodeId(0), 1));
-        catalog.merge(b"ann", at(6), None);
-        catalog.merge(b"ann", at(5), Some(b"on"));
-        catalog.value(b"ann").is_none()
-    });
+    let (mut catalog, at) = (Catalog::default(), |hlc| Version::at(hlc, NodeId(0), 1));
+    catalog.merge(b"ann", at(6), None);
+    catalog.merge(b"ann", at(5), Some(b"on"));
+    assert!(catalog.value(b"ann").is_none());
     for steps in 0..12 {
         let mut shards = Shards::new(2);
         assert_eq!(shards.ask(4, "ACL SETUSER ann on >a"), "+OK");
@@ -320,16 +308,16 @@ fn scripts_reach_all_nodes_and_a_flush_takes_them_everywhere() {
 
 #[test]
 fn a_flush_that_is_heard_of_late_spares_a_later_load() {
-    holds_but_not_with(Flaw::FlushesLaterLoad, || {
-        let mut shards = Shards::new(2);
-        let earlier = load(&mut shards, 4, 1);
-        part(&mut shards, FIRST, SECOND);
-        assert_eq!(ask_slowly(&mut shards, 0, "SCRIPT FLUSH"), "+OK");
-        let later = load(&mut shards, 4, 2);
-        shards.0.heal();
-        shards.0.advance(Millis(3000));
+    let mut shards = Shards::new(2);
+    let earlier = load(&mut shards, 4, 1);
+    part(&mut shards, FIRST, SECOND);
+    assert_eq!(ask_slowly(&mut shards, 0, "SCRIPT FLUSH"), "+OK");
+    let later = load(&mut shards, 4, 2);
+    shards.0.heal();
+    shards.0.advance(Millis(3000));
+    assert!(
         (0..6).all(|node| shards.ask(node, &format!("SCRIPT EXISTS {earlier} {later}")) == ":0 :1")
-    });
+    );
 }
 
 #[test]

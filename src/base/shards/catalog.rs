@@ -1,12 +1,9 @@
 //! The catalog: the users and shared settings of a cluster with several shards, as the first shard has logged them
 //! (S7).
 
-use crate::{
-    probe::{Flaw, flawed},
-    record::{
-        Version,
-        fields::{Body, Fields},
-    },
+use crate::record::{
+    Version,
+    fields::{Body, Fields},
 };
 use std::{collections::BTreeMap, fmt};
 
@@ -54,7 +51,7 @@ impl Catalog {
 
     /// Merges in one of the leader's records, unless the catalog has a later version from an earlier leader.
     pub fn merge(&mut self, key: &[u8], version: Version, value: Option<&[u8]>) {
-        if version > self.version(key) || flawed(Flaw::RevivesUsers) {
+        if version > self.version(key) {
             self.entries.insert(key.into(), CatalogEntry { version, value: value.map(Box::from) });
         }
     }

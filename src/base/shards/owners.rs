@@ -3,7 +3,6 @@
 
 use super::slots::{SlotSet, Slots};
 use crate::{
-    probe::{Flaw, flawed},
     record::fields::{Body, Fields},
     slot::SLOTS_MAX,
 };
@@ -84,7 +83,7 @@ impl Owners {
     pub fn merge(&mut self, other: &Self) -> bool {
         let merged = self.combined(other.0.iter().map(|(end, _)| *end), |slot| {
             let (own, others) = (self.of(slot), other.of(slot));
-            if others.epoch > own.epoch || flawed(Flaw::BelievesLastHint) { others } else { own }
+            if others.epoch > own.epoch { others } else { own }
         });
         std::mem::replace(self, merged) != *self
     }

@@ -10,7 +10,6 @@ use crate::{
     store::ScanCursor,
 };
 use base::{
-    probe::{Flaw, flawed},
     proto::Args,
     shards::{Layout, ShardId, Slots},
     slot::Slot,
@@ -136,11 +135,6 @@ impl Requests {
             Route::Every => self.is_whole_here(at, layout),
             Route::First => layout.me == ShardId::FIRST,
             Route::Slot(slot) if layout.serves(slot.0) => return Verdict::Here(Some(slot)),
-            Route::Slot(slot)
-                if flawed(Flaw::ServesReleased) && layout.holding.has_released(slot.0) =>
-            {
-                return Verdict::Here(Some(slot));
-            }
             Route::Slot(_) => false,
             Route::Split => {
                 let keys = self.called(at).keys_of(self.args(at));
@@ -167,9 +161,7 @@ impl Requests {
 
     fn is_whole_here(&self, at: usize, layout: &Layout) -> bool {
         // A flush would also remove the keys of released slots, which the next owner may still need.
-        let is_held_up = self.may_write(at)
-            && layout.holding.released.is_some()
-            && !flawed(Flaw::FlushesReleased);
+        let is_held_up = self.may_write(at) && layout.holding.released.is_some();
         match &self.context.extent {
             Extent::Cluster => false,
             Extent::Shard => !is_held_up,
@@ -180,9 +172,8 @@ impl Requests {
 
 /// Whether subscribers receive this shard's messages. They don't if it has not joined or was removed. A shard may learn
 /// of that late, but it has no slots then, so the check goes by its slots.
-fn has_audience(Layout { me, holding, plan, .. }: &Layout) -> bool {
+fn has_audience(Layout { me, holding, .. }: &Layout) -> bool {
     let is_released = |run: &Slots| holding.released.as_ref().is_some_and(|of| of.slots == *run);
     *me == ShardId::FIRST
         || holding.owners.runs().any(|(run, owner)| owner.shard == *me && !is_released(&run))
-        || (flawed(Flaw::PublishesWithoutSlots) && plan.get(*me).is_some())
 }

@@ -179,10 +179,6 @@ impl Requests {
                 replies.end(None);
                 Ok(false)
             }
-            Verdict::Elsewhere if flawed(Flaw::PassesRefused) && !tx.may_share => {
-                replies.end(None);
-                Ok(false)
-            }
             Verdict::Elsewhere => Err(Stop::Elsewhere),
             Verdict::Here(slot) => {
                 tx.scope.slot = slot;
@@ -288,7 +284,7 @@ impl Requests {
         if tx.needs_leader {
             return Err(Failure::Stop(Stop::NeedsLeader));
         }
-        if is_changed && !flawed(Flaw::WatchIgnored) {
+        if is_changed {
             reply.null_list();
             return Ok(());
         }

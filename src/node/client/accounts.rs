@@ -25,7 +25,6 @@ use crate::{
     peers::{NO_PEER_MET, Peers},
 };
 use base::{
-    probe::{Flaw, flawed},
     record::{Db, Record, Version},
     shards::Catalog,
     time::{Instant, Millis, Now},
@@ -205,8 +204,7 @@ impl Accounts {
 
     /// Replaces all users of this node with those of `catalog`, and applies them to open connections.
     pub(super) fn follow(&mut self, now: Now, catalog: &Arc<Catalog>, table: &mut Connections) {
-        let joins =
-            self.catalog.replace(Arc::clone(catalog)).is_none() && !flawed(Flaw::KeepsOldLogins);
+        let joins = self.catalog.replace(Arc::clone(catalog)).is_none();
         let listed = catalog.entries.keys().map(|name| &**name).filter(|name| is_user(name));
         let names = self.users.iter().map(|user| user.name()).chain(listed);
         let mut times = BTreeMap::new();

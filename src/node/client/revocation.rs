@@ -39,7 +39,7 @@ pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut
         let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
         is_revoked |= is_held && !is_allowed;
     }
-    if is_revoked && !flawed(Flaw::ServesRevokedUser) && !flawed(Flaw::KeepsOldLogins) {
+    if is_revoked && !flawed(Flaw::ServesRevokedUser) {
         close(link, table);
     }
 }

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::hlc_ms;
 use base::{
-    probe::{Flaw, flawed},
     record::{Db, Version},
     time::Millis,
 };
@@ -105,7 +104,7 @@ impl CatalogWriter<'_> {
     pub(super) fn flush_scripts_of(&mut self, at_ms: u64) {
         for hash in self.scripts.hashes() {
             let loaded_ms = self.scripts.peek(&hash).and_then(|cached| cached.loaded_ms);
-            if loaded_ms.is_some_and(|ms| ms >= at_ms) && !flawed(Flaw::FlushesLaterLoad) {
+            if loaded_ms.is_some_and(|ms| ms >= at_ms) {
                 self.scripts.unshared.insert(hash);
             } else if self.forget(&hash).is_err() {
                 self.scripts.remove(&hash);

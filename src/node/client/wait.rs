@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{LinkId, peers::Peers, replica::group_commit::GroupCommit};
 use base::{
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -231,10 +231,7 @@ impl Waits {
         if local.is_some() && replicas > 0 && !copies.synced {
             return table.reply(caller, |writer| writer.error(NOT_SYNCED));
         }
-        let abroad = copies
-            .strong
-            .routed_replication(caller.0)
-            .filter(|_| !flawed(Flaw::WaitIgnoresRelayed));
+        let abroad = copies.strong.routed_replication(caller.0);
         let local = local.map(|needed| match abroad {
             Some(_) => LocalWait { needed, holds: LocalCondition::Perhaps },
             None => LocalWait::new(needed, wrote, copies),

@@ -9,7 +9,6 @@ use crate::{
     },
 };
 use base::{
-    probe::{Flaw, flawed},
     shards::{Catalog, Layout, ShardId},
     time::Now,
 };
@@ -111,11 +110,9 @@ impl Node {
     /// member whose catalog may be older than this node's.
     pub(crate) fn read_catalog(&mut self, now: Now) {
         let stored = catalog_writer!(self, now).stored_catalog();
-        if let Some(catalog) =
-            stored.filter(|it| self.is_newer(it) || flawed(Flaw::TakesOlderRoster))
-        {
+        if let Some(catalog) = stored.filter(|it| self.is_newer(it)) {
             let accounts = &mut self.clients.accounts;
-            if accounts.catalog().is_none() && !flawed(Flaw::StartsWithOldUsers) {
+            if accounts.catalog().is_none() {
                 accounts.admission.await_first_shard();
             }
             self.follow_catalog(now, &Arc::new(catalog));

@@ -10,7 +10,6 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
-    probe::{Flaw, flawed},
     record::{Db, NodeId},
     shards::{Layout, ShardId},
     time::Now,
@@ -38,8 +37,7 @@ macro_rules! outlook {
             all_are_here: $node
                 .peers
                 .iter()
-                .all(|peer| peer.votes_in_reach() && peer.stream.is_whole())
-                || flawed(Flaw::JoinsWithoutMember),
+                .all(|peer| peer.votes_in_reach() && peer.stream.is_whole()),
             in_reach: $node.peers.in_reach(),
             is_cut_off: !$node.peers.have_quorum(),
             has_busy_member: $node.admin.observer.turn_at() < $node.peers.busy_until,

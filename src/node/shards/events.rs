@@ -14,7 +14,6 @@ use crate::{
 };
 use base::{
     members::MemberAddress,
-    probe::{Flaw, flawed},
     shards::{Phase, Plan, ShardId},
     time::Instant,
 };
@@ -39,7 +38,7 @@ impl Shards {
         // A joining cluster may be a shard already. Use a temporary name, because two links to it under one name would
         // close each other.
         let has_joined = shard_link.state.as_ref().is_some_and(|state| is_of(state, plan, shard));
-        let is_probe = joins(plan, shard) && !has_joined && !flawed(Flaw::NamesItselfEarly);
+        let is_probe = joins(plan, shard) && !has_joined;
         let Some(opened) = shard_link.on_opened(now, link, is_probe, &self.timing) else {
             return self.actions.push_back(Action::Close(link));
         };
@@ -81,9 +80,7 @@ impl Shards {
         let Frame::Shard { origin_id: origin, cluster, shard, plan, address } = hello else {
             return;
         };
-        if !flawed(Flaw::KeepsEarlierLink) {
-            self.close_origin(OriginId(origin), (strong, tables));
-        }
+        self.close_origin(OriginId(origin), (strong, tables));
         if !self.origins.has_room() {
             return self.actions.push_back(Action::Close(link));
         }

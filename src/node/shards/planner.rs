@@ -8,7 +8,6 @@ use super::{
 use crate::admin::problems::size;
 use base::{
     members::Votes,
-    probe::{Flaw, flawed},
     shards::{Phase, Plan, Shard, ShardId},
     time::{Instant, Millis},
 };
@@ -52,22 +51,12 @@ impl Planner<'_> {
                 self.state_of_leader(shard.id)
             };
             if let Some((listed, state)) = next.get_mut(shard.id).zip(state) {
-                if shard.phase == Phase::Joining
-                    || listed.members.is_empty()
-                    || !flawed(Flaw::PlansOldMembers)
-                {
-                    listed.members.clone_from(&state.members);
-                }
+                listed.members.clone_from(&state.members);
                 listed.token = state.role.token;
             }
             match shard.phase {
-                Phase::Joining
-                    if state.is_some_and(|state| state.role.lacks_users)
-                        && !flawed(Flaw::JoinsWithoutUsers) => {}
-                Phase::Joining
-                    if state
-                        .is_some_and(|state| state.keys == 0 || flawed(Flaw::JoinsWithKeys)) =>
-                {
+                Phase::Joining if state.is_some_and(|state| state.role.lacks_users) => {}
+                Phase::Joining if state.is_some_and(|state| state.keys == 0) => {
                     tracing::info!(shard = %shard.id, "a shard has joined, and gets its share of the slots");
                     next.set_phase(shard.id, Phase::Active);
                 }
@@ -219,8 +208,8 @@ impl Planner<'_> {
             let reported =
                 self.shard_links.get(&shard.id).and_then(|shard_link| shard_link.holding.as_ref());
             reported.is_some_and(|(number, holding)| {
-                (*number == plan.number || flawed(Flaw::ForgetsShardEarly))
-                    && (holding.released.is_none() || flawed(Flaw::ForgetsAwaitedShard))
+                *number == plan.number
+                    && holding.released.is_none()
                     && holding.served(shard.id).covers(&plan.targets.slots_of(shard.id))
                     && holding.levels.served(shard.id).covers(&plan.targets.slots_of(shard.id))
             })

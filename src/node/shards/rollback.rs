@@ -13,7 +13,6 @@ use super::{
 };
 use base::{
     members::MemberAddress,
-    probe::{Flaw, flawed},
     shards::{Layout, Owners, Phase, Plan, Shard, ShardId},
     time::Instant,
 };
@@ -91,8 +90,7 @@ impl Shards {
             }
         }
         // Two shards with different plans would move slots back and forth.
-        let passes_on = leads && !flawed(Flaw::KeepsPlanToItself);
-        if has_old_plan && (shard == ShardId::FIRST || passes_on) {
+        if has_old_plan && (shard == ShardId::FIRST || leads) {
             self.remind(now, shard);
         }
     }
@@ -120,7 +118,7 @@ impl Shards {
     ) -> bool {
         self.review.reminder.take_if(|(at, _)| has_layout || *at + REMINDER_LIFE <= now);
         let mut listed = self.review.reminder.iter().flat_map(|(_, plan)| &plan.shards);
-        listed.any(|shard| shard.members.contains(own)) && !flawed(Flaw::IgnoresReminders)
+        listed.any(|shard| shard.members.contains(own))
     }
 
     /// Handles SHARDS RECOVER at the leader.
@@ -145,7 +143,7 @@ impl Shards {
                 return self.as_reminded(own).filter(|_| accepted == Some(Rollback::Forgotten));
             };
             let comparison = self.comparison(now, layout);
-            let orphans = comparison.with_orphans().filter(|_| !flawed(Flaw::HidesOrphans));
+            let orphans = comparison.with_orphans();
             has_orphans = Some(orphans.is_some());
             match certainty {
                 Certainty::Verified if comparison.is_behind() => {

@@ -2,10 +2,7 @@
 //! been rolled back, no node knows a later owner of a slot than the shard that serves it, or a later plan than the
 //! first shard.
 
-use base::{
-    probe::{Flaw, flawed},
-    shards::{Holding, Layout, Owner, Owners, Plan, ShardId, SlotSet, Slots},
-};
+use base::shards::{Holding, Layout, Owner, Owners, Plan, ShardId, SlotSet, Slots};
 use std::collections::BTreeMap;
 
 #[derive(Debug)]
@@ -64,7 +61,7 @@ impl Comparison<'_> {
         let has_old_slots = self.overtaken(DatabaseGroup::Strong).iter().any(is_served)
             || !self.overtaken(DatabaseGroup::Levels).is_empty();
         let has_old_plan = *me == ShardId::FIRST && plan.number < self.plan.number;
-        (has_old_slots || has_old_plan) && !flawed(Flaw::IgnoresLaterOwners)
+        has_old_slots || has_old_plan
     }
 
     /// Returns the layout without the slots that other shards have come to own. Returns `None` while another shard may
@@ -77,7 +74,7 @@ impl Comparison<'_> {
                 group.set(&mut next.holding, &slots, later);
                 let is_silent = self.plan.get(later.shard).is_some()
                     && !self.reported.contains_key(&later.shard);
-                if later.shard == next.me || is_silent || flawed(Flaw::DropsUnclaimed) {
+                if later.shard == next.me || is_silent {
                     continue;
                 }
                 // This shard has the only remaining keys of these slots.

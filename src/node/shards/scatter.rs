@@ -243,7 +243,6 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
-                _ if flawed(Flaw::PassesRefused) && reply.is_empty() => {}
                 (Item::SplitRequest(split), Some(share)) => split.on_reply(share, reply),
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }

@@ -204,7 +204,7 @@ impl ShardLink {
         if self.search.listed == members {
             return;
         }
-        if self.search.has_tried_all() && !flawed(Flaw::KeepsStaleDial) {
+        if self.search.has_tried_all() {
             self.search.start_over();
             if self.link().is_none() {
                 self.dialer.retry_at(now);

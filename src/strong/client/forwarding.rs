@@ -248,9 +248,7 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(layout) = tables.sharded().filter(|_| !flawed(Flaw::SplitsPastFence)) else {
-        return false;
-    };
+    let Some(layout) = tables.sharded() else { return false };
     match requests.route(*first, tables.slots()) {
         Route::Every => true,
         Route::Split => {

@@ -294,9 +294,7 @@ impl Session {
     #[inline(always)]
     pub(crate) fn push(&mut self, now: Instant, request: &Submission<'_>) -> usize {
         let class = request.class();
-        let is_open = self.batches.len() > 1
-            || matches!(self.attempt, Attempt::Waiting)
-            || flawed(Flaw::JoinsAttempt);
+        let is_open = self.batches.len() > 1 || matches!(self.attempt, Attempt::Waiting);
         let joined =
             self.batches.back().filter(|_| is_open).and_then(|last| last.joined(class, request));
         if let Some(last) = self.batches.back_mut().and_then(|last| last.places.back_mut()) {

@@ -665,8 +665,7 @@ impl Engine {
 
     /// Records that a disaster recovery start is about to elect a leader.
     pub fn handle_disaster_recovery(&mut self, all_have_what_was_synced: bool) {
-        let is_whole = all_have_what_was_synced || flawed(Flaw::ServesUnsure);
-        self.shard.synced_in = is_whole.then(|| self.log.raft.term());
+        self.shard.synced_in = all_have_what_was_synced.then(|| self.log.raft.term());
     }
 }
 

@@ -439,13 +439,13 @@ impl Engine {
     fn return_replies(&mut self, path: ReplyPath, replies: Replies, only_saw: Option<Version>) {
         let Some(leader) = &mut self.leader else { return };
         let at = self.log.next_position();
-        let mut confirm = |is_skipped| if is_skipped { Round(0) } else { self.log.raft.confirm() };
         match path {
             ReplyPath::Client(client) => {
                 let session = self.sessions.open(client);
                 session.replies = replies;
                 session.on_leader_replied(only_saw.map_or(Attempt::Logged(at), |saw| {
-                    let round = confirm(planted(Mutant::LeaderUnconfirmed));
+                    let is_skipped = planted(Mutant::LeaderUnconfirmed);
+                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm() };
                     Attempt::Confirming(Confirmation { term: at.term, round, saw })
                 }));
                 self.sessions.update(client);
@@ -462,7 +462,7 @@ impl Engine {
             }
             ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
-                    Due::Confirmed(confirm(flawed(Flaw::RelaysUnconfirmed)), saw)
+                    Due::Confirmed(self.log.raft.confirm(), saw)
                 });
                 leader.origins.respond(due, origin, number, Response::Replies(replies));
                 if last_write.is_some() {

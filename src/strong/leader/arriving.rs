@@ -63,7 +63,7 @@ impl Arrival {
         Self {
             origin,
             attempt,
-            uncleared: if flawed(Flaw::ImportsOverLeftovers) { 0..0 } else { slots.clone() },
+            uncleared: slots.clone(),
             slots,
             epoch,
             is_released,
@@ -99,17 +99,16 @@ impl Arrival {
             return Some(Progress::Refused(Obstacle::Disturbed));
         };
         let known = || layout.holding.owners.within(&self.slots).map(|(_, owner)| owner);
-        if known().any(|owner| owner.epoch >= self.epoch) && !flawed(Flaw::ImportsOverOwned) {
+        if known().any(|owner| owner.epoch >= self.epoch) {
             return Some(Progress::Owned);
         }
         // The slots may come back before this shard has learned that they had arrived at the other shard.
         let is_own = known().any(|owner| owner.shard == layout.me && owner.epoch < self.epoch);
-        let is_flushed = tables.rearranged() != self.rearranged && !flawed(Flaw::ImportsOverFlush);
-        if (is_own && !flawed(Flaw::ImportsOverReleased)) || is_flushed {
+        let is_flushed = tables.rearranged() != self.rearranged;
+        if is_own || is_flushed {
             return Some(Progress::Refused(Obstacle::Disturbed));
         }
         let adds = self.waiting.front().is_some_and(|next| size_of_step(&next.step) > 0);
-        let is_full = is_full && !flawed(Flaw::ImportsWhenFull);
         (is_full && adds && !self.is_released).then_some(Progress::Refused(Obstacle::Full))
     }
 
@@ -184,7 +183,6 @@ impl Arrival {
     /// Tells the previous owner about progress once that is committed, or about a refusal at once.
     pub(super) fn report(&self, progress: Progress, log: &RaftLog, origins: &mut Origins) {
         let due = match progress {
-            Progress::Owned if flawed(Flaw::SaysOwnedEarly) => Due::Now,
             Progress::Owned | Progress::Taken(_) => Due::all_committed(log),
             Progress::Refused(_) => Due::Now,
         };

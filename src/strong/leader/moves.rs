@@ -12,7 +12,6 @@ use crate::{
     turn::Turn,
 };
 use base::{
-    probe::{Flaw, flawed},
     shards::Slots,
     time::{Earliest, Instant},
 };
@@ -152,7 +151,7 @@ impl Moves {
             let is_own =
                 turn.tables.layout().is_none_or(|own| own.holding.owners.of(slot).shard == own.me);
             let is_arriving = self.arrivals.iter().any(|arrival| arrival.slots.contains(&slot));
-            let is_kept = is_own || (is_arriving && !flawed(Flaw::ClearsArriving));
+            let is_kept = is_own || is_arriving;
             if !is_kept && !log.change_silently(turn, |tx| tx.clear_slot(slot, &mut budget)) {
                 self.throttle.on_cleared(now);
                 break;

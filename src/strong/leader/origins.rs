@@ -9,10 +9,7 @@ use crate::{
     request_id::{OriginId, RequestId},
     shard::{logged_replies::LoggedReplies, transfer::Progress},
 };
-use base::{
-    probe::{Flaw, flawed},
-    record::Version,
-};
+use base::record::Version;
 use data::{
     command::Spec,
     tx::{Replies, Requests},
@@ -101,8 +98,7 @@ impl Origins {
     /// other leader can commit those requests then.
     pub(crate) fn answer_inquiries(&mut self, log: &RaftLog, logged: &LoggedReplies) {
         for Inquiry { origin, number, since } in std::mem::take(&mut self.inquiries) {
-            let due =
-                if flawed(Flaw::AnswersInquiryEarly) { Due::Now } else { Due::all_committed(log) };
+            let due = Due::all_committed(log);
             let replies = logged.find(RequestId::of_origin(origin, number), since);
             self.respond(due, origin, number, replies.map_or(Response::Unknown, Response::Replies));
         }

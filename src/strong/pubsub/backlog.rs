@@ -8,7 +8,6 @@
 //! ```
 
 use base::{
-    probe::{Flaw, flawed},
     record::fields::{Body, Fields},
     shards::{ShardId, Slots},
     time::{Instant, Millis},
@@ -120,8 +119,6 @@ impl Backlog {
     /// snapshot the entries are not available, and the backlog starts empty.
     pub(crate) fn follow(&mut self, now: Instant, raft: &Raft, committed: Index) {
         self.trim(now);
-        let is_hasty = flawed(Flaw::FeedsUncommitted) && raft.leads().is_some();
-        let committed = if is_hasty { raft.last().index } else { committed };
         while self.last != committed {
             let next = self.last.next();
             match raft.entry(next).filter(|_| next <= committed).map(|entry| &entry.payload) {

@@ -81,8 +81,7 @@ impl Address {
     /// the same incarnation and number.
     pub fn name_of(self, incarnation: u64, number: u64) -> Vec<u8> {
         let mut name = Vec::new();
-        let serial = if flawed(Flaw::TakesEarlierPlaces) { (0, 0) } else { (incarnation, number) };
-        Body::of(&mut name).u64(self.to_bits()).pair(serial);
+        Body::of(&mut name).u64(self.to_bits()).pair((incarnation, number));
         name
     }
 }

@@ -1,10 +1,6 @@
 //! Decides which changes in a log invalidate client caches, as far as that depends on shards.
 
-use base::{
-    probe::{Flaw, flawed},
-    shards::Layout,
-    slot::Slot,
-};
+use base::{shards::Layout, slot::Slot};
 use data::store::strong::Change;
 
 /// The last shard state among the changes seen, provided that no changes were skipped since.
@@ -29,6 +25,5 @@ impl Served {
 /// Whether a shard state invalidates all cached keys. Released slots change at their next owner from then on, and an
 /// empty cluster that joins starts to serve the keys of all shards.
 fn outdates_caches(layout: &Layout) -> bool {
-    (layout.holding.released.is_some() && !flawed(Flaw::CachesReleased))
-        || (layout.is_joining() && !flawed(Flaw::CachesEmptyCluster))
+    layout.holding.released.is_some() || layout.is_joining()
 }

@@ -7,7 +7,6 @@ use super::{
     served::Served,
 };
 use crate::request_id::OriginId;
-use base::probe::{Flaw, flawed};
 use data::{
     messages::{Listening, Reader},
     store::strong::{Change, StrongDb},
@@ -72,9 +71,7 @@ impl Tracked {
         match interest {
             Interest::Forget(serial, keys) => {
                 // The origin node may not know yet that a script has read one of these keys again.
-                let is_informed = |registration: &Registration| {
-                    registration.read_at <= serial || flawed(Flaw::ForgetsScriptReads)
-                };
+                let is_informed = |registration: &Registration| registration.read_at <= serial;
                 if self.registrations.get(&origin).is_some_and(is_informed) {
                     keys.iter().for_each(|key| self.retain(key, |(other, _)| other != origin));
                 }

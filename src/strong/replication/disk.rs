@@ -11,7 +11,7 @@ use crate::{
     upgrade::Import,
 };
 use base::{
-    probe::{Flaw, Hook, flawed, reached},
+    probe::{Hook, reached},
     record::Version,
     rng::Rng,
     time::Instant,
@@ -163,7 +163,7 @@ impl Disk {
             has_layout |= cluster.is_some_and(|cluster| changes_layout(record, cluster));
             Entry::encode_strong(out, |out| Part::encode_record(record, out));
         });
-        must_sync || (has_layout && !flawed(Flaw::LayoutNotSynced))
+        must_sync || has_layout
     }
 
     pub(crate) fn on_written(&mut self, now: Instant, log: &mut RaftLog, rng: &mut Rng) {

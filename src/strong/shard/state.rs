@@ -71,7 +71,7 @@ impl Shard {
     pub(crate) fn shortage_for(&self, is_relayed: bool) -> Option<&'static str> {
         self.shortage.filter(|_| match is_relayed {
             true => !flawed(Flaw::HostsWhenFull),
-            false => self.is_one_of_several() && !flawed(Flaw::LeadsWhenFull),
+            false => self.is_one_of_several(),
         })
     }
 
@@ -120,9 +120,7 @@ impl Shard {
         }
         let newer = tables.logged_layout().filter(|(version, _)| {
             // A follower's tables contain only committed changes, also while they load a snapshot.
-            let is_committed = *version <= log.committed_version()
-                || !log.is_whole()
-                || flawed(Flaw::TellsUncommittedOwners);
+            let is_committed = *version <= log.committed_version() || !log.is_whole();
             is_committed && self.committed.as_ref().is_none_or(|(known, _)| known != version)
         });
         if newer.is_some() {
@@ -133,7 +131,7 @@ impl Shard {
             // This node is about to take part in the election that makes the versions jump.
             _ if log.raft.promise().mark == Mark::Accepted => true,
             Some(committed) => has_jumped_since(committed, log),
-            None => layout.is_sharded() && !flawed(Flaw::WritesWhileJoining),
+            None => layout.is_sharded(),
         });
         self.was_unverified = Self::is_unverified(log, tables);
         self.is_held = self.was_unverified || is_awaited || self.is_forgotten;

@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Change, StrongDb, Tables, Watch};
 use base::{
-    probe::{Flaw, plant_flaw},
     record::{Db, Record, Version},
     rng::Rng,
 };
@@ -160,8 +159,6 @@ fn images_are_exact() -> bool {
 #[test]
 fn an_image_is_the_tables_at_one_moment() {
     assert!(images_are_exact());
-    plant_flaw(Some(Flaw::FuzzyImage));
-    assert!(!images_are_exact());
 }
 
 #[test]

@@ -5,10 +5,7 @@ use crate::store::{
     PageCursor,
     strong::{Change, StrongDb},
 };
-use base::{
-    probe::{Flaw, flawed},
-    shards::SlotSet,
-};
+use base::shards::SlotSet;
 
 /// A flush deletes key by key if the database has at most this many bytes per slot. The undo of a real flush would keep
 /// the tables of all slots, which take ten times as much memory.
@@ -19,10 +16,8 @@ const DELETION_SIZE: usize = 32;
 impl Tx<'_> {
     pub(crate) fn flush(&mut self, db: StrongDb) {
         match self.scope.asked.zip(self.tables.layout()) {
-            Some((asked, layout)) if !flawed(Flaw::FlushesUnasked) => {
-                self.flush_share(db, asked, &layout.served().without(asked))
-            }
-            _ => self.flush_whole(db),
+            Some((asked, layout)) => self.flush_share(db, asked, &layout.served().without(asked)),
+            None => self.flush_whole(db),
         }
     }
 

@@ -19,7 +19,6 @@ use crate::{
 use base::{
     buffer::Shared,
     limits::RequestLimits,
-    probe::{Flaw, flawed},
     record::{Db, Record, Version},
     rng::Rng,
     time::{Clock, Deadline},
@@ -562,7 +561,7 @@ impl<'a> Tx<'a> {
     /// Handles a key that has expired. The leader logs a deletion, so that no member shows the key afterwards (L9).
     #[cold]
     fn expire(&mut self, key: Key<'_>) -> Place {
-        if self.mode != Mode::Copy && !flawed(Flaw::ExpiresUnlogged) {
+        if self.mode != Mode::Copy {
             self.expired += u64::from(self.leads());
             self.remove(key);
             self.expiries.extend(self.events.is_on().then_some(self.saw));

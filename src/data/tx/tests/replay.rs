@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    assert_caught, contents,
+    contents,
     drawing::{Drawing, script},
     eval,
     host::{Ask, Host, LEADER, Ran, store},
@@ -16,7 +16,6 @@ use crate::{
     tx::{Mode, Options, Replies, Requests, Stop, Tx, parse_reply},
 };
 use base::{
-    probe::Flaw,
     proto::{Stored, Style},
     rng::Rng,
 };
@@ -158,7 +157,7 @@ fn an_image_beside_requests_is_the_tables_at_its_beginning() {
         host.tables.check();
         Vec::from_iter(shown) == expected.rows
     };
-    assert_caught(Flaw::FuzzyImage, || (0..30).all(is_exact));
+    assert!((0..30).all(is_exact));
 }
 
 #[test]

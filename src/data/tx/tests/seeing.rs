@@ -91,7 +91,6 @@ fn a_follower_leaves_an_expired_key_to_the_leader() {
         ran.stop == Stop::NeedsLeader && ran.reply.is_empty() && ran.changes.is_empty()
     };
     assert!(reads_of_old().iter().all(is_left));
-    assert_caught(Flaw::ExpiresUnlogged, || reads_of_old().iter().any(is_left));
 }
 
 #[test]
@@ -114,7 +113,7 @@ fn a_key_that_was_found_expired_is_absent_by_a_slower_clock_too() {
             && ran.expired == 1
             && Change::all(&ran.changes).eq([Some(delete)])
     };
-    assert_caught(Flaw::ExpiresUnlogged, || reads_of_old().iter().all(stays_absent));
+    assert!(reads_of_old().iter().all(stays_absent));
     // A script's error can reveal what it has seen, so the expiry must survive the script's undo.
     let fails = "redis.call('DEL', 'other') error(tostring(redis.call('GET', 'old')))";
     assert!(stays_absent(&eval(fails)));

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 
 use super::{
-    assert_caught, eval,
+    eval,
     host::{Ask, Host},
     multi, one, words,
 };
 use crate::{acl::User, tx::Watched};
-use base::probe::Flaw;
 
 fn takes_effect(host: &mut Host, watched: Watched) -> bool {
     let ran = host.lead(&Ask::Multi(vec![watched], vec![words("SET done 1")]));
@@ -52,7 +51,7 @@ fn a_change_of_a_watched_key_stops_the_transaction() {
         of_a.map(|lines| ("a", lines)).into_iter().chain(of_absent.map(|lines| ("z", lines)));
     for (key, between) in cases.chain([("brief", "GET a")]) {
         for slots in [1, 1024] {
-            assert_caught(Flaw::WatchIgnored, || !survives(slots, key, between));
+            assert!(!survives(slots, key, between));
         }
     }
 }

@@ -14,7 +14,6 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
     shards::{Owners, ShardId},
     slot::Slot,
     time::{Instant, Now},
@@ -115,7 +114,6 @@ impl Trackers {
         table: &mut Connections,
     ) {
         let mut unsure = BTreeSet::from_iter(strong.events_mut().take_relayed());
-        unsure.retain(|_| !flawed(Flaw::TrustsRelayedReads));
         for LostInvalidations { clients, prefixes_after } in
             caches.hand_out(|notice| self.on_notice(notice, strong, table))
         {

@@ -1,10 +1,7 @@
 //! The digests of moving slots that the members of a shard have sent to their leader.
 
 use super::context::LevelsContext;
-use base::{
-    probe::{Flaw, flawed},
-    record::NodeId,
-};
+use base::record::NodeId;
 use std::collections::BTreeMap;
 
 /// The last digest that each member has sent in this attempt.
@@ -22,6 +19,6 @@ impl MemberDigests {
 
     pub(super) fn are_all(&self, context: &LevelsContext<'_>, digest: u128) -> bool {
         let has = |member| self.0.get(&member) == Some(&digest);
-        context.members.ids().all(has) || flawed(Flaw::MovesWithoutAll)
+        context.members.ids().all(has)
     }
 }

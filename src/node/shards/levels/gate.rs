@@ -1,9 +1,6 @@
 //! Which slots of databases 1 and 2 this node serves (S8).
 
-use base::{
-    probe::{Flaw, flawed},
-    shards::{Layout, Levels, ShardId, SlotSet},
-};
+use base::shards::{Layout, Levels, ShardId, SlotSet};
 use std::sync::Arc;
 
 #[derive(Clone, Debug, Default, Hash)]
@@ -27,10 +24,7 @@ impl Gate {
     }
 
     pub(super) fn serves(&self, slot: u32) -> bool {
-        self.own().is_some_and(|(me, levels)| {
-            levels.serves(me, slot)
-                || (flawed(Flaw::ServesFrozen) && levels.owners.of(slot).shard == me)
-        })
+        self.own().is_some_and(|(me, levels)| levels.serves(me, slot))
     }
 
     pub(super) fn served(&self) -> SlotSet {

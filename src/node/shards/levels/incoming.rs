@@ -8,13 +8,7 @@ use super::{
     message::{Answer, Progress, Value},
     walk::{Walk, digest_of},
 };
-use base::{
-    probe::{Flaw, flawed},
-    record::fields::Fields,
-    shards::Move,
-    slot::Slot,
-    time::Instant,
-};
+use base::{record::fields::Fields, shards::Move, slot::Slot, time::Instant};
 use log::Batch;
 use net::encoding::{Encoding, Plain};
 use strong::{Obstacle, OriginId};
@@ -98,17 +92,12 @@ impl IncomingMove {
     /// Advances the attempt. The move must be committed and still open.
     pub(super) fn run(&mut self, context: &mut LevelsContext<'_>, shown: &MemberDigests) {
         match &mut self.state {
-            ReceiveState::Clearing(_) if flawed(Flaw::KeepsLeftovers) => {
-                self.state = ReceiveState::Writing
-            }
             ReceiveState::Clearing(walk) => {
                 if !context.is_busy && walk.clear(&mut context.ctx, |_| true) {
                     self.state = ReceiveState::Writing;
                 }
             }
-            ReceiveState::Checking
-                if shown.are_all(context, self.digest) || flawed(Flaw::TakesUnchecked) =>
-            {
+            ReceiveState::Checking if shown.are_all(context, self.digest) => {
                 self.end(context, Progress::Ready);
             }
             ReceiveState::Checking | ReceiveState::Ended | ReceiveState::Writing => {}

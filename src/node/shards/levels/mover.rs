@@ -13,7 +13,6 @@ use super::{
     walk::{LEVELS, Walk},
 };
 use base::{
-    probe::{Flaw, flawed},
     record::Version,
     shards::{Layout, Levels, Move, Owner, ShardId, Slots},
     slot::Slot,
@@ -158,9 +157,7 @@ impl Mover {
 
     fn watch_flushes(&mut self, context: &LevelsContext<'_>) {
         let last = LEVELS.map(|db| context.ctx.replica.store.flushed(db));
-        if self.flushed.0.replace(last).is_some_and(|before| before != last)
-            && !flawed(Flaw::MovesBehindFlush)
-        {
+        if self.flushed.0.replace(last).is_some_and(|before| before != last) {
             self.flushed.1 = context.ctx.now.mono + Millis(context.shards.timing.request.0 / 2);
         }
     }
@@ -168,7 +165,7 @@ impl Mover {
     /// Whether a flush has happened since the attempt started. A member accepts flushes until it knows that the move is
     /// committed.
     fn is_flushed(&self, context: &LevelsContext<'_>) -> bool {
-        context.ctx.now.mono < self.flushed.1 && !flawed(Flaw::FlushesMoving)
+        context.ctx.now.mono < self.flushed.1
     }
 
     fn begin(&mut self, attempt: Attempt) {
@@ -255,7 +252,7 @@ impl Mover {
     ) -> Option<Owner> {
         let (kept, is_flushed) = (Owner { shard: me, ..moving.to }, self.is_flushed(context));
         let Some(Attempt::OutgoingMove(outgoing)) = &mut self.attempt else {
-            return Some(if flawed(Flaw::GivesUnready) { moving.to } else { kept });
+            return Some(kept);
         };
         if is_flushed {
             outgoing.on_progress(context.ctx.now.mono, Progress::Refused(Obstacle::Disturbed));
@@ -305,7 +302,7 @@ impl Mover {
             self.sweeps_at = now + context.shards.timing.repair;
             self.leftovers = Walk::new(0..levels.owners.slots());
         }
-        if self.leftovers.slots.is_empty() || layout.is_unused() || flawed(Flaw::KeepsLeftovers) {
+        if self.leftovers.slots.is_empty() || layout.is_unused() {
             return;
         }
         if context.is_busy || context.ctx.peers.refusal().is_some() {

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::{peers::Peer, quorum::inflight::Number};
 use base::{
-    probe::{Flaw, flawed},
     record::NodeId,
     shards::{Move, ShardId},
     time::{Instant, Millis},
@@ -92,9 +91,8 @@ impl MoveParticipant {
 
     /// Whether this node will write no more keys of the moving slots, even after a restart.
     fn has_stopped(&self, context: &mut LevelsContext<'_>) -> bool {
-        let is_written = flawed(Flaw::ForgetsFrozen) || context.strong.write_commit(self.entry);
-        let is_drained =
-            context.quorum.has_ended_before(self.first_task) || flawed(Flaw::TellsUndrained);
+        let is_written = context.strong.write_commit(self.entry);
+        let is_drained = context.quorum.has_ended_before(self.first_task);
         is_written && is_drained && !context.has_long_write
     }
 
@@ -150,7 +148,7 @@ impl MoveParticipant {
         };
         if end.sends_at <= now
             && end.batch.is_none_or(|batch| ctx.replica.group_commit.is_durable(batch))
-            && (end.streams.iter().all(has_arrived) || flawed(Flaw::TellsBeforeStreams))
+            && end.streams.iter().all(has_arrived)
         {
             end.sends_at = now + context.shards.timing.heartbeat;
             let holds = Step::Holds(context.members.me(), *digest);

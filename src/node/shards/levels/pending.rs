@@ -18,7 +18,6 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
     record::{Db, Version},
     shards::ShardId,
     slot::Slot,
@@ -415,8 +414,7 @@ impl PendingRequests {
         };
         let over = self.parts.extract_if(.., |_, sent| {
             if sent.line.is_some() && sent.line != context.shards.line(sent.shard) {
-                let until = may_write(sent).filter(|_| !flawed(Flaw::DoubtsEarly));
-                sent.ends_at = sent.ends_at.min(until.unwrap_or(now));
+                sent.ends_at = sent.ends_at.min(may_write(sent).unwrap_or(now));
             }
             sent.ends_at <= now
         });

@@ -8,7 +8,6 @@ use super::{
 };
 use crate::{capacity, client::local, ctx::Ctx, replica::keyspace::Scan, reply_to::ReplyTo};
 use base::{
-    probe::{Flaw, flawed},
     record::{Db, Version},
     shards::SlotSet,
     slot::Slot,
@@ -60,14 +59,10 @@ impl ServedParts {
         part: Part,
     ) {
         let Part { number, until, clock, tasks } = part;
-        let until =
-            if flawed(Flaw::HostsLate) && until > Instant::ZERO { Instant::FAR } else { until };
-        if !flawed(Flaw::IgnoresClockOfGuest) {
-            _ = context
-                .ctx
-                .replica
-                .witness(context.ctx.now, Version::at(clock, context.members.me(), 0));
-        }
+        _ = context
+            .ctx
+            .replica
+            .witness(context.ctx.now, Version::at(clock, context.members.me(), 0));
         self.last = self.last.wrapping_add(1);
         let mut hosted = ServedPart {
             requester,
@@ -137,10 +132,10 @@ impl ServedPart {
             Task::Count(slots) => count(store, db, among(slots)?),
             Task::Flush(slots) => {
                 // During a move a flush would delete the arriving keys, or some of the leaving ones.
-                (gate.own()?.1.moving.is_none() || flawed(Flaw::FlushesMoving)).then_some(())?;
+                gate.own()?.1.moving.is_none().then_some(())?;
                 let covered = Outcome::Covered(among(slots)?, 0);
                 // Flushing again would delete what was written to the other slots since they were flushed.
-                if !slots.covers(&gate.served()) && !flawed(Flaw::FlushesLevelsTwice) {
+                if !slots.covers(&gate.served()) {
                     return Some(Outcome::Answer(Answer::Error(HAVE_MOVED.into())));
                 }
                 self.flush(context, (db, origin)).map_or(covered, Outcome::Answer)

@@ -13,7 +13,6 @@ use super::{
 use crate::{LinkId, reply_to::ReplyTo};
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
     record::Db,
     shards::{self, Layout, ShardId, SlotSet},
     slot::Slot,
@@ -48,7 +47,7 @@ impl Levels {
     pub(crate) fn is_here(&self, client: LinkId, key: &[u8]) -> bool {
         let Some((_, levels)) = self.gate.own() else { return false };
         self.gate.serves(Slot::of(key, levels.owners.slots()).0)
-            && (!self.pending_requests.has(client) || flawed(Flaw::OvertakesErrands))
+            && !self.pending_requests.has(client)
     }
 
     /// Returns which of the `slots` slots a request on all keys covers. A client that `is_direct` asks each shard
@@ -102,7 +101,7 @@ impl Levels {
 
     /// Records that there are shards, even if this node's log does not show it.
     pub(crate) fn warn(&mut self) {
-        self.gate.is_warned |= self.gate.own().is_none() && !flawed(Flaw::IgnoresShardsOfPeers);
+        self.gate.is_warned |= self.gate.own().is_none();
     }
 
     /// Updates the committed layout, and whether this node may serve by it.

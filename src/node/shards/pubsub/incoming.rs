@@ -119,7 +119,7 @@ impl IncomingStreams {
 
     /// Whether a stream needs the link to this shard.
     pub(in crate::shards) fn needs(&self, shard: ShardId) -> bool {
-        self.all.contains_key(&shard) && !flawed(Flaw::DropsLastMessages)
+        self.all.contains_key(&shard)
     }
 
     /// Handles gaining or losing the link to the leader of a shard.
@@ -149,7 +149,7 @@ impl IncomingStreams {
         // Subscriptions have taken effect without this leader, which may have built the chunk before it knew of them.
         let is_left_out =
             self.merge.confirmed > self.merge.confirmed_by_leader(shard).max(stream.began_with);
-        stream.needs_restart |= is_left_out && after < last && !flawed(Flaw::TakesEarlyPortions);
+        stream.needs_restart |= is_left_out && after < last;
         if stream.needs_restart {
             return;
         }
@@ -184,7 +184,7 @@ impl IncomingStreams {
         let (from, last) = succession.from;
         let is_known =
             self.removed.covers(from, last) || from == self.me || self.all.contains_key(&from);
-        if !is_known && self.number > Some(0) && !flawed(Flaw::SkipsUnknownOwner) {
+        if !is_known && self.number > Some(0) {
             self.merge.add(self.me, Index(0));
             self.merge.add(from, self.removed.received(from));
             self.all.insert(from, IncomingStream::default());
@@ -258,9 +258,9 @@ impl IncomingStreams {
                 // recorded.
                 let is_cut_short =
                     stream.ends_at.is_some_and(|end| self.merge.confirmed_by_leader(*shard) < end);
-                self.merge.has_gap |= is_cut_short && !flawed(Flaw::DropsLastMessages);
+                self.merge.has_gap |= is_cut_short;
                 self.outage.lost.push(*shard);
-                let is_alive = stream.is_alive(now, timing) && !flawed(Flaw::StaysCutOff);
+                let is_alive = stream.is_alive(now, timing);
                 self.outage.alive = self.outage.alive.or_else(|| is_alive.then_some(*shard));
             }
             if is_unconfirmed || stream.lost_since.is_some() || stream.ends_at.is_some() {
@@ -315,7 +315,7 @@ impl IncomingStreams {
             let received = self.merge.received(*shard);
             let ends =
                 (is_complete || self.outage.lost.contains(shard)) && self.merge.remove(*shard);
-            self.merge.has_gap |= ends && !is_complete && !flawed(Flaw::DropsLastMessages);
+            self.merge.has_gap |= ends && !is_complete;
             self.removed.ended.extend(ends.then_some((*shard, received)));
             !ends
         });
@@ -342,8 +342,7 @@ impl RemovedShards {
 
     /// Returns the last entry whose messages were received from a shard that currently has no stream.
     fn received(&self, shard: ShardId) -> Index {
-        let ended = self.ended.get(&shard).filter(|_| !flawed(Flaw::ListensAgainFromStart));
-        ended.copied().unwrap_or_default()
+        self.ended.get(&shard).copied().unwrap_or_default()
     }
 }
 
@@ -384,10 +383,7 @@ impl IncomingStream {
         let group = Millis(timing.request.0 / 2);
         if has_passed(self.lost_since, lost_timeout(timing)) {
             Responsiveness::Lost
-        } else if has_passed(self.lost_since, group)
-            || has_passed(self.unconfirmed_since, group)
-            || flawed(Flaw::ConfirmsByOwnLog)
-        {
+        } else if has_passed(self.lost_since, group) || has_passed(self.unconfirmed_since, group) {
             Responsiveness::Slow
         } else {
             Responsiveness::Prompt
@@ -439,17 +435,11 @@ mod tests {
 
     #[test]
     fn a_shard_that_is_listed_again_is_asked_only_for_what_is_new() {
-        for (flaw, since) in [(None, 7), (Some(Flaw::ListensAgainFromStart), 0)] {
-            base::probe::plant_flaw(flaw);
-            let mut counts = Subscriptions::default();
-            let mut incoming = after_an_end(&mut counts);
-            incoming.listed.insert(OTHER);
-            incoming.follow_list(&ShardLinks::default(), &mut counts);
-            assert_eq!(
-                (incoming.needs(OTHER), incoming.merge.received(OTHER)),
-                (true, Index(since))
-            );
-        }
+        let mut counts = Subscriptions::default();
+        let mut incoming = after_an_end(&mut counts);
+        incoming.listed.insert(OTHER);
+        incoming.follow_list(&ShardLinks::default(), &mut counts);
+        assert_eq!((incoming.needs(OTHER), incoming.merge.received(OTHER)), (true, Index(7)));
     }
 
     #[test]

@@ -10,10 +10,7 @@
 //! to, so a new subscriber would get those messages with holes. If they wait for a previous owner, and that owner's log
 //! waits for the confirmation, that log proceeds without it. So no two logs wait for each other.
 
-use base::{
-    probe::{Flaw, flawed},
-    shards::ShardId,
-};
+use base::shards::ShardId;
 use data::messages::{Listening, Message};
 use raft::Index;
 use std::collections::{BTreeMap, VecDeque};
@@ -167,9 +164,7 @@ impl Merge {
         Succession { from, at }: Succession,
     ) {
         self.on_reached(shard, Index(at.0.saturating_sub(1)));
-        if !flawed(Flaw::OvertakesLastOwner) {
-            self.push(shard, Item::After(from.0, from.1));
-        }
+        self.push(shard, Item::After(from.0, from.1));
     }
 
     pub(crate) fn on_confirmed(&mut self, shard: ShardId, number: u64) {
@@ -233,11 +228,7 @@ impl Merge {
         }
         let is_left_out =
             |of: &ShardQueue| of.responsiveness != Responsiveness::Prompt && of.items.is_empty();
-        let is_ready = |of: &ShardQueue, number| {
-            of.has_delivered_up_to(number)
-                || is_left_out(of)
-                || (of.confirmed_by_leader >= number && flawed(Flaw::ConfirmsBeforeEarlier))
-        };
+        let is_ready = |of: &ShardQueue, number| of.has_delivered_up_to(number) || is_left_out(of);
         self.confirmed =
             open.filter(|number| self.queues.values().all(|of| is_ready(of, *number)))?;
         Some(Delivery::Confirm(self.confirmed))
@@ -268,7 +259,6 @@ impl Merge {
             }),
             Item::Confirmed(number) => {
                 open.is_none_or(|open| *number < open || self.is_awaited(shard, open))
-                    || flawed(Flaw::PassesUnconfirmed)
             }
             Item::Messages(_) | Item::Reached(_) => true,
         })
@@ -358,8 +348,6 @@ mod tests {
     #[test]
     fn a_subscription_waits_for_earlier_messages_that_wait_for_their_last_owner() {
         assert_eq!(around_a_slow_last_owner(), b" 12!4");
-        base::probe::plant_flaw(Some(Flaw::ConfirmsBeforeEarlier));
-        assert_eq!(around_a_slow_last_owner(), b"! 124");
     }
 
     #[test]

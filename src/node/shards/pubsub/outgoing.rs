@@ -4,11 +4,7 @@
 
 use super::message::{Chunk, PubSubResponse};
 use crate::shards::{message::Answer, origins::Origins};
-use base::{
-    limits::Timing,
-    probe::{Flaw, flawed},
-    time::Instant,
-};
+use base::{limits::Timing, time::Instant};
 use data::{
     messages::{Message, Place, Topic, Topics},
     store::strong::Change,
@@ -176,7 +172,7 @@ impl Listener {
     ) -> bool {
         let (backlog, counts) = (strong.backlog(), strong.subscriptions().of_origin(origin));
         while has_room(origin, origins) {
-            let has_gap = self.read < backlog.known_after && !flawed(Flaw::HidesFeedGap);
+            let has_gap = self.read < backlog.known_after;
             if has_gap {
                 (self.read, self.sent) = (backlog.known_after, backlog.known_after);
             }
@@ -186,7 +182,7 @@ impl Listener {
             self.read = backlog.read((self.read, end), CHUNK_SIZE_MAX, |note| {
                 let is_wanted = |message| {
                     counts.is_some_and(|counts| covers(counts, message))
-                        || (covers(&self.unsubscribed, message) && !flawed(Flaw::UnsubscribesEarly))
+                        || covers(&self.unsubscribed, message)
                 };
                 if Message::decode(note).is_none_or(is_wanted)
                     && Place::of_note(note).is_none_or(|place| OriginId(place.origin) == origin)

@@ -71,9 +71,7 @@ impl Caches {
     /// Handles gaining or losing the link to the leader of a shard.
     pub(in crate::shards) fn on_reach(&mut self, shard: ShardId, is_in_reach: bool) {
         let lost = self.sources.remove(&shard).filter(|lost| lost.state == TrackingState::Tracking);
-        if let Some(TrackedShard { clients, .. }) =
-            lost.filter(|_| !flawed(Flaw::CachesOverFailover))
-        {
+        if let Some(TrackedShard { clients, .. }) = lost {
             self.losses.push(LostInvalidations { clients, prefixes_after: 0 });
         }
         if is_in_reach {
@@ -124,7 +122,7 @@ impl Caches {
                         // Another connection may have read a key that has changed in the meantime.
                         let prefixes_after = std::mem::replace(confirmed, number);
                         let lost = LostInvalidations { clients: BTreeSet::new(), prefixes_after };
-                        self.losses.extend((!flawed(Flaw::TrustsLatePrefixes)).then_some(lost));
+                        self.losses.push(lost);
                     }
                     (Notice::Changed { key, is_listed: true, .. }, Some(source)) => {
                         source.changed.push(key.into());

@@ -23,7 +23,7 @@ use crate::store::{
     },
 };
 use base::{
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Mutant, planted},
     record::{Db, Encoded, Record, VALUE_SIZE_MAX, Version},
     shards::{Layout, Slots},
 };
@@ -208,7 +208,7 @@ impl Tables {
     /// Offers a record that is about to change to the open snapshots, which save it if they still need it.
     #[inline(always)]
     pub(super) fn show_to_snapshots(&mut self, db: StrongDb, key: Key<'_>, found: Found) {
-        if !self.snapshots.is_empty() && !flawed(Flaw::FuzzyImage) {
+        if !self.snapshots.is_empty() {
             let slab_key = self.bindings[db.index()].slab_key;
             let database = &self.databases[slab_key];
             self.snapshots.iter_mut().for_each(|(_, snapshot)| {
@@ -316,9 +316,7 @@ impl Tables {
             self.bindings
                 .iter()
                 .for_each(|binding| self.databases[binding.slab_key].void_cursors(slot));
-            if !flawed(Flaw::WatchesOverMoves) {
-                self.deletions.record_arrival(slot, version, self.slots);
-            }
+            self.deletions.record_arrival(slot, version, self.slots);
         }
         let old = self.layout.replace((version, Arc::new(layout)));
         if self.keeps_undo {

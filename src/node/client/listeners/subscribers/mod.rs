@@ -466,9 +466,7 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         self.close_all(now, counts, table);
-        if !flawed(Flaw::ConfirmsBehindGap) {
-            self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
-        }
+        self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
     }
 
     /// Closes the clients for whose subscriptions `reason` returns an error. Checks all clients if `looks_at_all` is
