@@ -13,7 +13,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use base::probe::{Flaw, Hook, Mutant};
+use base::probe::{Hook, Mutant};
 
 use crate::{
     case::{Case, Fault, FaultClass, FaultKind, Size},
@@ -87,7 +87,6 @@ pub struct Batch<'a> {
     pub keep_going: bool,
     /// The bug to plant.
     pub mutant: Option<Mutant>,
-    pub flaw: Option<Flaw>,
 }
 
 #[derive(Clone, Debug)]
@@ -166,14 +165,6 @@ pub fn plant(mutant: Option<Mutant>) {
     assert!(mutant.is_none(), "planted bugs need the feature `mutants`");
 }
 
-/// Plants a flaw (a bug that the kill table leaves out) for this thread, or removes it if `flaw` is `None`.
-pub fn plant_flaw(flaw: Option<Flaw>) {
-    #[cfg(feature = "mutants")]
-    base::probe::plant_flaw(flaw);
-    #[cfg(not(feature = "mutants"))]
-    assert!(flaw.is_none(), "planted bugs need the feature `mutants`");
-}
-
 impl Batch<'_> {
     /// Runs all seeds and reports on `out`.
     pub fn run(&self, out: &mut impl Write) -> io::Result<Summary> {
@@ -215,7 +206,6 @@ impl Batch<'_> {
 
     fn work(&self, next: &AtomicU64, stop: &AtomicBool, results: &mpsc::SyncSender<Summary>) {
         plant(self.mutant);
-        plant_flaw(self.flaw);
         let mut played = Summary::default();
         while !stop.load(Ordering::Relaxed) {
             let number = next.fetch_add(1, Ordering::Relaxed);

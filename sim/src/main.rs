@@ -1,10 +1,10 @@
 //! The command line of the simulator.
 
-use base::probe::{Flaw, Mutant};
+use base::probe::Mutant;
 use clap::Parser;
 use mimalloc::MiMalloc;
 use sim::{
-    batch::{Batch, Source, plant, plant_flaw, replay_command},
+    batch::{Batch, Source, plant, replay_command},
     case::{Case, Size},
     event_sim::shards,
     exhaustive::search,
@@ -45,7 +45,7 @@ struct Flags {
     /// With --seed or --replay: write the case to this file, after --shrink if given.
     #[arg(long)]
     save: Option<PathBuf>,
-    /// Plant each bug in turn and show how soon an oracle finds it. Needs the feature `mutants`.
+    /// Plant each bug of the kill table in turn and show how soon an oracle finds it. Needs the feature `mutants`.
     #[arg(long, conflicts_with_all = ["seed", "replay"])]
     mutants: bool,
     /// With --mutants: also write the table to this file.
@@ -54,7 +54,7 @@ struct Flags {
     /// Look for better cases for these planted bugs (separated by commas), or for all that their
     /// cases no longer find, and write them to tests/cases. --minutes limits the time for each bug;
     /// the default is 1. Needs the feature `mutants`.
-    #[arg(long, num_args = 0.., value_delimiter = ',', value_parser = mutant,
+    #[arg(long, num_args = 0.., value_delimiter = ',', value_parser = mutant_in_kill_table,
         conflicts_with_all = ["seed", "replay", "mutants"])]
     renew: Option<Vec<Bug>>,
     /// With --seed or --replay: write the run to this file as an HTML page. Event simulator only.
@@ -121,39 +121,35 @@ struct Flags {
     /// Plant this bug first; the run should fail. Needs the feature `mutants`.
     #[arg(long, value_parser = mutant)]
     mutant: Option<Bug>,
-    /// Plant this flaw first: a bug that --mutants leaves to other tests. The run should fail. Needs the feature
-    /// `mutants`.
-    #[arg(long, value_parser = flaw, conflicts_with_all = ["mutant", "mutants", "renew"])]
-    flaw: Option<Bug<Flaw>>,
+    /// The same as --mutant.
+    #[arg(long, value_parser = mutant, conflicts_with_all = ["mutant", "mutants", "renew"])]
+    flaw: Option<Bug>,
 }
 
 /// A planted bug named on the command line: an existing one, or the name of a retired one.
 #[derive(Clone, Debug)]
-enum Bug<T = Mutant> {
-    Known(T),
+enum Bug {
+    Known(Mutant),
     Retired(String),
 }
 
-impl<T: Copy> Bug<T> {
-    const fn known(&self) -> Option<T> {
+impl Bug {
+    const fn known(&self) -> Option<Mutant> {
         if let Self::Known(mutant) = self { Some(*mutant) } else { None }
     }
 }
 
 impl Flags {
-    fn mutant(&self) -> Option<Mutant> {
-        self.mutant.as_ref().and_then(Bug::known)
+    fn bug(&self) -> Option<&Bug> {
+        self.mutant.as_ref().or(self.flaw.as_ref())
     }
 
-    fn flaw(&self) -> Option<Flaw> {
-        self.flaw.as_ref().and_then(Bug::known)
+    fn mutant(&self) -> Option<Mutant> {
+        self.bug().and_then(Bug::known)
     }
 
     fn warn_about_retired_bugs(&self) {
-        if let Some(Bug::Retired(name)) = &self.flaw {
-            eprintln!("sim: the planted bug {name} no longer exists; continuing without it");
-        }
-        for bug in self.mutant.iter().chain(self.renew.iter().flatten()) {
+        for bug in self.bug().into_iter().chain(self.renew.iter().flatten()) {
             if let Bug::Retired(name) = bug {
                 eprintln!("sim: the planted bug {name} no longer exists; continuing without it");
             }
@@ -202,22 +198,19 @@ fn mutant(name: &str) -> Result<Bug, String> {
     Mutant::named(name).map(Bug::Known).ok_or_else(|| format!("the planted bugs are {}", names()))
 }
 
-fn flaw(name: &str) -> Result<Bug<Flaw>, String> {
-    if is_retired(name) {
-        return Ok(Bug::Retired(name.to_owned()));
+fn mutant_in_kill_table(name: &str) -> Result<Bug, String> {
+    match mutant(name)? {
+        Bug::Known(mutant) if !Mutant::IN_KILL_TABLE.contains(&mutant) => {
+            Err("only the cases of the planted bugs in sim/KILLS.md can be renewed".to_owned())
+        }
+        bug => Ok(bug),
     }
-    if !cfg!(feature = "mutants") {
-        return Err("planted bugs need a build with --features mutants".to_owned());
-    }
-    let names = || Flaw::ALL.iter().map(|flaw| flaw.name()).collect::<Vec<_>>().join(", ");
-    Flaw::named(name).map(Bug::Known).ok_or_else(|| format!("the flaws are {}", names()))
 }
 
 fn main() -> ExitCode {
     let flags = Flags::parse();
     flags.warn_about_retired_bugs();
     catch_panics();
-    plant_flaw(flags.flaw());
     let mut out = io::stdout().lock();
     let outcome = match case_of(&flags) {
         Ok(_) if let Some(count) = flags.idle => {
@@ -362,9 +355,6 @@ fn save(flags: &Flags, case: &Case, out: &mut impl Write) -> io::Result<()> {
         if let Some(mutant) = flags.mutant().filter(|_| case.why.is_empty()) {
             case.why = format!("{}: {}", mutant.name(), mutant.what());
         }
-        if let Some(flaw) = flags.flaw().filter(|_| case.why.is_empty()) {
-            case.why = format!("{}: {}", flaw.name(), flaw.what());
-        }
         fs::write(path, case.to_json())?;
         writeln!(out, "  saved     {}", path.display())?;
     }
@@ -395,7 +385,6 @@ fn run_batch(flags: &Flags, out: &mut impl Write) -> io::Result<u8> {
         jobs: flags.jobs,
         keep_going: flags.keep_going,
         mutant: flags.mutant(),
-        flaw: flags.flaw(),
     };
     let summary = batch.run(out)?;
     if let Some((seed, failure)) = summary.failures.first() {

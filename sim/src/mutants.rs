@@ -130,7 +130,9 @@ pub fn measure(
         for _ in 0..jobs.max(1) {
             let (next, sender) = (&next, sender.clone());
             scope.spawn(move || {
-                while let Some(mutant) = Mutant::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+                while let Some(mutant) =
+                    Mutant::IN_KILL_TABLE.get(next.fetch_add(1, Ordering::Relaxed))
+                {
                     let kill = regressions::all_but(Some(*mutant))
                         .map(|others| Kill::of(*mutant, simulator, from, &others));
                     if sender.send(kill).is_err() {
@@ -177,16 +179,16 @@ fn sum(all: &[Kill]) -> String {
     )
 }
 
-/// Returns the names of the planted bugs that `table` lacks, and the names in `table` that are not planted bugs.
+/// Returns the names of the planted bugs that `table` lacks, and the names in `table` that don't belong there.
 pub fn mismatches(table: &str) -> Vec<String> {
     let named = |line: &str| {
         let cell = line.strip_prefix("| ")?.split(" |").next()?;
         (cell != "planted bug").then(|| cell.to_owned())
     };
     let lines: Vec<String> = table.lines().filter_map(named).collect();
-    let missing = Mutant::ALL.iter().map(|mutant| mutant.name());
-    let missing = missing.filter(|name| !lines.iter().any(|line| line == name));
-    let unknown = lines.iter().filter(|line| Mutant::named(line).is_none());
+    let names: Vec<&str> = Mutant::IN_KILL_TABLE.iter().map(|mutant| mutant.name()).collect();
+    let missing = names.iter().copied().filter(|name| !lines.iter().any(|line| line == name));
+    let unknown = lines.iter().filter(|line| !names.contains(&line.as_str()));
     missing.map(str::to_owned).chain(unknown.cloned()).collect()
 }
 
@@ -281,12 +283,12 @@ mod tests {
             let (numbers, seconds) = (1, 0.5);
             Kill { mutant: *mutant, numbers, seconds, killed: None, kept: None }.line()
         };
-        let whole = columns() + &Mutant::ALL.iter().map(line).collect::<String>();
+        let whole = columns() + &Mutant::IN_KILL_TABLE.iter().map(line).collect::<String>();
         assert_eq!(mismatches(&whole), [""; 0]);
         assert_eq!(
             mismatches(&whole.replace("| no_resend |", "| no_such |")),
             ["no_resend", "no_such"]
         );
-        assert_eq!(mismatches("").len(), Mutant::ALL.len());
+        assert_eq!(mismatches("").len(), Mutant::IN_KILL_TABLE.len());
     }
 }

@@ -37,7 +37,7 @@ pub fn renew(
     out: &mut impl Write,
 ) -> io::Result<bool> {
     let mut all = true;
-    for mutant in Mutant::ALL {
+    for mutant in Mutant::IN_KILL_TABLE {
         let path = folder.join(format!("{}.json", mutant.name()));
         if !path.is_file() || (!named.is_empty() && !named.contains(mutant)) {
             continue;

@@ -37,11 +37,9 @@ macro_rules! named {
     };
 }
 
-mod flaw;
 mod hook;
 mod mutant;
 
-pub use flaw::Flaw;
 pub use hook::Hook;
 pub use mutant::Mutant;
 
@@ -57,31 +55,22 @@ pub const fn planted(_mutant: Mutant) -> bool {
     false
 }
 
-/// Whether this flaw is planted.
-#[cfg(not(feature = "mutants"))]
-#[inline]
-#[must_use]
-pub const fn flawed(_flaw: Flaw) -> bool {
-    false
-}
-
 #[cfg(feature = "hooks")]
 pub use counts::{Passed, reached, take_reached};
 
 #[cfg(feature = "mutants")]
-pub use mutants::{flawed, plant, plant_flaw, planted};
+pub use mutants::{plant, planted};
 
 #[cfg(feature = "hooks")]
 mod counts;
 
 #[cfg(feature = "mutants")]
 mod mutants {
-    use super::{Flaw, Mutant};
+    use super::Mutant;
     use std::cell::Cell;
 
     thread_local! {
-        static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
-        static FLAW: Cell<Option<Flaw>> = const { Cell::new(None) };
+    static PLANTED: Cell<Option<Mutant>> = const { Cell::new(None) };
     }
 
     pub fn planted(mutant: Mutant) -> bool {
@@ -91,16 +80,6 @@ mod mutants {
     /// Plants one bug on this thread, and removes any other.
     pub fn plant(mutant: Option<Mutant>) {
         PLANTED.set(mutant);
-    }
-
-    #[must_use]
-    pub fn flawed(flaw: Flaw) -> bool {
-        FLAW.get() == Some(flaw)
-    }
-
-    /// Plants one flaw on this thread, and removes any other.
-    pub fn plant_flaw(flaw: Option<Flaw>) {
-        FLAW.set(flaw);
     }
 }
 

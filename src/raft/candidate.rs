@@ -3,7 +3,7 @@
 use crate::{entry::Mark, local::Local, message::Vote, voters::Tally};
 use base::{
     members::Votes,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
 };
 
@@ -53,7 +53,7 @@ impl Candidate {
             return;
         }
         self.granted.add(from, vote.mark);
-        if vote.is_up_to_date || flawed(Flaw::DisasterTakesAnyLog) {
+        if vote.is_up_to_date || planted(Mutant::DisasterTakesAnyLog) {
             self.up_to_date.add(from);
         }
         if vote.mark <= Mark::Tail {

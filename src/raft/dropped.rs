@@ -6,7 +6,7 @@ use crate::{
     raft::{Raft, Role},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
 };
 
@@ -27,7 +27,7 @@ impl Raft {
         self.local
             .log
             .known_position(position.index)
-            .is_some_and(|own| own.term == position.term || flawed(Flaw::SendsReplacedEntry))
+            .is_some_and(|own| own.term == position.term || planted(Mutant::SendsReplacedEntry))
     }
 
     /// In a leader: takes the entries [of the log](Raft::is_in_log) from `first` on that the application has read

@@ -13,7 +13,7 @@ use crate::{
     raft::{Raft, Role},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
     time::{Instant, Millis},
@@ -87,7 +87,7 @@ impl Raft {
 
     pub(crate) fn start_election(&mut self, now: Instant, is_disaster: bool, rng: &mut Rng) {
         let step =
-            if is_disaster && !flawed(Flaw::DisasterReusesTerms) { TERMS_SKIPPED } else { 1 };
+            if is_disaster && !planted(Mutant::DisasterReusesTerms) { TERMS_SKIPPED } else { 1 };
         self.follow(now, Term(self.local.promise.term.0 + step), rng);
         self.vote_for(self.local.me, is_disaster);
         self.role = Role::Candidate { votes: Candidate::new(&self.local), is_disaster };
@@ -123,7 +123,7 @@ impl Raft {
     ) {
         let Campaign { is_pre_vote, is_disaster, last } = campaign;
         let (own, Config { silence, stagger, .. }) = (self.local.log.last(), self.local.config);
-        let is_up_to_date = last >= own || self.defers_to(last) || flawed(Flaw::VotesForAnyLog);
+        let is_up_to_date = last >= own || self.defers_to(last) || planted(Mutant::VotesForAnyLog);
         let is_free = match &self.role {
             _ if !is_pre_vote => self.local.promise.vote.is_none_or(|vote| vote == from),
             Role::Candidate { .. } => true,

@@ -6,7 +6,7 @@ use crate::{
     message::{Ack, Append, Body, Fitness, Round},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -85,7 +85,7 @@ impl Follower {
             index = index.next();
             if let Payload::Name { member, incarnation } = entry.payload
                 && member == local.me
-                && (incarnation == local.incarnation || flawed(Flaw::AnyNameUnmarks))
+                && (incarnation == local.incarnation || planted(Mutant::AnyNameUnmarks))
             {
                 self.recovery_entry.get_or_insert(index);
             }
@@ -115,7 +115,7 @@ impl Follower {
     pub(crate) fn on_commit(&mut self, local: &mut Local, commit: Index) {
         self.commit = self.commit.max(commit);
         let verified =
-            if flawed(Flaw::CommitsUnmatched) { local.log.last().index } else { self.matched };
+            if planted(Mutant::CommitsUnmatched) { local.log.last().index } else { self.matched };
         local.log.commit_to(self.commit.min(verified));
     }
 
@@ -135,7 +135,7 @@ impl Follower {
             self.owes_ack = true;
         }
         let Some(leader) = self.leader else { return };
-        let on_disk = if flawed(Flaw::AcksMemory) { self.matched } else { local.log.durable() };
+        let on_disk = if planted(Mutant::AcksMemory) { self.matched } else { local.log.durable() };
         let durable = self.matched.min(on_disk);
         if std::mem::take(&mut self.owes_ack) || durable > self.acked {
             self.acked = durable;
@@ -153,7 +153,7 @@ impl Follower {
 /// recovery (L10).
 pub(crate) fn has_recovered(local: &Local, recovery_entry: Index) -> bool {
     recovery_entry <= local.log.durable()
-        && (recovery_entry <= local.log.commit() || flawed(Flaw::UnmarksUncommitted))
+        && (recovery_entry <= local.log.commit() || planted(Mutant::UnmarksUncommitted))
 }
 
 /// Ends this member's recovery. It may have voted in this term and forgotten it, so it votes only from the next term

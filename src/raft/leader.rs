@@ -12,7 +12,7 @@ use crate::{
 };
 use base::{
     members::{Map, Votes},
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Earliest, Instant, Millis},
 };
@@ -147,7 +147,7 @@ impl Leader {
 
     pub(crate) fn propose_map(&mut self, local: &mut Local, map: &Map) -> Result<Index, Refused> {
         let next = Voters::of(Arc::new(map.clone()));
-        let is_safe = local.voters.may_precede(&next) || flawed(Flaw::SkipsJointMap);
+        let is_safe = local.voters.may_precede(&next) || planted(Mutant::SkipsJointMap);
         if map.epoch != local.voters.map().epoch + 1 || !is_safe {
             return Err(Refused::NotNext);
         }
@@ -211,7 +211,7 @@ impl Leader {
 
     /// Commits what a quorum has, and notes which round a quorum has answered.
     pub(crate) fn advance(&mut self, local: &mut Local) {
-        let own = if flawed(Flaw::CountsOwnMemory) {
+        let own = if planted(Mutant::CountsOwnMemory) {
             local.log.last().index
         } else {
             local.log.durable()
@@ -219,7 +219,7 @@ impl Leader {
         let quorum_value =
             Index(self.quorum_value(local, own.0, local.log.commit().0, |peer| peer.matched.0));
         // An entry of an earlier term can be replaced although a quorum has it (figure 3.7 of the thesis).
-        if quorum_value >= self.first || flawed(Flaw::CommitsEarlierTerm) {
+        if quorum_value >= self.first || planted(Mutant::CommitsEarlierTerm) {
             local.log.commit_to(quorum_value);
         }
         self.confirmed =
@@ -341,7 +341,7 @@ impl Leader {
     /// counts towards the quorum for its own request (L5).
     fn answer_pending_reads(&mut self, local: &mut Local) {
         if self.pending_reads.is_empty()
-            || !(self.has_committed(local) || flawed(Flaw::ReadIndexBeforeCommit))
+            || !(self.has_committed(local) || planted(Mutant::ReadIndexBeforeCommit))
         {
             return;
         }
@@ -349,7 +349,8 @@ impl Leader {
         pending_reads.retain(|&PendingRead { id, incarnation, number, mark, round }| {
             let mut tally = self.tally(local, true, |peer| peer.round >= round);
             tally.add(id, mark);
-            let is_confirmed = self.is_quorum(local, tally) || flawed(Flaw::ReadIndexUnconfirmed);
+            let is_confirmed =
+                self.is_quorum(local, tally) || planted(Mutant::ReadIndexUnconfirmed);
             if is_confirmed {
                 local.send(id, Body::ReadIndex { incarnation, number, index: local.log.commit() });
             }

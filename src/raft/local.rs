@@ -14,7 +14,7 @@ use crate::{
 };
 use base::{
     members::{Map, Votes},
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -155,7 +155,7 @@ impl Local {
     /// Whether messages are held back, because the term, vote and mark are not synced yet (L1).
     pub(crate) fn holds_messages(&self) -> bool {
         (self.promise != self.synced || self.promise != self.writing)
-            && !flawed(Flaw::VoteNotSynced)
+            && !planted(Mutant::VoteNotSynced)
     }
 
     pub(crate) fn poll_message(&mut self) -> Option<(NodeId, Message)> {

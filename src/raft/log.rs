@@ -16,7 +16,7 @@ use crate::{
 };
 use base::{
     members::Map,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
 };
 
 #[derive(Clone, Debug, Hash)]
@@ -142,7 +142,7 @@ impl Log {
     pub(crate) fn before_pieces(&self, mut index: Index) -> Index {
         while index <= self.last_piece
             && self.entry(index).is_some_and(Entry::is_piece)
-            && !flawed(Flaw::CommitsPiece)
+            && !planted(Mutant::CommitsPiece)
         {
             index = index.previous();
         }

@@ -7,7 +7,7 @@ use crate::{
     message::{Ack, Fitness, Round},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     time::{Instant, Millis},
 };
@@ -143,7 +143,7 @@ impl Progress {
     }
 
     pub(crate) fn on_ack(&mut self, now: Instant, log: &Log, incarnation: u64, ack: Ack) {
-        if incarnation < self.incarnation && !flawed(Flaw::OldAcksCount) {
+        if incarnation < self.incarnation && !planted(Mutant::OldAcksCount) {
             return;
         }
         let has_lost = ack.mark != Mark::None && self.mark == Mark::None;

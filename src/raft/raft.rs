@@ -15,7 +15,7 @@ use crate::{
 };
 use base::{
     members::Map,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
     rng::Rng,
     time::{Earliest, Instant, Millis},
@@ -210,7 +210,7 @@ impl Raft {
         if term > self.local.promise.term {
             self.follow(now, term, rng);
         }
-        if term < self.local.promise.term && !flawed(Flaw::FollowsDeposedLeader) {
+        if term < self.local.promise.term && !planted(Mutant::FollowsDeposedLeader) {
             if !body.is_answer() {
                 self.local.send(from, Body::Outdated);
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::entry::Mark;
 use base::{
     members::{Map, Votes},
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::NodeId,
 };
 
@@ -25,7 +25,7 @@ pub(crate) struct Tally {
 
 impl Tally {
     pub(crate) fn add(&mut self, member: NodeId, mark: Mark) {
-        let counts = mark == Mark::None || flawed(Flaw::MarkedCounts);
+        let counts = mark == Mark::None || planted(Mutant::MarkedCounts);
         if counts { &mut self.intact } else { &mut self.recovering }.add(member);
     }
 
@@ -65,7 +65,7 @@ impl Voters {
                 return true;
             }
             let (size, sure) = (set.count(), set.among(intact).count());
-            let is_pair = size == 2 && !flawed(Flaw::PairNeedsBoth);
+            let is_pair = size == 2 && !planted(Mutant::PairNeedsBoth);
             2 * sure > size || (is_pair && sure == 1 && intact.with(recovering).includes(*set))
         })
     }

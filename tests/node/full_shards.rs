@@ -1,11 +1,11 @@
 //! A shard that has reached its `max-memory`.
 
 use crate::{stage::Stage, three::holds_but_not_with};
-use base::probe::Flaw;
+use base::probe::Mutant;
 
 #[test]
 fn the_clients_of_other_shards_add_no_data_to_it() {
-    holds_but_not_with(Flaw::HostsWhenFull, || {
+    holds_but_not_with(Mutant::HostsWhenFull, || {
         let mut stage = Stage::balanced(2, 1);
         assert_eq!(stage.ask(1, "CONFIG SET maxmemory 1"), "+OK");
         let script = "EVAL \"return redis.call('APPEND', KEYS[1], 'er')\" 1 K2";

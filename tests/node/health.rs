@@ -1,6 +1,6 @@
 //! Stalled disks as the node and its peers report them, and whether a node can be stopped.
 
-use base::{probe::Flaw, time::Millis};
+use base::{probe::Mutant, time::Millis};
 use serde_json::Value;
 
 use crate::three::{Three, holds_but_not_with};
@@ -35,7 +35,7 @@ fn stall(three: &mut Three, node: usize) {
 #[test]
 fn a_stalled_disk_is_a_problem_at_its_node_and_at_the_others_until_it_works_again() {
     for stalled in [0, 2] {
-        holds_but_not_with(Flaw::StallUnnoticed, || {
+        holds_but_not_with(Mutant::StallUnnoticed, || {
             let mut three = Three::new();
             stall(&mut three, stalled);
             let is_reported = problems(&mut three, stalled) == ["disk_stalled"]

@@ -4,7 +4,7 @@ use std::cell::Cell;
 
 use base::{
     limits::{Limits, Timing},
-    probe::Flaw,
+    probe::Mutant,
     time::Millis,
 };
 use harness::cluster::Setup;
@@ -85,7 +85,7 @@ fn a_large_request_is_logged_in_pieces_and_survives_restarts() {
 
 #[test]
 fn a_failover_between_two_pieces_leaves_no_part_of_the_request() {
-    holds_but_not_with(Flaw::AppliesPiece, || {
+    holds_but_not_with(Mutant::AppliesPiece, || {
         let mut three = with_small_pieces();
         three.stall_disks(&[1, 2], true);
         three.wait(0, "EVAL \"for n = 1, 2000 do redis.call('set', n, 1) end\" 1 runs");
@@ -111,7 +111,7 @@ fn a_request_whose_last_piece_is_lost_is_run_again_once() {
 
 #[test]
 fn the_commit_index_never_rests_on_a_piece() {
-    holds_but_not_with(Flaw::CommitsPiece, || {
+    holds_but_not_with(Mutant::CommitsPiece, || {
         let mut three = with_small_pieces();
         let before = three.raft(0).commit();
         three.stall_disks(&[1, 2], true);
@@ -197,7 +197,7 @@ fn a_leader_that_freezes_while_it_is_busy_is_replaced_as_quickly_as_ever() {
 #[test]
 fn a_request_that_was_running_when_its_leader_stopped_is_not_retried() {
     thread_local!(static RUNNING: Cell<Option<RequestId>> = const { Cell::new(None) });
-    holds_but_not_with(Flaw::RetriesSuspect, || {
+    holds_but_not_with(Mutant::RetriesSuspect, || {
         let mut three = Three::new();
         let (leader, _) = three.cluster.drive(three.nodes[0]).expect("it runs");
         leader.set_request_watcher(|request| RUNNING.set(request.or_else(|| RUNNING.get())));

@@ -1,6 +1,6 @@
 //! Publish and subscribe, on three nodes in memory.
 
-use base::{limits::Limits, probe::Flaw, rng::Rng, time::Millis};
+use base::{limits::Limits, probe::Mutant, rng::Rng, time::Millis};
 use harness::cluster::Setup;
 
 use crate::three::{Three, holds_but_not_with};
@@ -64,7 +64,7 @@ fn a_message_is_sent_only_if_its_request_commits() {
 
 #[test]
 fn a_subscription_is_confirmed_when_the_leader_counts_it() {
-    holds_but_not_with(Flaw::SubscribesAtOnce, || {
+    holds_but_not_with(Mutant::SubscribesAtOnce, || {
         let mut three = Three::new();
         let client = three.wait(1, "");
         three.cluster.stall(three.nodes[1], three.nodes[0]);
@@ -121,7 +121,7 @@ pub(crate) fn forgetful() -> Three {
 
 #[test]
 fn a_node_that_skips_entries_closes_its_subscribers() {
-    holds_but_not_with(Flaw::SilentGap, || {
+    holds_but_not_with(Mutant::SilentGap, || {
         let mut three = forgetful();
         let client = subscriber(&mut three, 2);
         three.isolate(2);
@@ -134,7 +134,7 @@ fn a_node_that_skips_entries_closes_its_subscribers() {
 
 #[test]
 fn a_connection_that_is_being_closed_gets_its_messages_until_it_has_unsubscribed() {
-    holds_but_not_with(Flaw::ConfirmsOverGap, || {
+    holds_but_not_with(Mutant::ConfirmsOverGap, || {
         let mut three = Three::new();
         let client = subscriber(&mut three, 2);
         three.cluster.stall(three.nodes[0], three.nodes[2]);

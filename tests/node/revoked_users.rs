@@ -1,6 +1,6 @@
 //! What a client has begun ends when its user is deleted, or loses the right to it.
 
-use base::probe::Flaw;
+use base::probe::Mutant;
 
 use crate::three::{Three, holds_but_not_with};
 
@@ -19,7 +19,7 @@ fn a_revoked_user_takes_no_job_and_its_pipeline_does_not_run() {
     let changes =
         ["DELUSER joe", "SETUSER joe resetkeys ~other", "SETUSER joe -blpop", "SETUSER joe -set"];
     for (node, rules) in [0, 1].into_iter().flat_map(|node| changes.map(|rules| (node, rules))) {
-        holds_but_not_with(Flaw::ServesRevokedUser, || {
+        holds_but_not_with(Mutant::ServesRevokedUser, || {
             let mut three = Three::new();
             let client = joe(&mut three, node);
             assert_eq!(three.say(client, "BLPOP jobs 0\r\nSET written 1"), "");

@@ -1,6 +1,6 @@
 //! CLIENT TRACKING on the main port of several shards in memory.
 
-use base::{probe::Flaw, time::Millis};
+use base::{probe::Mutant, time::Millis};
 
 use crate::{
     shard_messages::{follower, name_in, part, take_steps},
@@ -27,7 +27,7 @@ fn two() -> (Shards, [String; 2], [usize; 2]) {
 
 #[test]
 fn a_client_is_told_once_of_a_key_of_any_shard() {
-    holds_but_not_with(Flaw::TracksAcrossShards, || {
+    holds_but_not_with(Mutant::TracksAcrossShards, || {
         let (mut shards, [a, b], _) = two();
         (0..6).all(|node| {
             let client = tracker(&mut shards, node, "");

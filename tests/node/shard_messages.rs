@@ -1,6 +1,6 @@
 //! Several shards in memory: subscribers, caches on the cluster port, and WAIT.
 
-use base::{limits::Limits, probe::Flaw, slot::Slot, time::Millis};
+use base::{limits::Limits, probe::Mutant, slot::Slot, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
 use crate::{shards::Shards, three::holds_but_not_with};
@@ -197,7 +197,7 @@ fn a_subscription_holds_whenever_the_leader_of_another_shard_dies() {
 
 #[test]
 fn the_next_leader_sends_what_the_last_one_has_not() {
-    holds_but_not_with(Flaw::ListensFromNow, || {
+    holds_but_not_with(Mutant::ListensFromNow, || {
         let mut shards = Shards::new(2);
         let (name, leader) = (shards.key_of(1), shards.leader(1));
         let client = subscriber(&mut shards, 2, &format!("SUBSCRIBE {name}"));

@@ -1,7 +1,7 @@
 //! SUBSCRIBE and its kin between MULTI and EXEC, on several shards in memory.
 
 use base::{
-    probe::Flaw,
+    probe::Mutant,
     time::{Instant, Millis},
 };
 
@@ -102,7 +102,7 @@ fn a_message_of_another_shard_that_follows_the_read_is_not_missed() {
 
 #[test]
 fn it_gets_exactly_the_later_messages_whenever_the_leader_dies() {
-    holds_but_not_with(Flaw::SubscribesAgain, || {
+    holds_but_not_with(Mutant::SubscribesAgain, || {
         (0..14).all(|steps| {
             let mut shards = Shards::new(2);
             let (key, node, leader) = (shards.key_of(1), follower(&shards, 0), shards.leader(1));

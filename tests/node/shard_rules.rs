@@ -3,17 +3,17 @@
 use crate::stage::Stage;
 use base::{
     limits::Limits,
-    probe::{Flaw, plant_flaw},
+    probe::{Mutant, plant},
     shards::{Layout, Phase, ShardId},
 };
 
 #[track_caller]
-pub(crate) fn shows(scene: impl Fn() -> String, right: &str, flaws: &[(Flaw, &str)]) {
+pub(crate) fn shows(scene: impl Fn() -> String, right: &str, mutants: &[(Mutant, &str)]) {
     assert_eq!(scene(), right);
-    for (flaw, wrong) in flaws {
-        plant_flaw(Some(*flaw));
-        assert_eq!(scene(), *wrong, "{flaw:?}");
-        plant_flaw(None);
+    for (mutant, wrong) in mutants {
+        plant(Some(*mutant));
+        assert_eq!(scene(), *wrong, "{mutant:?}");
+        plant(None);
     }
 }
 
@@ -246,7 +246,7 @@ fn writes_during_the_copy_follow_it() {
         stage.until_owned(1, 2);
         stage.ask(1, "GET K2")
     };
-    shows(scene, "new", &[(Flaw::SendsNoTail, "old")]);
+    shows(scene, "new", &[(Mutant::SendsNoTail, "old")]);
 }
 
 /// The second attempt begins before the keys of the first one are deleted.
@@ -300,7 +300,7 @@ fn a_release_that_is_lost_gives_no_slot_away() {
         let replies = [stage.ask(b, "SET K2 new"), stage.ask(stage.leader(0), "GET K2")];
         format!("{} {has_served_beside}", replies.join(" "))
     };
-    shows(scene, "+OK new false", &[(Flaw::FinishesUncommitted, "+OK new true")]);
+    shows(scene, "+OK new false", &[(Mutant::FinishesUncommitted, "+OK new true")]);
 }
 
 #[test]
@@ -387,7 +387,7 @@ fn versions_rise_on_the_way_there_and_back() {
         let third = stage.ask(0, "VERSION K2");
         if first < second && second < third { "rise" } else { "fall" }.to_owned()
     };
-    shows(scene, "rise", &[(Flaw::KeepsOwnVersions, "fall")]);
+    shows(scene, "rise", &[(Mutant::KeepsOwnVersions, "fall")]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Three nodes in memory, for scenarios in which clients get replies late.
 
 use base::{
-    probe::{Flaw, plant_flaw},
+    probe::{Mutant, plant},
     time::Millis,
 };
 use harness::cluster::{Cluster, Setup};
@@ -81,10 +81,10 @@ pub(crate) fn words(replies: Vec<u8>) -> String {
 }
 
 /// A scenario that tells whether a promise was kept must tell that it was not with the bug.
-pub(crate) fn holds_but_not_with(bug: Flaw, is_kept: impl Fn() -> bool) {
+pub(crate) fn holds_but_not_with(bug: Mutant, is_kept: impl Fn() -> bool) {
     assert!(is_kept());
-    plant_flaw(Some(bug));
+    plant(Some(bug));
     let is_kept = is_kept();
-    plant_flaw(None);
+    plant(None);
     assert!(!is_kept, "{bug:?} was not noticed");
 }

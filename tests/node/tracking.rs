@@ -1,6 +1,6 @@
 //! CLIENT TRACKING, on three nodes in memory.
 
-use base::{probe::Flaw, rng::Rng, time::Millis};
+use base::{probe::Mutant, rng::Rng, time::Millis};
 
 use crate::{
     messages::forgetful,
@@ -105,7 +105,7 @@ fn noloop_does_not_hide_the_change_of_a_wait_that_a_client_ends() {
 
 #[test]
 fn an_invalidation_comes_behind_the_replies_to_earlier_requests() {
-    holds_but_not_with(Flaw::InvalidatesEarly, || {
+    holds_but_not_with(Mutant::InvalidatesEarly, || {
         let mut three = Three::new();
         let client = tracker(&mut three, 0, "");
         three.cluster.send(client, b"GET k\r\nDEBUG SLEEP 0.05\r\nPING\r\n");
@@ -167,5 +167,5 @@ fn keeps_nothing_stale(seed: u64) -> bool {
 
 #[test]
 fn under_faults_no_client_keeps_a_stale_value_unwarned() {
-    holds_but_not_with(Flaw::SilentGap, || (0..60).all(keeps_nothing_stale));
+    holds_but_not_with(Mutant::SilentGap, || (0..60).all(keeps_nothing_stale));
 }

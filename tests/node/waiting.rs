@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use base::{limits::Limits, probe::Flaw, rng::Rng, time::Millis};
+use base::{limits::Limits, probe::Mutant, rng::Rng, time::Millis};
 use harness::cluster::{Cluster, Setup};
 
 use crate::three::{Three, holds_but_not_with};
@@ -21,7 +21,7 @@ fn clients_of_all_nodes_are_served_in_the_order_in_which_they_began_to_wait() {
 #[test]
 fn a_wait_is_served_after_the_push_and_before_the_next_request() {
     for node in 0..2 {
-        holds_but_not_with(Flaw::WakesLate, || {
+        holds_but_not_with(Mutant::WakesLate, || {
             let mut three = Three::new();
             let (mover, taker) =
                 (three.wait(1, "BLMOVE q p LEFT LEFT 0"), three.wait(0, "BRPOP p 0\r\nPING"));
@@ -37,7 +37,7 @@ fn a_wait_is_served_after_the_push_and_before_the_next_request() {
 
 #[test]
 fn a_wait_goes_on_through_a_failover_with_the_time_that_is_left() {
-    holds_but_not_with(Flaw::WaitsAnew, || {
+    holds_but_not_with(Mutant::WaitsAnew, || {
         let mut three = Three::new();
         let clients =
             [1, 2].map(|node| (three.wait(node, "BLPOP q 0"), three.wait(node, "BLPOP none 10")));
@@ -69,7 +69,7 @@ fn the_clients_of_one_node_keep_their_order_in_a_failover() {
 
 #[test]
 fn a_client_that_is_gone_takes_no_element() {
-    holds_but_not_with(Flaw::ServesTheGone, || {
+    holds_but_not_with(Mutant::ServesTheGone, || {
         let mut three = Three::new();
         for node in [0, 1] {
             let ended = three.wait(node, "BLPOP q 0\r\nBLPOP q 0");
@@ -84,7 +84,7 @@ fn a_client_that_is_gone_takes_no_element() {
 
 #[test]
 fn the_clients_of_a_node_that_is_gone_take_no_element() {
-    holds_but_not_with(Flaw::ServesTheSilent, || {
+    holds_but_not_with(Mutant::ServesTheSilent, || {
         let mut three = Three::new();
         three.wait(1, "BLPOP q 0");
         three.cluster.crash(three.nodes[1]);

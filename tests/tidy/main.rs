@@ -14,7 +14,7 @@ use std::{
 
 /// Maximum number of lines in a function.
 const FUNCTION_LINES_MAX: usize = 70;
-/// Maximum number of planted bugs in the product. Each should test something that no other one does.
+/// Maximum number of planted bugs in the kill table. Each should test something that no other one does.
 const PLANTED_MAX: usize = 45;
 
 /// The folders of `src` that may use the operating system.
@@ -216,18 +216,23 @@ fn nothing_unfinished_or_banned() {
     report(&complaints);
 }
 
-/// A planted bug is one word in a line of the product, and has no code of its own.
+/// A planted bug of the kill table is one word in a line of the product, and has no code of its own.
 #[test]
 fn planted_bugs_are_few_and_small() {
+    let in_table = base::probe::Mutant::IN_KILL_TABLE.iter().map(|mutant| format!("{mutant:?}"));
+    let in_table: BTreeSet<String> = in_table.collect();
     let (mut planted, mut complaints) = (Vec::new(), Vec::new());
     for (path, text) in sources(&["src"]) {
         for (number, line) in without_tests(&text).lines().enumerate() {
             let at = format!("{}:{}", path.display(), number + 1);
             let bugs = line.split("planted(Mutant::").skip(1);
-            planted.extend(bugs.filter_map(|bug| Some(bug.split_once(')')?.0.to_owned())));
-            if line.trim_start().starts_with("if planted(") && line.ends_with('{') {
+            let bugs = bugs.filter_map(|bug| Some(bug.split_once(')')?.0.to_owned()));
+            let bugs: Vec<String> = bugs.filter(|bug| in_table.contains(bug)).collect();
+            let opens_block = line.trim_start().starts_with("if planted(") && line.ends_with('{');
+            if opens_block && !bugs.is_empty() {
                 complaints.push(format!("{at}: a planted bug with code of its own"));
             }
+            planted.extend(bugs);
         }
     }
     let names: BTreeSet<&String> = planted.iter().collect();

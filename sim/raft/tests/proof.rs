@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use base::{
-    probe::{Flaw, plant_flaw},
+    probe::{Mutant, plant},
     record::NodeId,
 };
 use raft::Mark;
@@ -16,70 +16,78 @@ use raft_sim::{
 };
 
 /// For each planted bug: a script that exposes it, and a part of the expected error message.
-const PLANTED_BUG_SCRIPTS: &[(Flaw, &str, &str)] = &[
-    (Flaw::VoteNotSynced, "3/3 only:01 stall:1 stand:0 only:12 crash:1 stand:2", "two leaders"),
-    (Flaw::VotesForAnyLog, "3/3 stand:0 only:01 write:0 only:12 stand:2", "lacks a committed"),
+const PLANTED_BUG_SCRIPTS: &[(Mutant, &str, &str)] = &[
+    (Mutant::VoteNotSynced, "3/3 only:01 stall:1 stand:0 only:12 crash:1 stand:2", "two leaders"),
+    (Mutant::VotesForAnyLog, "3/3 stand:0 only:01 write:0 only:12 stand:2", "lacks a committed"),
     (
-        Flaw::FollowsDeposedLeader,
+        Mutant::FollowsDeposedLeader,
         "3/3 stand:0 only:12 stand:2 write:2 only:01 write:0",
         "contradicts",
     ),
     (
-        Flaw::AcksMemory,
+        Mutant::AcksMemory,
         "3/3 stand:0 only:01 stall:1 write:0 only:12 crash:1 stand:2",
         "lacks a committed",
     ),
     (
-        Flaw::CountsOwnMemory,
+        Mutant::CountsOwnMemory,
         "3/3 stand:0 only:01 stall:0 write:0 only: crash:0 only:02 stand:2",
         "lacks a committed",
     ),
     (
-        Flaw::CommitsEarlierTerm,
+        Mutant::CommitsEarlierTerm,
         "3/3 window:1 stand:0 only: write:0 only:12 hold:12 stand:2 only:1>2 free only:01 beat:0 \
          hold:10 stand:0 pass:10 pass:10 pass:10 only:1>0 free only:12 beat:2 stand:2",
         "lacks a committed",
     ),
     (
-        Flaw::CommitsUnmatched,
+        Mutant::CommitsUnmatched,
         "3/3 stand:0 only: write:0 only:12 stand:2 only:02 beat:2",
         "committed",
     ),
-    (Flaw::SkipsJointMap, "3/5 stand:0 only:034 members:034 only:12 stand:1", "lacks a committed"),
     (
-        Flaw::ReadIndexBeforeCommit,
+        Mutant::SkipsJointMap,
+        "3/5 stand:0 only:034 members:034 only:12 stand:1",
+        "lacks a committed",
+    ),
+    (
+        Mutant::ReadIndexBeforeCommit,
         "3/3 stand:0 only:01 write:0 only:12 hold:21 stand:1 pass:21 read:2 free",
         "a read misses",
     ),
-    (Flaw::ReadIndexUnconfirmed, "5/5 stand:0 only:01,234 stand:2 write:2 read:1", "a read misses"),
     (
-        Flaw::MarkedCounts,
+        Mutant::ReadIndexUnconfirmed,
+        "5/5 stand:0 only:01,234 stand:2 write:2 read:1",
+        "a read misses",
+    ),
+    (
+        Mutant::MarkedCounts,
         "3/3 stand:0 only:01 write:0 only:12 wipe:1 crash:1 stand:2",
         "lacks a committed",
     ),
     (
-        Flaw::OldAcksCount,
+        Mutant::OldAcksCount,
         "3/3 stand:0 hold:10 beat:0 only:12 stand:2 write:2 only:01 wipe:1 read:0 beat:0 reverse",
         "a read misses",
     ),
     (
-        Flaw::AnyNameUnmarks,
+        Mutant::AnyNameUnmarks,
         "3/4 only:012 stand:0 wipe:1 beat:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
         "was replaced",
     ),
     (
-        Flaw::UnmarksUncommitted,
+        Mutant::UnmarksUncommitted,
         "3/3 stand:0 only:12 stand:2 write:2 only:01 wipe:1 beat:0",
         "was replaced",
     ),
-    (Flaw::PairNeedsBoth, "2/2 stand:0 write:0 wipe:1 settle", "no leader"),
+    (Mutant::PairNeedsBoth, "2/2 stand:0 write:0 wipe:1 settle", "no leader"),
     (
-        Flaw::DisasterTakesAnyLog,
+        Mutant::DisasterTakesAnyLog,
         "3/3 stand:1 only:12 write:1 write:1 only: tail:012 disaster all timeout:0 settle",
         "lacks a committed",
     ),
     (
-        Flaw::DisasterReusesTerms,
+        Mutant::DisasterReusesTerms,
         "3/3 stand:0 only:12 stand:1 only: accept:1 wipe:2 crash:0 disaster all settle",
         "two",
     ),
@@ -87,21 +95,21 @@ const PLANTED_BUG_SCRIPTS: &[(Flaw, &str, &str)] = &[
 
 #[test]
 fn scripts_pass_and_expose_their_planted_bugs() {
-    for (flaw, script, finding) in PLANTED_BUG_SCRIPTS {
+    for (mutant, script, finding) in PLANTED_BUG_SCRIPTS {
         assert_eq!(Script::run(script).err(), None, "{script}");
-        let failure = with(*flaw, || Script::run(script).err());
+        let failure = with(*mutant, || Script::run(script).err());
         assert!(
             failure.as_ref().is_some_and(|failure| failure.contains(finding)),
-            "{flaw:?}: {failure:?}"
+            "{mutant:?}: {failure:?}"
         );
     }
 }
 
-/// The flaws of the Raft crate come first in `Flaw::ALL`. Those from `HalfARequest` on are planted in the node.
+/// In `Mutant::ALL` the bugs of the Raft crate lie between those of the kill table and `HalfARequest`.
 #[test]
 fn each_planted_bug_has_a_script() {
-    for flaw in Flaw::ALL.iter().take_while(|flaw| **flaw != Flaw::HalfARequest) {
-        assert!(PLANTED_BUG_SCRIPTS.iter().any(|(shown, ..)| shown == flaw), "{flaw:?}");
+    for mutant in &Mutant::ALL[Mutant::IN_KILL_TABLE.len()..Mutant::HalfARequest as usize] {
+        assert!(PLANTED_BUG_SCRIPTS.iter().any(|(shown, ..)| shown == mutant), "{mutant:?}");
     }
 }
 
@@ -152,10 +160,10 @@ fn random_input_breaks_no_member() {
     }
 }
 
-fn with<T>(flaw: Flaw, run: impl FnOnce() -> T) -> T {
-    plant_flaw(Some(flaw));
+fn with<T>(mutant: Mutant, run: impl FnOnce() -> T) -> T {
+    plant(Some(mutant));
     let outcome = run();
-    plant_flaw(None);
+    plant(None);
     outcome
 }
 
@@ -177,14 +185,14 @@ fn seeds_pass_and_reach_everything() {
 const STATES_MAX: usize = 300_000;
 
 /// The searches, each with a planted bug that it must find.
-const SEARCHES: &[(Setup<'_>, Flaw)] = &[
+const SEARCHES: &[(Setup<'_>, Mutant)] = &[
     (
         Setup {
             script: "3/3 stand:0",
             events: &[(0, Event::Write), (1, Event::Crash), (2, Event::Stand)],
             slow: &[1],
         },
-        Flaw::AcksMemory,
+        Mutant::AcksMemory,
     ),
     (
         Setup {
@@ -192,7 +200,7 @@ const SEARCHES: &[(Setup<'_>, Flaw)] = &[
             events: &[(0, Event::Write), (1, Event::Stand), (2, Event::Read)],
             slow: &[],
         },
-        Flaw::ReadIndexBeforeCommit,
+        Mutant::ReadIndexBeforeCommit,
     ),
     (
         Setup {
@@ -200,7 +208,7 @@ const SEARCHES: &[(Setup<'_>, Flaw)] = &[
             events: &[(1, Event::Wipe(Mark::Lost)), (2, Event::Stand)],
             slow: &[],
         },
-        Flaw::MarkedCounts,
+        Mutant::MarkedCounts,
     ),
     (
         Setup {
@@ -208,7 +216,7 @@ const SEARCHES: &[(Setup<'_>, Flaw)] = &[
             events: &[(1, Event::Stand), (2, Event::Stand)],
             slow: &[0],
         },
-        Flaw::FollowsDeposedLeader,
+        Mutant::FollowsDeposedLeader,
     ),
     (
         Setup {
@@ -222,19 +230,19 @@ const SEARCHES: &[(Setup<'_>, Flaw)] = &[
             ],
             slow: &[0, 1],
         },
-        Flaw::CountsOwnMemory,
+        Mutant::CountsOwnMemory,
     ),
 ];
 
 #[test]
 fn searches_end_without_a_finding_and_find_planted_bugs() {
-    for (setup, flaw) in SEARCHES {
+    for (setup, mutant) in SEARCHES {
         let states = search::run(*setup, STATES_MAX);
         assert!(states.as_ref().is_ok_and(|states| *states > 10_000), "{setup:?}: {states:?}");
-        let failure = with(*flaw, || search::run(*setup, STATES_MAX).err());
+        let failure = with(*mutant, || search::run(*setup, STATES_MAX).err());
         assert!(
             failure.as_ref().is_some_and(|failure| failure.contains(" after ")),
-            "{flaw:?}: {failure:?}"
+            "{mutant:?}: {failure:?}"
         );
     }
 }

@@ -68,7 +68,7 @@ fn each_planted_bug_has_a_regression_case_and_a_line_in_the_kill_table() {
     assert_eq!(unknown, [""; 0], "see the head of KILLS.md");
     assert!(!table.contains("SURVIVED"), "a planted bug survives");
     let of_cases = |mutant: &&Mutant| !open.iter().any(|other| other == mutant.name());
-    for mutant in Mutant::ALL.iter().filter(of_cases) {
+    for mutant in Mutant::IN_KILL_TABLE.iter().filter(of_cases) {
         let path = home.join(format!("../tests/cases/{}.json", mutant.name()));
         assert!(path.is_file(), "{} has no regression case", mutant.name());
     }
@@ -91,9 +91,9 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     let mut survivors = Vec::new();
     let table = include_str!("../../KILLS.md");
     let open = open(table);
-    println!("{} planted bugs, of which {} are open", Mutant::ALL.len(), open.len());
+    println!("{} planted bugs, of which {} are open", Mutant::IN_KILL_TABLE.len(), open.len());
     let of_cases = |mutant: &&Mutant| !open.iter().any(|other| other == mutant.name());
-    for mutant in Mutant::ALL.iter().filter(of_cases) {
+    for mutant in Mutant::IN_KILL_TABLE.iter().filter(of_cases) {
         let path = folder.join(format!("{}.json", mutant.name()));
         let text = fs::read_to_string(&path).expect("each planted bug has a case");
         let case = Case::from_json(&text).expect("a case");
@@ -112,45 +112,45 @@ fn each_planted_bug_fails_its_regression_case() -> Result<(), String> {
     }
 }
 
-/// Each planted flaw must be caught by the oracle listed with it. This shows that the oracles for queues, Pub/Sub,
+/// Each of these bugs must be caught by the oracle listed with it. This shows that the oracles for queues, Pub/Sub,
 /// client-side caching, tombstones and long requests work.
 #[cfg(feature = "mutants")]
 #[test]
-fn each_flaw_with_a_regression_case_fails_it() {
-    use base::probe::{Flaw, plant_flaw};
+fn bugs_outside_the_kill_table_fail_their_regression_cases() {
+    use base::probe::plant;
     use sim::{regressions, runner::run_case};
 
-    for (flaw, oracle) in [
-        (Flaw::ServesTheGone, "queue"),
-        (Flaw::ServesTheSilent, "queue"),
-        (Flaw::WaitsAnew, "waiters"),
-        (Flaw::WakesLate, "waiters"),
-        (Flaw::ConfirmsOverGap, "messages"),
-        (Flaw::CountsNotResent, "messages"),
-        (Flaw::DeliversByChannel, "messages"),
-        (Flaw::DeliversTwice, "messages"),
-        (Flaw::DeliversUncommitted, "messages"),
-        (Flaw::HalfARequest, "messages"),
-        (Flaw::SilentGap, "messages"),
-        (Flaw::SubscribesAgain, "messages"),
-        (Flaw::SubscribesAtOnce, "messages"),
-        (Flaw::TakesEarlierNotes, "messages"),
-        (Flaw::ForgetsTheSpared, "caches"),
-        (Flaw::InvalidatesEarly, "caches"),
-        (Flaw::KeepsRefusedPasses, "growth"),
-        (Flaw::AppliesPiece, "log"),
-        (Flaw::CommitsPiece, "log"),
-        (Flaw::RetriesSuspect, "suspect"),
-        (Flaw::SendsReplacedEntry, "convergence"),
-        (Flaw::TakesCloneForMove, "convergence"),
-        (Flaw::ServesRevokedUser, "access"),
-        (Flaw::StallUnnoticed, "health"),
+    for (mutant, oracle) in [
+        (Mutant::ServesTheGone, "queue"),
+        (Mutant::ServesTheSilent, "queue"),
+        (Mutant::WaitsAnew, "waiters"),
+        (Mutant::WakesLate, "waiters"),
+        (Mutant::ConfirmsOverGap, "messages"),
+        (Mutant::CountsNotResent, "messages"),
+        (Mutant::DeliversByChannel, "messages"),
+        (Mutant::DeliversTwice, "messages"),
+        (Mutant::DeliversUncommitted, "messages"),
+        (Mutant::HalfARequest, "messages"),
+        (Mutant::SilentGap, "messages"),
+        (Mutant::SubscribesAgain, "messages"),
+        (Mutant::SubscribesAtOnce, "messages"),
+        (Mutant::TakesEarlierNotes, "messages"),
+        (Mutant::ForgetsTheSpared, "caches"),
+        (Mutant::InvalidatesEarly, "caches"),
+        (Mutant::KeepsRefusedPasses, "growth"),
+        (Mutant::AppliesPiece, "log"),
+        (Mutant::CommitsPiece, "log"),
+        (Mutant::RetriesSuspect, "suspect"),
+        (Mutant::SendsReplacedEntry, "convergence"),
+        (Mutant::TakesCloneForMove, "convergence"),
+        (Mutant::ServesRevokedUser, "access"),
+        (Mutant::StallUnnoticed, "health"),
     ] {
-        let path = regressions::folder().join(format!("{}.json", flaw.name()));
+        let path = regressions::folder().join(format!("{}.json", mutant.name()));
         let case = regressions::read(&path).expect("a case");
-        plant_flaw(Some(flaw));
+        plant(Some(mutant));
         let failure = run_case(&case, Simulator::Event, false).failure;
-        plant_flaw(None);
-        assert_eq!(failure.map(|failure| failure.oracle), Some(oracle), "{}", flaw.name());
+        plant(None);
+        assert_eq!(failure.map(|failure| failure.oracle), Some(oracle), "{}", mutant.name());
     }
 }

@@ -45,7 +45,7 @@ fn the_members_change_and_no_order_of_events_breaks_an_invariant() {
 
 mod planted {
     use super::{STATES_MAX, explore, setups};
-    use base::probe::{Flaw, Mutant, plant, plant_flaw};
+    use base::probe::{Mutant, plant};
 
     /// Each planted bug, and the name of the setup that exposes it.
     const MUTANTS: &[(Mutant, &str)] = &[
@@ -60,15 +60,13 @@ mod planted {
         (Mutant::TakesEarlierReplies, "forwarder restarts"),
         (Mutant::VersionIgnoresSeen, "quorum writes"),
         (Mutant::VotesAtOnce, "quorum loses data"),
-    ];
-    const FLAWS: &[(Flaw, &str)] = &[
-        (Flaw::AbsenceUncommitted, "own deletion"),
-        (Flaw::AcksMemory, "slow disks"),
-        (Flaw::CountsOwnMemory, "slow disks"),
-        (Flaw::FollowsDeposedLeader, "old leader returns"),
-        (Flaw::MarkedCounts, "leader loses data"),
-        (Flaw::ReadIndexBeforeCommit, "takeover"),
-        (Flaw::VotesForAnyLog, "takeover"),
+        (Mutant::AbsenceUncommitted, "own deletion"),
+        (Mutant::AcksMemory, "slow disks"),
+        (Mutant::CountsOwnMemory, "slow disks"),
+        (Mutant::FollowsDeposedLeader, "old leader returns"),
+        (Mutant::MarkedCounts, "leader loses data"),
+        (Mutant::ReadIndexBeforeCommit, "takeover"),
+        (Mutant::VotesForAnyLog, "takeover"),
     ];
 
     /// Returns whether the search of the setup `name` finds the planted bug. If so, prints the bug's line for
@@ -89,11 +87,6 @@ mod planted {
             survivors.extend((!is_found(mutant.name(), name)).then_some(mutant.name()));
         }
         plant(None);
-        for (flaw, name) in FLAWS {
-            plant_flaw(Some(*flaw));
-            survivors.extend((!is_found(flaw.name(), name)).then_some(flaw.name()));
-        }
-        plant_flaw(None);
         assert_eq!(survivors, [""; 0], "these do not show");
     }
 }

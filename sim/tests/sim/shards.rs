@@ -11,24 +11,24 @@ use sim::{
 #[cfg(feature = "mutants")]
 #[test]
 fn the_oracles_find_planted_bugs() {
-    use base::probe::Flaw;
+    use base::probe::Mutant;
 
-    for (flaw, oracle) in [
-        (Flaw::FinishesUncommitted, "owners"),
-        (Flaw::KeepsOwnVersions, "versions"),
-        (Flaw::SendsNoTail, "linear"),
-        (Flaw::IgnoresRounds, "users"),
-        (Flaw::HostsWhenFull, "room"),
-        (Flaw::MovesWithoutExpiry, "levels"),
-        (Flaw::RedirectsToFirst, "moved"),
-        (Flaw::TracksAcrossShards, "caches"),
-        (Flaw::ListensFromNow, "listeners"),
+    for (mutant, oracle) in [
+        (Mutant::FinishesUncommitted, "owners"),
+        (Mutant::KeepsOwnVersions, "versions"),
+        (Mutant::SendsNoTail, "linear"),
+        (Mutant::IgnoresRounds, "users"),
+        (Mutant::HostsWhenFull, "room"),
+        (Mutant::MovesWithoutExpiry, "levels"),
+        (Mutant::RedirectsToFirst, "moved"),
+        (Mutant::TracksAcrossShards, "caches"),
+        (Mutant::ListensFromNow, "listeners"),
     ] {
-        sim::batch::plant_flaw(Some(flaw));
+        sim::batch::plant(Some(mutant));
         let mut failures = (0..100).filter_map(|seed| {
             run_case(&Case::draw_shards(seed, None), Simulator::Event, false).failure
         });
-        assert!(failures.any(|failure| failure.oracle == oracle), "{flaw:?}");
+        assert!(failures.any(|failure| failure.oracle == oracle), "{mutant:?}");
     }
 }
 

@@ -15,7 +15,7 @@ use crate::{
 };
 use base::{
     limits::RequestLimits,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Args, Style, reply::ReplyWriter},
 };
 
@@ -143,7 +143,7 @@ impl Requests {
             replies.end(tx.shared.take());
             return Ok(());
         };
-        if !flawed(Flaw::HalfARequest) {
+        if !planted(Mutant::HalfARequest) {
             tx.undo_to(before);
         }
         replies.retract();

@@ -8,7 +8,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Args, Style, integer, reply::ReplyWriter},
     rng::Rng,
 };
@@ -59,7 +59,7 @@ pub(super) fn run(
     let result = lua.run(&call, context.user.as_deref(), &mut caller);
     let is_too_large = tx.has_too_many_changes(changes);
     tx.select(db);
-    let before = if flawed(Flaw::HalfARequest) { tx.savepoint() } else { before };
+    let before = if planted(Mutant::HalfARequest) { tx.savepoint() } else { before };
     result
         .inspect_err(|_| tx.undo_all_but_expiries(before))
         .unwrap_or_else(|error| error)

@@ -11,7 +11,7 @@ mod watching;
 
 use crate::store::strong::{Counts, StrongDb, Tables};
 use base::{
-    probe::{Flaw, plant_flaw},
+    probe::{Mutant, plant},
     record::{Record, Version},
 };
 use host::{Ask, Host, Ran};
@@ -70,12 +70,12 @@ impl Ran {
     }
 }
 
-/// Asserts that a property holds, and that it fails once the bug `flaw` is planted.
+/// Asserts that a property holds, and that it fails once the bug `mutant` is planted.
 #[track_caller]
-fn assert_caught(flaw: Flaw, holds: impl Fn() -> bool) {
-    assert!(holds(), "without {flaw:?}");
-    plant_flaw(Some(flaw));
+fn assert_caught(mutant: Mutant, holds: impl Fn() -> bool) {
+    assert!(holds(), "without {mutant:?}");
+    plant(Some(mutant));
     let is_missed = holds();
-    plant_flaw(None);
-    assert!(!is_missed, "{flaw:?} is not caught");
+    plant(None);
+    assert!(!is_missed, "{mutant:?} is not caught");
 }

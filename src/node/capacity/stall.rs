@@ -4,7 +4,7 @@
 //! turn or while its process was stopped, counts for at most [`STEP_MAX`].
 
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     time::{Instant, Millis},
 };
 use log::Batch;
@@ -54,7 +54,7 @@ impl Stalls {
     }
 
     pub(crate) fn is_stalled(&self) -> bool {
-        (self.batch.is_overdue() || self.sync.is_overdue()) && !flawed(Flaw::StallUnnoticed)
+        (self.batch.is_overdue() || self.sync.is_overdue()) && !planted(Mutant::StallUnnoticed)
     }
 
     /// Whether the disk lacks entries that were committed [`STALL`] ago.

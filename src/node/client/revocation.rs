@@ -8,7 +8,7 @@
 use super::{Clients, connections::Connections};
 use crate::{LinkId, admin::monitor::Monitors};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     time::Now,
 };
 use strong::Engine;
@@ -39,7 +39,7 @@ pub(super) fn check_open_requests(link: LinkId, strong: &mut Engine, table: &mut
         let is_allowed = client.connection.renew_permission(&mut batch.requests, batch.first);
         is_revoked |= is_held && !is_allowed;
     }
-    if is_revoked && !flawed(Flaw::ServesRevokedUser) {
+    if is_revoked && !planted(Mutant::ServesRevokedUser) {
         close(link, table);
     }
 }

@@ -12,7 +12,7 @@ use super::{
     strong_session::StrongSession,
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Args, Dialect, Stored, Style, resp},
     record::Db,
 };
@@ -365,7 +365,7 @@ impl Connection {
     /// Whether a change of subscriptions has yet to be confirmed. The reply to UNSUBSCRIBE tells a client that it has
     /// received all earlier messages. So messages are delivered until then, even if the connection is being closed.
     pub(super) fn owes_confirmation(&self) -> bool {
-        self.is_subscribing() && self.has_open() && !flawed(Flaw::ConfirmsOverGap)
+        self.is_subscribing() && self.has_open() && !planted(Mutant::ConfirmsOverGap)
     }
 
     #[inline]

@@ -14,7 +14,7 @@ use crate::{
 use base::{
     buffer::move_bytes,
     members::Votes,
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::Db,
     time::{Earliest, Instant, Now},
 };
@@ -342,7 +342,7 @@ impl Node {
         }
         self.capacity.usage.take_unsent(|keys| self.strong.send_used_keys(keys));
         self.run_strong(now);
-        if flawed(Flaw::InvalidatesEarly) {
+        if planted(Mutant::InvalidatesEarly) {
             self.run_listeners(now);
         }
         let mut flush = None;

@@ -19,7 +19,7 @@ use crate::{
 };
 use base::{
     members::Votes,
-    probe::{Flaw, Hook, flawed, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{Db, NodeId},
     time::Now,
 };
@@ -111,7 +111,7 @@ impl Node {
         // A link that was being dialed when the configuration brought back an earlier address leads to the caller
         // itself.
         let is_other = peer.stream.peer_incarnation != theirs;
-        let is_vacant = peer.callers.is_address_vacant() || flawed(Flaw::TakesCloneForMove);
+        let is_vacant = peer.callers.is_address_vacant() || planted(Mutant::TakesCloneForMove);
         if is_elsewhere && (is_new || (is_other && (peer.links.is_live() || !is_vacant))) {
             return Some((0, taken));
         }

@@ -17,7 +17,7 @@ use crate::{
     wire::Frame,
 };
 use base::{
-    probe::{Flaw, Hook, flawed, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::{NodeId, Record},
 };
 use cluster::Cluster;
@@ -108,7 +108,7 @@ impl HorizonParts<'_> {
     /// and needs them after all.
     fn give_up_horizon(&mut self, ctx: &mut Exchange<'_>) {
         self.raise_horizon(ctx, ctx.replica.horizon.hlc());
-        if !flawed(Flaw::KeepsRefusedPasses) {
+        if !planted(Mutant::KeepsRefusedPasses) {
             ctx.replica.watermarks.void_passes();
             ctx.peers.iter_mut().for_each(Peer::void_passes);
         }

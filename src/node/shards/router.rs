@@ -11,7 +11,7 @@ use super::{
 use crate::LinkId;
 use base::{
     limits::{Limits, Timing},
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::Style,
     rng::Rng,
     shards::ShardId,
@@ -309,7 +309,7 @@ impl Router {
 /// request.
 fn moved(slot: Slot, routing: &RoutingTable<'_>, reached: IpAddr) -> Option<String> {
     let owner = Some(routing.owners.of(slot.0).shard).filter(|owner| *owner != routing.me)?;
-    let owner = if flawed(Flaw::RedirectsToFirst) { ShardId::FIRST } else { owner };
+    let owner = if planted(Mutant::RedirectsToFirst) { ShardId::FIRST } else { owner };
     let shard = routing.shard_links.get(&owner)?.for_clients()?;
     let contact = &shard.master()?.contact;
     Some(format!("MOVED {} {}:{}", slot.0, contact.host(reached), contact.address.port()))

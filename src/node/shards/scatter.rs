@@ -10,7 +10,7 @@ use super::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Style, reply::ReplyWriter},
     rng::Rng,
     shards::ShardId,
@@ -173,7 +173,7 @@ impl Scatter {
                 );
             } else {
                 sent.push_copy(requests, at);
-                if !flawed(Flaw::SubscribesAgain) {
+                if !planted(Mutant::SubscribesAgain) {
                     sent.count_subscriptions_as_writes();
                 }
             }

@@ -12,7 +12,7 @@ use crate::{LinkId, ports::cluster};
 use base::{
     limits::Timing,
     members::MemberAddress,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::Style,
     shards::Holding,
     time::{Instant, Millis},
@@ -91,7 +91,7 @@ impl PendingBatch {
     /// Returns the replies for the client if the requests were not executed. Empty replies mean that the requests are
     /// sent again.
     fn without_effect(&self) -> Replies {
-        let is_retried = !self.is_suspect || flawed(Flaw::RetriesSuspect);
+        let is_retried = !self.is_suspect || planted(Mutant::RetriesSuspect);
         if is_retried { Replies::default() } else { suspect_replies(self.count, self.style) }
     }
 }

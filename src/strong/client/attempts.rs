@@ -12,7 +12,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     proto::{Style, reply::ReplyWriter},
     time::Instant,
 };
@@ -173,11 +173,11 @@ fn retry(session: &mut Session) {
     let Some(batch) = session.batches.front() else { return };
     // On a retry, a subscription would take effect at the notes of the first attempt, while the client would get the
     // reads of the second.
-    let has_effect = batch.may_write() || (batch.subscribes() && !flawed(Flaw::SubscribesAgain));
+    let has_effect = batch.may_write() || (batch.subscribes() && !planted(Mutant::SubscribesAgain));
     if session.is_hidden && has_effect && !planted(Mutant::RetriesHidden) {
         session.attempt =
             Attempt::Over(Outcome::Failed { end: batch.requests.len(), is_in_doubt: true });
-    } else if session.is_suspect && !flawed(Flaw::RetriesSuspect) {
+    } else if session.is_suspect && !planted(Mutant::RetriesSuspect) {
         let (count, style) = (batch.requests.len() - batch.first, batch.requests.context.style);
         session.restart();
         session.replies = suspect_replies(count, style);

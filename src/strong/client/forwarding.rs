@@ -11,7 +11,7 @@ use crate::{
     replication::raft_log::RaftLog,
 };
 use base::{
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::NodeId,
     slot::Slot,
     time::Instant,
@@ -157,7 +157,7 @@ impl Sessions {
         // An unreachable leader may come back with its blocked commands, and is told then.
         let Some(leader) = log.raft.leader() else { return };
         while let Some((sent_in, number)) = self.abandoned.pop() {
-            if sent_in == term && !flawed(Flaw::ServesTheGone) {
+            if sent_in == term && !planted(Mutant::ServesTheGone) {
                 post.send(leader, &Message::Gone { incarnation: log.incarnation, number });
             }
         }

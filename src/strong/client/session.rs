@@ -14,7 +14,7 @@ use super::{
 use crate::{format::parts::SnapshotWriter, message::BlockProgress};
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Mutant, planted},
     proto::{Style, reply::ReplyWriter},
     record::Version,
     time::{Instant, Millis},
@@ -106,7 +106,7 @@ impl BlockState {
     }
 
     pub(super) fn to_wire(&self, now: Instant) -> BlockProgress<'_> {
-        let ms = if flawed(Flaw::WaitsAnew) { 0 } else { now.since(self.at).0 };
+        let ms = if planted(Mutant::WaitsAnew) { 0 } else { now.since(self.at).0 };
         BlockProgress { ms, is_expired: self.is_expired, saved: self.saved.as_deref() }
     }
 

@@ -22,7 +22,7 @@ use crate::{
 };
 use base::{
     members::{Map, Votes},
-    probe::{Flaw, Hook, flawed, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::NodeId,
     rng::Rng,
     shards::{Layout, ShardId},
@@ -82,7 +82,7 @@ impl Engine {
         self.post.take_begun(member);
         self.subscriptions.on_silenced(member);
         self.log.subscribed = self.subscriptions.subscribed_members();
-        if let Some(leader) = self.leader.as_mut().filter(|_| !flawed(Flaw::ServesTheSilent)) {
+        if let Some(leader) = self.leader.as_mut().filter(|_| !planted(Mutant::ServesTheSilent)) {
             leader.suspend(member);
         }
         self.log.raft.on_silenced(now, member, rng);

@@ -24,7 +24,7 @@ use crate::{
     turn::{Budget, Turn},
 };
 use base::{
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::Version,
     time::Instant,
 };
@@ -487,7 +487,7 @@ impl Engine {
 
     /// Serves the clients that the last request has unblocked. Returns false if some are left.
     fn serve_unblocked(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) -> bool {
-        flawed(Flaw::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget)
+        planted(Mutant::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget)
     }
 
     /// Runs the blocked commands whose keys have changed, and those that have timed out at `now`. Returns false if some

@@ -17,7 +17,7 @@ use crate::{
     turn::Turn,
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::Version,
     shards::{Layout, Owner, Slots},
     slot::Slot,
@@ -123,7 +123,7 @@ impl Arrival {
         self.waiting_size -= size_of_step(&step);
         // Versions are fencing tokens, so a key's versions must keep increasing.
         if let Some(short) = high.checked_sub(high_version(log, turn.tables))
-            && !flawed(Flaw::KeepsOwnVersions)
+            && !planted(Mutant::KeepsOwnVersions)
         {
             let layout = turn.tables.layout()?;
             let lift = layout.lift.saturating_add(short).saturating_add(1);

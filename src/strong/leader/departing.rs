@@ -15,7 +15,7 @@ use crate::{
 };
 use base::{
     limits::Limits,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     shards::{Layout, Owner, Release, ShardId, Slots},
     slot::Slot,
     time::{Earliest, Instant, Millis},
@@ -371,7 +371,7 @@ impl Departure {
             next.holding.released = Some(self.release.clone());
             Released::of(&self.release.slots).encode(&mut log.entry);
             log_layout(turn, log, &next);
-            if !flawed(Flaw::FinishesUncommitted) {
+            if !planted(Mutant::FinishesUncommitted) {
                 return;
             }
         }
@@ -403,7 +403,7 @@ impl Departure {
     fn on_entry(&mut self, changes: &[u8], slots: u32, limits: &Limits) -> bool {
         let size_before = self.tail_size;
         let is_whole = Change::all(changes).flatten().all(|change| {
-            if self.has_key_of(&change, slots) && !flawed(Flaw::SendsNoTail) {
+            if self.has_key_of(&change, slots) && !planted(Mutant::SendsNoTail) {
                 self.push_tail(&change, limits);
             }
             !matches!(change, Change::Flush { .. } | Change::Swap { .. })

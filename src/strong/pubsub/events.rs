@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use super::backlog::{Released, Succession};
 use crate::{format::notes::Note, request_id::OriginId};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::{
         NodeId, Version,
         fields::{Body, Fields},
@@ -156,7 +156,7 @@ impl CommittedEvents {
             Message::decode(note).map(CommittedEvent::Message).or_else(|| {
                 match Note::decode(note) {
                     Some(Note::Subscriptions { member, incarnation, number }) => {
-                        let is_current = incarnation == own.1 || flawed(Flaw::TakesEarlierNotes);
+                        let is_current = incarnation == own.1 || planted(Mutant::TakesEarlierNotes);
                         (member == own.0 && is_current)
                             .then_some(CommittedEvent::Subscribed(number))
                     }
@@ -174,7 +174,7 @@ impl CommittedEvents {
     /// Collects the entries up to `committed`, before Raft drops them from memory.
     #[inline]
     pub(crate) fn follow(&mut self, raft: &Raft, committed: Index) {
-        let is_hasty = flawed(Flaw::DeliversUncommitted) && raft.leads().is_some();
+        let is_hasty = planted(Mutant::DeliversUncommitted) && raft.leads().is_some();
         let committed = if is_hasty { raft.last().index } else { committed };
         self.has_gap |= self.is_wanted && committed < self.last;
         while self.is_wanted && self.last < committed {

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use crate::{format::notes::Note, message::Message, post::Post, request_id::OriginId};
 use base::{
     members::Votes,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::{
         NodeId,
         fields::{Body, Fields},
@@ -125,7 +125,7 @@ impl Subscriptions {
 
     /// Schedules all counts to be sent to a member, because this node's link to it is new.
     pub(crate) fn on_connected(&mut self, member: NodeId) {
-        if self.own.number > 0 && !flawed(Flaw::CountsNotResent) {
+        if self.own.number > 0 && !planted(Mutant::CountsNotResent) {
             self.lacking.add(member);
             self.has_unsent = true;
         }

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use crate::{format::notes::Note, upgrade::Import};
 use base::{
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Mutant, planted},
     record::Version,
 };
 use data::store::strong::{Savepoint, Tables};
@@ -80,7 +80,7 @@ impl Applied {
                 return Err(Unreadable(at));
             }
             if let Payload::Piece(piece) = &entry.payload
-                && flawed(Flaw::AppliesPiece)
+                && planted(Mutant::AppliesPiece)
             {
                 tables.apply_all(piece.own(), |_, _| {});
             }

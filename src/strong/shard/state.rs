@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{pubsub::backlog::Backlog, replication::raft_log::RaftLog, turn::Turn};
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::Version,
     shards::{Layout, ShardId},
 };
@@ -70,7 +70,7 @@ impl Shard {
     /// but with several shards it does not check for room if it believes that another shard owns the key.
     pub(crate) fn shortage_for(&self, is_relayed: bool) -> Option<&'static str> {
         self.shortage.filter(|_| match is_relayed {
-            true => !flawed(Flaw::HostsWhenFull),
+            true => !planted(Mutant::HostsWhenFull),
             false => self.is_one_of_several(),
         })
     }

@@ -13,7 +13,7 @@ use crate::{
     tx::{Listing, Options, Replies, Requests, Stop, Tx},
 };
 use base::{
-    probe::Flaw,
+    probe::Mutant,
     proto::Stored,
     slot::SLOTS,
     time::{Deadline, Millis},
@@ -86,7 +86,7 @@ fn a_request_past_a_limit_leaves_nothing() {
         repeated("GET large", 30),
         "an atomic request can return at most 20000000 bytes (max-reply-size)",
     );
-    assert_caught(Flaw::HalfARequest, || is_refused(&mut with_large(), &ask, limit));
+    assert_caught(Mutant::HalfARequest, || is_refused(&mut with_large(), &ask, limit));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
     store::strong::{Change, StrongDb},
     tx::{Mode, Stop},
 };
-use base::{probe::Flaw, record::Version, rng::Rng};
+use base::{probe::Mutant, record::Version, rng::Rng};
 
 fn saw(host: &mut Host, line: &str) -> u128 {
     host.lead(&one(line)).saw.to_bits()
@@ -59,7 +59,7 @@ fn a_reply_depends_on_nothing_newer_than_what_its_request_saw() {
             old.lead(&ask).reply == ran.reply
         })
     };
-    assert_caught(Flaw::AbsenceUncommitted, || (0..6).all(holds));
+    assert_caught(Mutant::AbsenceUncommitted, || (0..6).all(holds));
 }
 
 /// Returns a host whose key `old` has just expired.

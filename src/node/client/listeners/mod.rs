@@ -33,7 +33,7 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Stored, Style, reply::ReplyWriter},
     shards::ShardId,
     time::{Earliest, Instant, Now},
@@ -160,7 +160,7 @@ impl Listeners {
         mut shards: Option<OtherShards<'_>>,
     ) {
         let (now, strong) = (copies.now, &mut *copies.strong);
-        let has_gap = strong.events_mut().poll_gap() && !flawed(Flaw::SilentGap);
+        let has_gap = strong.events_mut().poll_gap() && !planted(Mutant::SilentGap);
 
         self.gives_up_at = (!strong.follows_log())
             .then(|| self.gives_up_at.unwrap_or(now.mono + copies.timing.request));
@@ -219,7 +219,7 @@ impl Listeners {
                 CommittedEvent::Subscribed(number) => {
                     let counts = strong.subscriptions_mut();
                     self.subscribers.deliver(now, (me, me), &messages, counts, table);
-                    messages.retain(|_| flawed(Flaw::DeliversTwice));
+                    messages.retain(|_| planted(Mutant::DeliversTwice));
                     self.subscribers.confirm(number, table);
                 }
                 CommittedEvent::Message(message) => messages.push(message),
@@ -240,7 +240,7 @@ impl Listeners {
                 }
             }
         }
-        if flawed(Flaw::DeliversByChannel) {
+        if planted(Mutant::DeliversByChannel) {
             messages.sort_by_key(|message| message.channel);
         }
         self.subscribers.deliver(now, (me, me), &messages, strong.subscriptions_mut(), table);

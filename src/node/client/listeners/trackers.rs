@@ -24,7 +24,7 @@ use crate::{
     conn::{Connection, NO_TRACKING_HERE, Tracking, TrackingMode},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Style, reply::ReplyWriter},
     record::{Db, Version},
 };
@@ -317,7 +317,7 @@ impl Trackers {
                 self.send_invalidation(*link, Some(&[&key]), strong, table);
             }
             let is_open = table.get(*link).is_some_and(|to| to.connection.has_open());
-            let stays = is_open || (knows && !flawed(Flaw::ForgetsTheSpared));
+            let stays = is_open || (knows && !planted(Mutant::ForgetsTheSpared));
             tracks && stays && cause != InvalidationCause::NoRoom
         });
         let gone = before - readers.len();
@@ -350,10 +350,10 @@ impl Trackers {
                 return;
             }
             // A blocked request could delay the invalidation indefinitely, so it is also sent at once.
-            if strong.may_block(to) || flawed(Flaw::InvalidatesEarly) {
+            if strong.may_block(to) || planted(Mutant::InvalidatesEarly) {
                 connection.push_message(copied.in_style(style));
             }
-            if !flawed(Flaw::InvalidatesEarly) {
+            if !planted(Mutant::InvalidatesEarly) {
                 connection.push_last(copied.in_style(style));
             }
         });

@@ -13,7 +13,7 @@ use crate::{
 };
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::Version,
     shards::Catalog,
     time::{Instant, Millis},
@@ -165,7 +165,7 @@ impl CatalogClient {
             Reply::Round(round) => {
                 let until = catalog_writer.now.mono + timing.heartbeat;
                 self.round = awaited.map(|catalog| (round, Arc::clone(catalog), until));
-                self.is_outdated |= !flawed(Flaw::IgnoresRounds);
+                self.is_outdated |= !planted(Mutant::IgnoresRounds);
             }
         }
         None

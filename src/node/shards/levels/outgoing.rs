@@ -9,7 +9,7 @@ use super::{
     walk::Walk,
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     shards::Move,
     time::{Instant, Millis},
 };
@@ -114,7 +114,7 @@ impl OutgoingMove {
             |record| {
                 if let Some(value) = record.visible(context.ctx.now.wall_ms) {
                     let (db, key, end) = (record.db, record.key, record.expires_at_ms);
-                    let expires_at_ms = end.filter(|_| !flawed(Flaw::MovesWithoutExpiry));
+                    let expires_at_ms = end.filter(|_| !planted(Mutant::MovesWithoutExpiry));
                     Value { db, key, value, expires_at_ms }.encode(&mut values);
                 }
                 values.len() < size_max

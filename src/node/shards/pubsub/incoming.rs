@@ -11,7 +11,7 @@ use super::{
 use crate::shards::{message::Question, shard_links::ShardLinks};
 use base::{
     limits::Timing,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     shards::{Owners, Phase, Plan, ShardId},
     time::{Instant, Millis},
 };
@@ -158,7 +158,8 @@ impl IncomingStreams {
         let may_be_old = stream.added_after.max(self.merge.confirmed_by_leader(shard))
             <= self.idle_at
             && self.idle_at < self.merge.confirmed;
-        self.merge.has_gap |= *after != self.merge.received(shard) && !flawed(Flaw::ListensFromNow);
+        self.merge.has_gap |=
+            *after != self.merge.received(shard) && !planted(Mutant::ListensFromNow);
         for note in notes_in(notes) {
             if let Some(message) = Message::decode(note) {
                 self.merge.has_gap |= may_be_old;
@@ -238,7 +239,7 @@ impl IncomingStreams {
             {
                 let is_new = stream.begin((now, timing), number);
                 let since = match &shard_link.state {
-                    Some(state) if flawed(Flaw::ListensFromNow) => state.committed,
+                    Some(state) if planted(Mutant::ListensFromNow) => state.committed,
                     _ => self.merge.received(*shard),
                 };
                 let all_counts = is_new.then(|| self.recent.before(&subscriptions.all_counts()));

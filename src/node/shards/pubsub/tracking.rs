@@ -9,7 +9,7 @@ use crate::{
     shards::{message::Question, shard_link::ShardLink, shard_links::ShardLinks},
 };
 use base::{
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     shards::ShardId,
 };
 use data::{command::Spec, tx::Requests};
@@ -202,7 +202,7 @@ impl Caches {
         sent.context.reader =
             (has_scripts || tracking.no_loop).then(|| tracking.reader(has_scripts).0);
         // Invalidations for this node's own shard come from its own log.
-        if is_own || flawed(Flaw::TracksAcrossShards) {
+        if is_own || planted(Mutant::TracksAcrossShards) {
             return true;
         }
         let calls = (0..sent.len()).flat_map(|at| sent.commands(at).chain([sent.args(at)]));

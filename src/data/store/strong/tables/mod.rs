@@ -26,7 +26,7 @@ use crate::store::{
 };
 use base::{
     buffer::Shared,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     record::{Encoded, Record, Version},
     shards::Layout,
 };
@@ -245,7 +245,11 @@ impl Tables {
     #[must_use]
     pub fn last_change(&self, db: StrongDb, key: Key<'_>, current: Option<Version>) -> Version {
         let deleted = || {
-            if flawed(Flaw::AbsenceUncommitted) { Version::NONE } else { self.deletions.bound(key) }
+            if planted(Mutant::AbsenceUncommitted) {
+                Version::NONE
+            } else {
+                self.deletions.bound(key)
+            }
         };
         current.unwrap_or_else(deleted).max(self.bindings[db.index()].replaced).min(self.version)
     }

@@ -20,7 +20,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Stored, Style, reply::ReplyWriter},
     shards::ShardId,
     time::{Instant, Now},
@@ -157,7 +157,7 @@ impl Subscribers {
             reply: out,
             was_queued: false,
         };
-        if open.names.is_empty() || flawed(Flaw::SubscribesAtOnce) {
+        if open.names.is_empty() || planted(Mutant::SubscribesAtOnce) {
             reply.one_written(open.reply.pending());
             self.take_effect(&open);
             return Done::Now(None);
