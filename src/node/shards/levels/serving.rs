@@ -11,7 +11,6 @@ use base::{
     record::{Db, Version},
     shards::SlotSet,
     slot::Slot,
-    time::Instant,
 };
 use data::{
     command::op::{Action, Answer, Op},
