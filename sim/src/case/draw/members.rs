@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     case::{
-        Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, VERSION, Way, When,
+        Case, Command, Config, Dialect, Fault, FaultClass, FaultKind, Op, Step, Way, When,
         Workload, value_of,
     },
     chance::Chance,
@@ -74,18 +74,9 @@ impl Case {
             workload.steps.iter_mut().for_each(|step| step.torn = None);
         }
         let queues = queues::draw(ordinary, &config, &faults);
-        let (why, pubsub) = (String::new(), messages::draw(ordinary, &config, &faults));
-        let mut case = Self {
-            version: VERSION,
-            why,
-            seed,
-            config,
-            workload,
-            queues,
-            pubsub,
-            shards: None,
-            faults,
-        };
+        let pubsub = messages::draw(ordinary, &config, &faults);
+        let mut case =
+            Self { workload, queues, pubsub, ..Self::without_clients(seed, config, faults) };
         if !has_no_faults && !has_scenario {
             case.add_slowness();
         }

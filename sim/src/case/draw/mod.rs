@@ -102,18 +102,8 @@ impl Case {
         }
         let mut pubsub = messages::draw(seed, &config, &faults);
         pubsub.retain(|_| size.operations.is_none());
-        let why = String::new();
-        let mut case = Self {
-            version: VERSION,
-            why,
-            seed,
-            config,
-            workload,
-            queues,
-            pubsub,
-            shards: None,
-            faults,
-        };
+        let mut case =
+            Self { workload, queues, pubsub, ..Self::without_clients(seed, config, faults) };
         // These calls add requests, so they are skipped if the number of requests is given.
         if size.operations.is_none() && is_slowed {
             case.adapt_to_slowness();
@@ -125,6 +115,21 @@ impl Case {
         }
         case.shrink_pieces();
         case
+    }
+
+    /// Returns a case without clients or shards.
+    const fn without_clients(seed: u64, config: Config, faults: Vec<Fault>) -> Self {
+        Self {
+            version: VERSION,
+            why: String::new(),
+            seed,
+            config,
+            workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
+            queues: Vec::new(),
+            pubsub: Vec::new(),
+            shards: None,
+            faults,
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use base::{
 use crate::{
     case::{
         Case, Chop, Config, Disks, Fault, FaultClass, FaultKind, MoveStep, Peers, Room, Severity,
-        Shards, VERSION, Way, When, Workload,
+        Shards, Way, When,
     },
     chance::Chance,
 };
@@ -87,18 +87,8 @@ pub(super) fn idle(clusters: usize, size: usize) -> Case {
     with_shards(0, config, Shards::idle(size), Vec::new())
 }
 
-const fn with_shards(seed: u64, config: Config, shards: Shards, faults: Vec<Fault>) -> Case {
-    Case {
-        version: VERSION,
-        why: String::new(),
-        seed,
-        config,
-        workload: Workload { steps: Vec::new(), dialects: Vec::new(), databases: Vec::new() },
-        queues: Vec::new(),
-        pubsub: Vec::new(),
-        shards: Some(shards),
-        faults,
-    }
+fn with_shards(seed: u64, config: Config, shards: Shards, faults: Vec<Fault>) -> Case {
+    Case { shards: Some(shards), ..Case::without_clients(seed, config, faults) }
 }
 
 fn draw_workload(seed: u64, size: Option<usize>) -> Shards {
