@@ -52,6 +52,17 @@ fn a_leader_without_a_majority_counts_its_committed_keys() {
     assert_eq!(run_twice(&case, Simulator::Turmoil).failure, None);
 }
 
+/// The node writes one element of the reply in each of its slow turns, which takes longer than a cluster may take to
+/// settle.
+#[test]
+fn the_last_read_of_a_long_queue_may_take_a_turn_for_each_element() {
+    let case = Case::from_json(include_str!("queue_read_in_slices.json")).expect("a case");
+    let report = run_twice(&case, Simulator::Event);
+    assert_eq!(report.failure, None);
+    let settled_at_ms = case.quiet_at_ms() + report.settled_ms.expect("it has settled");
+    assert!(report.simulated_ms > settled_at_ms + case.settle_ms(), "the read is no longer slow");
+}
+
 #[test]
 fn turmoil_accepts_a_missing_write_that_was_saved_as_unmerged() {
     let case = Case::from_json(include_str!("unmerged_write.json")).expect("a case");

@@ -58,8 +58,12 @@ impl World<'_> {
     }
 
     /// Reads each queue once, if there is a leader.
+    ///
+    /// A node writes a long reply in slices, one in each turn, and a slice may hold a single element. So the time in
+    /// which a reply is arriving does not count against the deadline, up to one turn for each element that was pushed.
     fn read_rests(&mut self) -> Result<(), Failure> {
-        let until_us = self.net.now_us + self.case.settle_ms() * 1000;
+        let mut slicing_us = self.queues.elements * self.case.config.turn_us;
+        let mut until_us = self.net.now_us + self.case.settle_ms() * 1000;
         // Some clients may not have sent even their first request yet.
         self.queues.clients.iter_mut().for_each(|client| client.ops.clear());
         for of in Queue::ALL {
@@ -82,7 +86,15 @@ impl World<'_> {
                 {
                     connection = self.run_queue_ops(node, vec![op.clone()]);
                 }
-                self.advance(4 * self.case.config.slowest_ms() + 1)?;
+                let received =
+                    |world: &Self| connection.map(|at| world.queues.clients[at].received.len());
+                let (before, step_ms) = (received(self), 4 * self.case.config.slowest_ms() + 1);
+                self.advance(step_ms)?;
+                if received(self) > before {
+                    let excused_us = slicing_us.min(step_ms * 1000);
+                    slicing_us -= excused_us;
+                    until_us += excused_us;
+                }
             }
         }
         Ok(())
