@@ -45,7 +45,8 @@ number is the first to become useless after a change of timing; `--renew` looks 
 
 ";
 
-/// Names of retired planted bugs, which other planted bugs have made redundant. The command line still accepts them.
+/// Names of retired planted bugs, which other planted bugs or scripted tests have made redundant. The command line
+/// still accepts them.
 const RETIRED: &str = "\
 absent_awaited accept_acked_early ack_skips_record ahead_refused answers_not_read \
 answers_overtake astray_mark_ignored batch_half_led batch_half_logged batch_half_taken \
@@ -70,7 +71,25 @@ tombstone_forgotten ttl_in_seconds undurable_shown unwatch_ignored upkeep_crowds
 wait_counts_unshown watch_first_only watch_forgets_drops accept_ignores_promised promise_not_durable \
     quorum_off_by_one no_restamp unknown_retried candidates_interrupt read_unconfirmed fast_read_newest \
     recovery_drops_promise recovery_keeps_disk cold_start_reuses_ballots batch_half_written batches_overtaken \
-    watch_ignored dropped_early";
+    watch_ignored dropped_early \
+answers_inquiry_early believes_last_hint caches_empty_cluster caches_over_failover caches_released \
+clears_arriving confirms_before_earlier confirms_behind_gap confirms_by_own_log doubts_early \
+drops_held_messages drops_last_messages drops_unclaimed expires_unlogged feeds_uncommitted \
+flushes_later_load flushes_levels_twice flushes_moving flushes_released flushes_unasked \
+forgets_awaited_shard forgets_frozen forgets_receipts forgets_script_reads forgets_shard_early \
+fuzzy_image gives_unready hides_feed_gap hides_orphans hosts_late ignores_clock_of_guest \
+ignores_later_owners ignores_release ignores_reminders ignores_shards_of_peers imports_over_flush \
+imports_over_leftovers imports_over_owned imports_over_released imports_when_full joins_attempt \
+joins_with_keys joins_without_member joins_without_users keeps_earlier_link keeps_leftovers \
+keeps_old_logins keeps_plan_to_itself keeps_stale_dial layout_not_synced leads_when_full \
+listens_again_from_start moves_behind_flush moves_over_flush moves_without_all names_itself_early \
+overlaps_rounds overtakes_errands overtakes_last_owner passes_refused passes_unconfirmed \
+plans_old_members publishes_without_slots relays_unconfirmed revives_users says_owned_early \
+serves_frozen serves_released serves_unsure skips_unknown_owner splits_past_fence \
+starts_with_old_users stays_cut_off takes_earlier_places takes_early_portions takes_older_roster \
+takes_unchecked tells_before_streams tells_uncommitted_owners tells_undrained trusts_late_prefixes \
+trusts_missing_receipts trusts_relayed_reads unsubscribes_early wait_ignores_relayed \
+watch_not_checked watches_over_moves writes_while_joining";
 
 /// How a planted bug was found, if it was.
 struct Kill {
@@ -111,7 +130,9 @@ pub fn measure(
         for _ in 0..jobs.max(1) {
             let (next, sender) = (&next, sender.clone());
             scope.spawn(move || {
-                while let Some(mutant) = Mutant::ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+                while let Some(mutant) =
+                    Mutant::IN_KILL_TABLE.get(next.fetch_add(1, Ordering::Relaxed))
+                {
                     let kill = regressions::all_but(Some(*mutant))
                         .map(|others| Kill::of(*mutant, simulator, from, &others));
                     if sender.send(kill).is_err() {
@@ -158,16 +179,16 @@ fn sum(all: &[Kill]) -> String {
     )
 }
 
-/// Returns the names of the planted bugs that `table` lacks, and the names in `table` that are not planted bugs.
+/// Returns the names of the planted bugs that `table` lacks, and the names in `table` that don't belong there.
 pub fn mismatches(table: &str) -> Vec<String> {
     let named = |line: &str| {
         let cell = line.strip_prefix("| ")?.split(" |").next()?;
         (cell != "planted bug").then(|| cell.to_owned())
     };
     let lines: Vec<String> = table.lines().filter_map(named).collect();
-    let missing = Mutant::ALL.iter().map(|mutant| mutant.name());
-    let missing = missing.filter(|name| !lines.iter().any(|line| line == name));
-    let unknown = lines.iter().filter(|line| Mutant::named(line).is_none());
+    let names: Vec<&str> = Mutant::IN_KILL_TABLE.iter().map(|mutant| mutant.name()).collect();
+    let missing = names.iter().copied().filter(|name| !lines.iter().any(|line| line == name));
+    let unknown = lines.iter().filter(|line| !names.contains(&line.as_str()));
     missing.map(str::to_owned).chain(unknown.cloned()).collect()
 }
 
@@ -262,12 +283,12 @@ mod tests {
             let (numbers, seconds) = (1, 0.5);
             Kill { mutant: *mutant, numbers, seconds, killed: None, kept: None }.line()
         };
-        let whole = columns() + &Mutant::ALL.iter().map(line).collect::<String>();
+        let whole = columns() + &Mutant::IN_KILL_TABLE.iter().map(line).collect::<String>();
         assert_eq!(mismatches(&whole), [""; 0]);
         assert_eq!(
             mismatches(&whole.replace("| no_resend |", "| no_such |")),
             ["no_resend", "no_such"]
         );
-        assert_eq!(mismatches("").len(), Mutant::ALL.len());
+        assert_eq!(mismatches("").len(), Mutant::IN_KILL_TABLE.len());
     }
 }

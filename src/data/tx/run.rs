@@ -15,7 +15,7 @@ use crate::{
 };
 use base::{
     limits::RequestLimits,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Args, Style, reply::ReplyWriter},
 };
 
@@ -143,7 +143,7 @@ impl Requests {
             replies.end(tx.shared.take());
             return Ok(());
         };
-        if !flawed(Flaw::HalfARequest) {
+        if !planted(Mutant::HalfARequest) {
             tx.undo_to(before);
         }
         replies.retract();
@@ -176,10 +176,6 @@ impl Requests {
             Verdict::CrossSlot => {
                 let reply = &mut ReplyWriter::new(&mut replies.bytes, self.context.style);
                 reply.error_with_hint(CROSS_SLOT, CROSS_SLOT_HINT);
-                replies.end(None);
-                Ok(false)
-            }
-            Verdict::Elsewhere if flawed(Flaw::PassesRefused) && !tx.may_share => {
                 replies.end(None);
                 Ok(false)
             }
@@ -288,7 +284,7 @@ impl Requests {
         if tx.needs_leader {
             return Err(Failure::Stop(Stop::NeedsLeader));
         }
-        if is_changed && !flawed(Flaw::WatchIgnored) {
+        if is_changed {
             reply.null_list();
             return Ok(());
         }

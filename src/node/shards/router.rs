@@ -11,7 +11,7 @@ use super::{
 use crate::LinkId;
 use base::{
     limits::{Limits, Timing},
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::Style,
     rng::Rng,
     shards::ShardId,
@@ -158,7 +158,7 @@ impl Router {
             strong.events_mut().on_relayed(client);
         }
         let is_round_over = pending.scatter.parts.is_empty();
-        if pending.has_progress && (is_round_over || flawed(Flaw::OverlapsRounds)) {
+        if pending.has_progress && is_round_over {
             self.runnable.push_back(client);
         } else if is_round_over {
             pending.retry_at = Some(now + RETRY);
@@ -190,8 +190,7 @@ impl Router {
             has_progress: false,
             retry_at: None,
         });
-        if let Some(part) = pending.scatter.parts.first().filter(|_| !flawed(Flaw::OverlapsRounds))
-        {
+        if let Some(part) = pending.scatter.parts.first() {
             let ends = routed.wait.is_some_and(|wait| wait.is_expired);
             return if ends { Round::Unblock(part.shard, part.number) } else { Round::Nothing };
         }
@@ -310,7 +309,7 @@ impl Router {
 /// request.
 fn moved(slot: Slot, routing: &RoutingTable<'_>, reached: IpAddr) -> Option<String> {
     let owner = Some(routing.owners.of(slot.0).shard).filter(|owner| *owner != routing.me)?;
-    let owner = if flawed(Flaw::RedirectsToFirst) { ShardId::FIRST } else { owner };
+    let owner = if planted(Mutant::RedirectsToFirst) { ShardId::FIRST } else { owner };
     let shard = routing.shard_links.get(&owner)?.for_clients()?;
     let contact = &shard.master()?.contact;
     Some(format!("MOVED {} {}:{}", slot.0, contact.host(reached), contact.address.port()))

@@ -10,7 +10,7 @@ use super::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Style, reply::ReplyWriter},
     rng::Rng,
     shards::ShardId,
@@ -173,7 +173,7 @@ impl Scatter {
                 );
             } else {
                 sent.push_copy(requests, at);
-                if !flawed(Flaw::SubscribesAgain) {
+                if !planted(Mutant::SubscribesAgain) {
                     sent.count_subscriptions_as_writes();
                 }
             }
@@ -243,7 +243,6 @@ impl Scatter {
             let reply = replies.bytes(reply, reply + 1);
             self.size += reply.len();
             match (&mut self.items[at - self.first], share) {
-                _ if flawed(Flaw::PassesRefused) && reply.is_empty() => {}
                 (Item::SplitRequest(split), Some(share)) => split.on_reply(share, reply),
                 (item, _) => *item = Item::Done(reply.to_vec()),
             }

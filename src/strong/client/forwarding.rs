@@ -11,7 +11,7 @@ use crate::{
     replication::raft_log::RaftLog,
 };
 use base::{
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::NodeId,
     slot::Slot,
     time::Instant,
@@ -157,7 +157,7 @@ impl Sessions {
         // An unreachable leader may come back with its blocked commands, and is told then.
         let Some(leader) = log.raft.leader() else { return };
         while let Some((sent_in, number)) = self.abandoned.pop() {
-            if sent_in == term && !flawed(Flaw::ServesTheGone) {
+            if sent_in == term && !planted(Mutant::ServesTheGone) {
                 post.send(leader, &Message::Gone { incarnation: log.incarnation, number });
             }
         }
@@ -248,9 +248,7 @@ fn is_elsewhere(Batch { requests, first, .. }: &Batch, is_fenced: bool, tables: 
 /// Whether the first request spans several shards, including this one.
 #[cold]
 fn has_share_here(Batch { requests, first, .. }: &Batch, tables: &Tables) -> bool {
-    let Some(layout) = tables.sharded().filter(|_| !flawed(Flaw::SplitsPastFence)) else {
-        return false;
-    };
+    let Some(layout) = tables.sharded() else { return false };
     match requests.route(*first, tables.slots()) {
         Route::Every => true,
         Route::Split => {

@@ -14,7 +14,7 @@ use super::{
 use crate::{format::parts::SnapshotWriter, message::BlockProgress};
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, Mutant, flawed, planted},
+    probe::{Mutant, planted},
     proto::{Style, reply::ReplyWriter},
     record::Version,
     time::{Instant, Millis},
@@ -106,7 +106,7 @@ impl BlockState {
     }
 
     pub(super) fn to_wire(&self, now: Instant) -> BlockProgress<'_> {
-        let ms = if flawed(Flaw::WaitsAnew) { 0 } else { now.since(self.at).0 };
+        let ms = if planted(Mutant::WaitsAnew) { 0 } else { now.since(self.at).0 };
         BlockProgress { ms, is_expired: self.is_expired, saved: self.saved.as_deref() }
     }
 
@@ -294,9 +294,7 @@ impl Session {
     #[inline(always)]
     pub(crate) fn push(&mut self, now: Instant, request: &Submission<'_>) -> usize {
         let class = request.class();
-        let is_open = self.batches.len() > 1
-            || matches!(self.attempt, Attempt::Waiting)
-            || flawed(Flaw::JoinsAttempt);
+        let is_open = self.batches.len() > 1 || matches!(self.attempt, Attempt::Waiting);
         let joined =
             self.batches.back().filter(|_| is_open).and_then(|last| last.joined(class, request));
         if let Some(last) = self.batches.back_mut().and_then(|last| last.places.back_mut()) {

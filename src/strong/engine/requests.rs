@@ -24,7 +24,7 @@ use crate::{
     turn::{Budget, Turn},
 };
 use base::{
-    probe::{Flaw, Hook, Mutant, flawed, planted, reached},
+    probe::{Hook, Mutant, planted, reached},
     record::Version,
     time::Instant,
 };
@@ -439,13 +439,13 @@ impl Engine {
     fn return_replies(&mut self, path: ReplyPath, replies: Replies, only_saw: Option<Version>) {
         let Some(leader) = &mut self.leader else { return };
         let at = self.log.next_position();
-        let mut confirm = |is_skipped| if is_skipped { Round(0) } else { self.log.raft.confirm() };
         match path {
             ReplyPath::Client(client) => {
                 let session = self.sessions.open(client);
                 session.replies = replies;
                 session.on_leader_replied(only_saw.map_or(Attempt::Logged(at), |saw| {
-                    let round = confirm(planted(Mutant::LeaderUnconfirmed));
+                    let is_skipped = planted(Mutant::LeaderUnconfirmed);
+                    let round = if is_skipped { Round(0) } else { self.log.raft.confirm() };
                     Attempt::Confirming(Confirmation { term: at.term, round, saw })
                 }));
                 self.sessions.update(client);
@@ -462,7 +462,7 @@ impl Engine {
             }
             ReplyPath::Origin { origin, number, last_write, logged } => {
                 let due = only_saw.map_or(Due::Committed(at.index), |saw| {
-                    Due::Confirmed(confirm(flawed(Flaw::RelaysUnconfirmed)), saw)
+                    Due::Confirmed(self.log.raft.confirm(), saw)
                 });
                 leader.origins.respond(due, origin, number, Response::Replies(replies));
                 if last_write.is_some() {
@@ -487,7 +487,7 @@ impl Engine {
 
     /// Serves the clients that the last request has unblocked. Returns false if some are left.
     fn serve_unblocked(&mut self, turn: &mut Turn<'_>, budget: &mut Budget) -> bool {
-        flawed(Flaw::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget)
+        planted(Mutant::WakesLate) || self.serve_blocked(turn, Instant::ZERO, budget)
     }
 
     /// Runs the blocked commands whose keys have changed, and those that have timed out at `now`. Returns false if some

@@ -20,7 +20,7 @@ use crate::{
 };
 use base::{
     buffer::OutBuf,
-    probe::{Flaw, flawed},
+    probe::{Mutant, planted},
     proto::{Stored, Style, reply::ReplyWriter},
     shards::ShardId,
     time::{Instant, Now},
@@ -157,7 +157,7 @@ impl Subscribers {
             reply: out,
             was_queued: false,
         };
-        if open.names.is_empty() || flawed(Flaw::SubscribesAtOnce) {
+        if open.names.is_empty() || planted(Mutant::SubscribesAtOnce) {
             reply.one_written(open.reply.pending());
             self.take_effect(&open);
             return Done::Now(None);
@@ -466,9 +466,7 @@ impl Subscribers {
         table: &mut Connections,
     ) {
         self.close_all(now, counts, table);
-        if !flawed(Flaw::ConfirmsBehindGap) {
-            self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
-        }
+        self.close_those(now, (false, |_: &Topics<()>| Some(GAP.to_owned())), counts, table);
     }
 
     /// Closes the clients for whose subscriptions `reason` returns an error. Checks all clients if `looks_at_all` is
